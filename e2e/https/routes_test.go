@@ -142,6 +142,7 @@ func (w wiki) everyNode(t *testing.T) {
 		w.want(t, node, "http://wiki.test/a?b", "308 https://wiki.test/a?b")
 		w.want(t, node, "https://www.wiki.test/a", "308 https://wiki.test/a")
 		w.want(t, node, "http://other.test/", "404")
+		w.want(t, node, "http://"+w.Node(t, node).Addr+"/.well-known/skep/health", "200 ok")
 	}
 	w.Must(t, "", "https ls", "wiki_api:3000", "redirect to wiki.test", "valid (local)")
 	w.Must(t, "", "explain https://wiki.test", "wiki_web:80: 1 of 1 task ready; served by 2 of 2 nodes", "encrypted network wiki_sealed")
@@ -163,6 +164,12 @@ func (w wiki) guards(t *testing.T) {
 	w.want(t, "w1", "https://anna:second@admin.wiki.test/", "403")
 	w.Docker(t, "m1", "service", "rollback", "--detach", "wiki_admin")
 	w.want(t, "w1", "https://anna:second@admin.wiki.test/", "200")
+	w.label(t, "wiki_admin", "--label-add", "skep.https.users.paths=/login")
+	w.want(t, "w1", "https://admin.wiki.test/", "200")
+	w.want(t, "w1", "https://admin.wiki.test/login", "401")
+	w.Must(t, "", "explain https://admin.wiki.test", "need a password for /login")
+	w.Docker(t, "m1", "service", "rollback", "--detach", "wiki_admin")
+	w.want(t, "w1", "https://admin.wiki.test/", "401")
 	if now := w.TaskID(t, "admin"); now != task {
 		t.Error("a change of the route restarted the task")
 	}

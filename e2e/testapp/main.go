@@ -58,6 +58,8 @@ func run(ctx context.Context, args []string) error {
 		return serve(ctx, arg(0, ":80"), arg(1, "0s"))
 	case "site":
 		return site(ctx)
+	case "scripted":
+		return scripted(ctx)
 	case "api":
 		return callAPI(ctx, arg(0, "GET"), arg(1, "/_ping"), arg(2, ""))
 	case "alone":

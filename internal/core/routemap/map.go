@@ -121,27 +121,29 @@ func (m *Map) rebuild(s *store.Snapshot) Changes {
 	for id := range m.sites {
 		m.putService(s, id, &c)
 	}
-	served, thumbprint := certs.Served(s, routes.ClaimsOf(s, sites))
+	claims := routes.ClaimsOf(s, sites)
 	certificates := map[string]*skepv1.RouterCertificate{}
-	for _, one := range served {
+	for _, one := range certs.Served(s, claims) {
 		certificates[one.GetName()] = unchanged(m.certificates[one.GetName()], one)
 	}
 	m.certificates = certificates
 	m.toRouters(&c) // also to those that are about to stop
-	m.putRouters(s, settings, thumbprint)
+	m.putRouters(s, settings, claims)
 	m.toRouters(&c)
 	return c
 }
 
 // putRouters decides which nodes run a router. One keeps running without routes while it has an address, which lasts
 // until the tasks of a removed service have finished their requests.
-func (m *Map) putRouters(s *store.Snapshot, settings *skepv1.HTTPSSettings, thumbprint string) {
+func (m *Map) putRouters(s *store.Snapshot, settings *skepv1.HTTPSSettings, claims []routes.Claim) {
+	challenges, thumbprint := certs.HTTPResponses(s, claims)
 	routers, routing := map[string]*skepv1.RouterSettings{}, routes.Routing(settings)
 	for n := range s.Nodes() {
 		if links := routes.Links(n); routing(n) && len(m.services)+len(links) > 0 {
 			routers[n.GetId()] = unchanged(m.routers[n.GetId()], &skepv1.RouterSettings{
 				HttpPort: settings.GetHttpPort(), HttpsPort: settings.GetHttpsPort(), TrustedProxies: settings.GetTrustedProxies(),
 				ProxyProtocol: settings.GetProxyProtocol(), AcmeThumbprint: thumbprint, Links: links,
+				PublicPort: settings.GetPublicPort(), TrustedHeaders: settings.GetTrustedHeaders(), Challenges: challenges,
 			})
 		}
 	}
@@ -201,6 +203,7 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 	r := &skepv1.RoutedService{
 		Id: site.Service.GetId(), Name: site.Name(), Routes: site.Routes, Redirects: site.Redirects, Backend: site.Backend,
 		Strip: site.Strip, Authenticate: site.Users != "", Users: site.Passwords,
+		AllowPaths: site.AllowPaths, UsersPaths: site.UsersPaths, HidePassword: site.HidePassword, PassPreflight: site.PassPreflight,
 	}
 	policy, _ := autoscale.Of(site.Service.GetSpec())
 	r.OnDemand = policy.OnDemand()
@@ -215,7 +218,7 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 		if b.Ready {
 			r.Tasks = append(r.Tasks, &skepv1.RoutedTask{
 				Id: b.Task.GetId(), Name: model.TaskName(b.Task), NetworkId: b.NetworkID, Address: b.Address, Port: b.Port,
-				Weight: weight[model.IsCanary(b.Task)],
+				Weight: weight[model.IsCanary(b.Task)], SpecVersion: b.Task.GetSpecVersion().GetIndex(),
 			})
 		}
 	}

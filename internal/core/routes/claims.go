@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -14,7 +15,7 @@ import (
 type Claim struct {
 	// Host is as ParseHost returns it.
 	Host string
-	// Service is the name of a service that uses the host.
+	// Service is the name of a service that uses the host: the one with its own certificate, or else that of the root path.
 	Service string
 	// Own is the name in the label skep.https.certificate; empty if Skep obtains the certificate. Secret is that
 	// secret, or nil if it does not exist.
@@ -40,7 +41,8 @@ func ClaimsOf(s *store.Snapshot, sites []Site) []Claim {
 	owners, byHost := teams.Of(s), map[string]Claim{}
 	for _, site := range sites {
 		for _, host := range site.Hosts() {
-			if known, ok := byHost[host]; !ok || known.Secret == nil && site.Certificate != "" {
+			whole := slices.ContainsFunc(site.Routes, func(r *skepv1.Route) bool { return Address(r) == host })
+			if known, ok := byHost[host]; !ok || known.Secret == nil && site.Certificate != "" || known.Own == "" && whole {
 				byHost[host] = Claim{
 					Host: host, Service: site.Name(), Own: site.Certificate, Secret: site.CertificateSecret,
 					Tenant: owners.Tenant(site.Name()), WeeklyLimit: weeklyLimit(owners, site.Name()),

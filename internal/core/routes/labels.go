@@ -24,6 +24,19 @@ const (
 	UsersLabel       = "skep.https.users"
 	CertificateLabel = "skep.https.certificate"
 	TimeoutLabel     = "skep.https.timeout"
+	AllowPathsLabel  = "skep.https.allow.paths"
+	UsersPathsLabel  = "skep.https.users.paths"
+	ForwardLabel     = "skep.https.users.forward"
+	PreflightLabel   = "skep.https.users.preflight"
+	OnErrorsLabel    = "skep.https.on-errors"
+)
+
+// The values of OnErrorsLabel, which say what follows if a route mostly responds with 5xx.
+const (
+	// FailOnErrors reports it, and fails a rollout that has caused it.
+	FailOnErrors = "fail"
+	ReportErrors = "report"
+	IgnoreErrors = "ignore"
 )
 
 // Limits on labels, which are sent to every routing node.
@@ -43,6 +56,10 @@ type Spec struct {
 	Allow []netip.Prefix
 	// Users and Certificate are the names of secrets, as written.
 	Users, Certificate string
+	// AllowPaths and UsersPaths limit Allow and Users to some paths, unless they are empty.
+	AllowPaths, UsersPaths []string
+	// HidePassword keeps the passwords of Users from tasks, and PassPreflight admits CORS preflights without one.
+	HidePassword, PassPreflight bool
 	// Timeout limits the wait for the headers of a response; zero for no limit.
 	Timeout time.Duration
 }
@@ -58,11 +75,16 @@ func options() []option {
 		{Label, readRoutes},
 		{RedirectLabel, readRedirects},
 		{BackendLabel, readBackend},
-		{StripLabel, readStrip},
+		{StripLabel, func(s *Spec, value string) error { return readBool(&s.Strip, value, "true") }},
 		{AllowLabel, readAllow},
 		{UsersLabel, func(s *Spec, value string) error { return readSecretName(&s.Users, value) }},
 		{CertificateLabel, func(s *Spec, value string) error { return readSecretName(&s.Certificate, value) }},
 		{TimeoutLabel, readTimeout},
+		{AllowPathsLabel, func(s *Spec, value string) error { return readPaths(&s.AllowPaths, value) }},
+		{UsersPathsLabel, func(s *Spec, value string) error { return readPaths(&s.UsersPaths, value) }},
+		{ForwardLabel, func(s *Spec, value string) error { return readBool(&s.HidePassword, value, "false") }},
+		{PreflightLabel, func(s *Spec, value string) error { return readBool(&s.PassPreflight, value, "true") }},
+		{OnErrorsLabel, func(_ *Spec, value string) error { return CheckOnErrors(value) }},
 	}
 }
 
@@ -81,13 +103,17 @@ func Parse(labels map[string]string) (Spec, error) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) { // it may be a misspelled guard
 		if strings.HasPrefix(key, Label+".") && !slices.ContainsFunc(options(), func(o option) bool { return o.key == key }) {
-			return Spec{}, fmt.Errorf("label %.80s is unknown: the options are redirect, backend, strip, allow, users, certificate and "+
-				"timeout; the port belongs in the label %s, as in HOST=8080", key, Label)
+			return Spec{}, fmt.Errorf("label %.80s is unknown: the options are %s; the port belongs in the label %s, as in HOST=8080",
+				key, optionNames(), Label)
 		}
 	}
 	for _, o := range options() {
-		if _, set := labels[o.key]; set && len(s.Routes) == 0 {
+		switch _, set := labels[o.key]; {
+		case !set || o.key == Label:
+		case len(s.Routes) == 0:
 			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add %[2]s=HOST, or remove it", o.key, Label)
+		case labels[parent(o.key)] == "":
+			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add that, or remove it", o.key, parent(o.key))
 		}
 	}
 	for _, host := range s.Redirects {
@@ -100,6 +126,18 @@ func Parse(labels map[string]string) (Spec, error) {
 		}
 	}
 	return s, nil
+}
+
+// parent returns the label of which another is an option.
+func parent(key string) string { return key[:strings.LastIndexByte(key, '.')] }
+
+func optionNames() string {
+	var names []string
+	for _, o := range options()[1:] {
+		names = append(names, strings.TrimPrefix(o.key, Label+"."))
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }
 
 func read(labels map[string]string) (Spec, error) {
@@ -237,11 +275,38 @@ func readBackend(s *Spec, value string) error {
 	return nil
 }
 
-func readStrip(s *Spec, value string) error {
+// readBool sets a field if a value that must be true or false is the one that enables it.
+func readBool(field *bool, value, enables string) error {
 	if value != "true" && value != "false" {
 		return fmt.Errorf("%.40q must be true or false", value)
 	}
-	s.Strip = value == "true"
+	*field = value == enables
+	return nil
+}
+
+// CheckOnErrors validates a value of OnErrorsLabel.
+func CheckOnErrors(value string) error {
+	if !slices.Contains([]string{FailOnErrors, ReportErrors, IgnoreErrors}, value) {
+		return fmt.Errorf("%.40q must be fail, report or ignore", value)
+	}
+	return nil
+}
+
+func readPaths(paths *[]string, value string) error {
+	list, err := entries(value, "/admin")
+	if err != nil {
+		return err
+	}
+	for _, entry := range list {
+		text, absolute := strings.CutPrefix(entry, "/")
+		if !absolute {
+			return fmt.Errorf("%.80s: a path begins with a slash, as in /admin", entry)
+		}
+		if _, err := parsePath(text); err != nil {
+			return fmt.Errorf("%.80s: %w", entry, err)
+		}
+		*paths = append(*paths, entry)
+	}
 	return nil
 }
 

@@ -62,6 +62,11 @@ func TestBadLabels(t *testing.T) {
 		{routes.AllowLabel, "", "it is empty"},
 		{routes.AllowLabel, "10.0.0.0/33", "is not an IP address"},
 		{routes.UsersLabel, "anna:$2y$05$hash", "name of one secret"},
+		{routes.UsersPathsLabel, "/admin", "no effect without the label skep.https.users"},
+		{routes.AllowPathsLabel, "admin", "begins with a slash"},
+		{routes.AllowPathsLabel, "/admin/*", "plain prefix"},
+		{routes.ForwardLabel, "no", "true or false"},
+		{routes.OnErrorsLabel, "rollback", "fail, report or ignore"},
 		{"skep.https.alow", "192.0.2.1", "is unknown"},
 		{routes.TimeoutLabel, "300", "such as 30s"},
 	} {

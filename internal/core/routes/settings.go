@@ -1,6 +1,9 @@
 package routes
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -19,4 +22,9 @@ func Routing(settings *skepv1.HTTPSSettings) func(*api.Node) bool {
 	return func(n *api.Node) bool {
 		return settings.GetEnabled() && err == nil && model.HasRouter(n.GetDescription()) && model.MatchAll(constraints, n)
 	}
+}
+
+// OnErrors returns the value of OnErrorsLabel that applies to a service.
+func OnErrors(settings *skepv1.HTTPSSettings, service *api.Service) string {
+	return cmp.Or(strings.TrimSpace(service.GetSpec().GetAnnotations().GetLabels()[OnErrorsLabel]), settings.GetOnErrors(), ReportErrors)
 }

@@ -30,6 +30,7 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 	out := &proxy.Service{
 		Name: s.GetName(), Redirects: s.GetRedirects(), Strip: s.GetStrip(), Allow: prefixes(s.GetAllow()),
 		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(), OnDemand: s.GetOnDemand(),
+		AllowPaths: s.GetAllowPaths(), UsersPaths: s.GetUsersPaths(), HidePassword: s.GetHidePassword(), PassPreflight: s.GetPassPreflight(),
 	}
 	switch s.GetBackend() {
 	case skepv1.RoutedService_BACKEND_H2C:
@@ -46,6 +47,7 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 		if addr, err := netip.ParseAddr(t.GetAddress()); err == nil {
 			out.Tasks = append(out.Tasks, proxy.Task{
 				ID: t.GetId(), Name: t.GetName(), Network: t.GetNetworkId(), Addr: addr, Port: uint16(t.GetPort()), Weight: t.GetWeight(),
+				SpecVersion: t.GetSpecVersion(),
 			})
 		}
 	}
@@ -57,6 +59,7 @@ func convertSettings(s *skepv1.RouterSettings, networks []string) proxy.Settings
 	return proxy.Settings{
 		HTTPPort: uint16(s.GetHttpPort()), HTTPSPort: uint16(s.GetHttpsPort()), TrustedProxies: prefixes(s.GetTrustedProxies()),
 		ProxyProtocol: s.GetProxyProtocol(), Thumbprint: s.GetAcmeThumbprint(), Networks: networks,
+		PublicPort: uint16(s.GetPublicPort()), TrustedHeaders: s.GetTrustedHeaders(), Challenges: s.GetChallenges(),
 	}
 }
 

@@ -82,7 +82,7 @@ func (i *instance) read(observe func(*companion.Status)) {
 			return
 		}
 		last := r.Status
-		last.Activity, last.Config, last.Tasks, last.Services = nil, nil, nil, nil
+		last.Activity, last.Config, last.Tasks, last.Services, last.Responses = nil, nil, nil, nil, nil
 		i.last.Store(&last)
 		observe(&r.Status)
 		if r.Reply {

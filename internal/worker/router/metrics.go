@@ -21,10 +21,16 @@ type metrics struct {
 	requests, durations, dropped, inFlight, connections *prometheus.Desc
 	refused, restarts                                   prometheus.Counter
 	// scrapes takes requests for the current load to Run.
-	scrapes chan chan<- load
+	scrapes chan scrape
 
 	mu       sync.Mutex
 	services map[string]*proxy.Activity // totals by service name
+}
+
+// scrape is a request for the current load. responses is as in companion.Request.
+type scrape struct {
+	responses map[string]bool
+	result    chan<- load
 }
 
 // load is the current load of all processes.
@@ -51,7 +57,7 @@ func newMetrics() *metrics {
 		restarts: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "skep_router_restarts_total", Help: "Times that skep-router exited or did not respond.",
 		}),
-		scrapes: make(chan chan<- load), services: map[string]*proxy.Activity{},
+		scrapes: make(chan scrape), services: map[string]*proxy.Activity{},
 	}
 }
 
@@ -99,7 +105,7 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
-	if l, ok := m.currentLoad(); ok {
+	if l, ok := m.currentLoad(nil); ok {
 		if !l.routing {
 			return
 		}
@@ -126,10 +132,10 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func (m *metrics) currentLoad() (load, bool) {
+func (m *metrics) currentLoad(responses map[string]bool) (load, bool) {
 	result, late := make(chan load, 1), time.After(scrapeTimeout)
 	select {
-	case m.scrapes <- result:
+	case m.scrapes <- scrape{responses, result}:
 	case <-late:
 		return load{}, false
 	}

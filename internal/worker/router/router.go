@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -61,7 +62,9 @@ type Router struct {
 	busy      []string
 	changed   chan struct{} // closed and replaced when busy changes
 	awaited   []string
-	woken     chan struct{} // closed and replaced when awaited changes
+	woken     chan struct{}        // closed and replaced when awaited changes
+	failing   map[string]time.Time // when each service last had a response with a status 5xx, by ID
+	failed    chan struct{}        // closed and replaced when failing grows
 }
 
 // queued is an update that waits for Run.
@@ -75,6 +78,7 @@ func New(cfg Config) *Router {
 	r := &Router{
 		cfg: cfg, metrics: newMetrics(), logs: newAccessLogs(filepath.Join(cfg.Dir, "access"), cfg.Log),
 		work: make(chan struct{}, 1), changed: make(chan struct{}), woken: make(chan struct{}),
+		failing: map[string]time.Time{}, failed: make(chan struct{}),
 	}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(r.metrics)
@@ -112,7 +116,7 @@ func (r *Router) Busy() (taskIDs []string, changed <-chan struct{}) {
 	return r.busy, r.changed
 }
 
-// Awaited implements agent.Activator.
+// Awaited implements agent.RouterObserver.
 func (r *Router) Awaited() (serviceIDs []string, changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -175,6 +179,7 @@ func (r *Router) observe(s *companion.Status) {
 	r.refresh()
 	r.metrics.add(&s.Report)
 	for id, a := range s.Activity {
+		r.noteFailures(id, a)
 		r.logs.write(id, a)
 	}
 }

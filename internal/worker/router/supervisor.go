@@ -110,8 +110,8 @@ func (s *supervisor) wait(ctx context.Context, checks bool) {
 			return
 		case <-timer:
 			return
-		case result := <-s.metrics.scrapes:
-			result <- s.load(ctx)
+		case q := <-s.metrics.scrapes:
+			q.result <- s.load(ctx, q.responses)
 		}
 	}
 }
@@ -351,10 +351,10 @@ func (s *supervisor) discard(ctx context.Context, i *instance, cause error) {
 }
 
 // load asks the processes for their current load.
-func (s *supervisor) load(ctx context.Context) load {
+func (s *supervisor) load(ctx context.Context, responses map[string]bool) load {
 	l := load{routing: s.config != nil, inFlight: map[string]int64{}, processes: map[string]*companion.Status{}}
 	for _, i := range s.all() {
-		status, _ := s.call(ctx, i, companion.Request{Tasks: true})
+		status, _ := s.call(ctx, i, companion.Request{Tasks: true, Responses: responses})
 		l.connections += status.Connections
 		l.processes[i.socket] = &status.Status
 		for _, t := range status.Tasks {

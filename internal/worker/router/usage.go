@@ -2,19 +2,66 @@ package router
 
 import (
 	"context"
+	"maps"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
+	"github.com/skep-dev/skep/internal/worker/router/proxy"
 )
+
+// failingFor is how long a service counts as failing after a response with a status 5xx.
+const failingFor = 5 * time.Minute
+
+// Failing implements agent.RouterObserver.
+func (r *Router) Failing() (serviceIDs []string, added <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.failing, func(_ string, at time.Time) bool { return time.Since(at) > failingFor })
+	return slices.Sorted(maps.Keys(r.failing)), r.failed
+}
+
+// noteFailures notes whether a service's activity includes responses with a status 5xx.
+func (r *Router) noteFailures(serviceID string, a *proxy.Activity) {
+	if a.Responses[len(a.Responses)-1] == 0 {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failing[serviceID].IsZero() {
+		close(r.failed)
+		r.failed = make(chan struct{})
+	}
+	r.failing[serviceID] = time.Now()
+}
+
+func responses(status *companion.Status) (list []*skepv1.RouteResponses) {
+	outcomes := func(o proxy.Outcomes) *skepv1.Outcomes {
+		return &skepv1.Outcomes{Count: o.Count, Failures: o.Failures, Age: o.Age.Seconds()}
+	}
+	for _, r := range status.Responses {
+		one := &skepv1.RouteResponses{ServiceId: r.ServiceID, SpecVersion: r.SpecVersion, Route: r.Route, Outcomes: outcomes(r.Outcomes)}
+		for _, u := range r.URLs {
+			one.Urls = append(one.Urls, &skepv1.URLResponses{Path: u.Path, Url: u.URL, Outcomes: outcomes(u.Outcomes), Worked: u.Worked})
+		}
+		list = append(list, one)
+	}
+	return list
+}
 
 // Usage implements load.Router.
 func (r *Router) Usage(_ context.Context, q *skepv1.UsageQuery) []*skepv1.RouterUsage {
-	l, _ := r.metrics.currentLoad()
+	selected := map[string]bool{}
+	for _, id := range q.GetResponseServices() {
+		selected[id] = slices.Contains(q.GetUrlServices(), id)
+	}
+	l, _ := r.metrics.currentLoad(selected)
 	var out []*skepv1.RouterUsage
 	for socket, status := range l.processes {
 		if status.Services != nil { // else the process has failed, or is of an older version
-			out = append(out, &skepv1.RouterUsage{Process: filepath.Base(socket), Services: traffic(status, q)})
+			out = append(out, &skepv1.RouterUsage{Process: filepath.Base(socket), Services: traffic(status, q), Responses: responses(status)})
 		}
 	}
 	return out

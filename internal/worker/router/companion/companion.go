@@ -167,6 +167,7 @@ func (s *server) handle(c call) {
 	if c.Tasks {
 		reply.Tasks, reply.Services = s.proxy.Tasks(), s.proxy.Services()
 	}
+	reply.Responses = s.proxy.Responses(c.Responses)
 	s.send(reply, files...)
 }
 

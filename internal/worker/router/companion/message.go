@@ -15,6 +15,8 @@ type Request struct {
 	// Recover asks for Status.Config and the listening sockets, and Tasks for Status.Tasks and Status.Services.
 	Recover bool `json:",omitempty"`
 	Tasks   bool `json:",omitempty"`
+	// Responses asks for Status.Responses, and is the argument of Proxy.Responses.
+	Responses map[string]bool `json:",omitempty"`
 }
 
 // Status is a message from the router. It is also sent without a request, when there has been activity.
@@ -28,5 +30,6 @@ type Status struct {
 	Config  *proxy.Update     `json:",omitempty"`
 	Tasks   []proxy.TaskStats `json:",omitempty"`
 	// Services is nil unless it was asked for and the router's version supports it.
-	Services map[string]proxy.ServiceStats `json:",omitzero"`
+	Services  map[string]proxy.ServiceStats `json:",omitzero"`
+	Responses []proxy.RouteResponses        `json:",omitempty"`
 }

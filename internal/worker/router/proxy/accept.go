@@ -44,14 +44,14 @@ func (p *Proxy) Accept(l net.Listener) {
 // admitProxied admits a connection under the address in its PROXY header.
 func (p *Proxy) admitProxied(c *conn, t *table, peer netip.Addr, port uint16) {
 	_ = c.SetReadDeadline(time.Now().Add(headerTimeout)) // on a closed connection, the read fails as well
-	source, err := readProxyHeader(c)
+	source, proxiedPort, err := readProxyHeader(c)
 	if err != nil {
 		_ = c.Close()
 		return
 	}
 	_ = c.SetReadDeadline(time.Time{})
 	if source.IsValid() {
-		peer = source
+		peer, c.proxiedPort = source, proxiedPort
 	}
 	p.admit(c, t, peer, port)
 }
@@ -83,7 +83,9 @@ type conn struct {
 	// peer is the remote address, or the source in the PROXY header.
 	peer     netip.Addr
 	peerText string
-	client   *client
+	// proxiedPort is the destination port in the PROXY header, or zero.
+	proxiedPort uint16
+	client      *client
 }
 
 // Close closes the connection and releases its share of the limits.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"time"
@@ -31,14 +32,22 @@ type Update struct {
 // Settings apply to all services.
 type Settings struct {
 	HTTPPort, HTTPSPort uint16
+	// PublicPort is the port at which clients reach HTTPSPort; zero if it is the same.
+	PublicPort uint16 `json:",omitempty"`
 	// TrustedProxies may send forwarding headers. With ProxyProtocol, their connections begin with a PROXY header.
 	TrustedProxies []netip.Prefix `json:",omitempty"`
 	ProxyProtocol  bool           `json:",omitempty"`
-	// Thumbprint identifies the ACME account key; if it is empty, HTTP-01 challenges are not answered.
+	// TrustedHeaders are the forwarding headers that are taken from trusted proxies, in lower case; empty for all.
+	TrustedHeaders []string `json:",omitempty"`
+	// Challenges are the responses to the pending HTTP-01 challenges, by HOST/TOKEN.
+	Challenges map[string]string `json:",omitempty"`
+	// Thumbprint identifies the ACME account key. A leader before 0.20.0 sends it instead of Challenges.
 	Thumbprint string `json:",omitempty"`
 	// Networks are the IDs of the networks that the router is attached to. Tasks in other networks get no requests.
 	Networks []string `json:",omitempty"`
 }
+
+func (s *Settings) publicPort() uint16 { return cmp.Or(s.PublicPort, s.HTTPSPort) }
 
 // Protocol is the protocol between the router and the tasks of a service.
 type Protocol string
@@ -64,6 +73,10 @@ type Service struct {
 	// Authenticate requires the password of one of Users, which maps names to bcrypt hashes.
 	Authenticate bool              `json:",omitempty"`
 	Users        map[string]string `json:",omitempty"`
+	// AllowPaths and UsersPaths limit Allow and Authenticate to some paths, unless they are empty.
+	AllowPaths, UsersPaths []string `json:",omitempty"`
+	// HidePassword removes the passwords of Users from requests. PassPreflight admits CORS preflights without one.
+	HidePassword, PassPreflight bool `json:",omitempty"`
 	// Timeout limits the wait for the headers of a response; zero means no limit.
 	Timeout time.Duration `json:",omitempty"`
 	Tasks   []Task        `json:",omitempty"`
@@ -88,6 +101,8 @@ type Task struct {
 	Port              uint16
 	// Weight sets the task's share of the requests. Zero means 1.
 	Weight uint32 `json:",omitempty"`
+	// SpecVersion groups the responses of tasks.
+	SpecVersion uint64 `json:",omitempty"`
 }
 
 // Certificate is a certificate chain and its private key, in PEM form.

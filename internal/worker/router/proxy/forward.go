@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"io"
@@ -17,28 +18,18 @@ import (
 func (x *exchange) forward(rest string) {
 	pool := x.route.pool
 	defer pool.requests.add(-1)
-	if pool.requests.add(1).InFlight > int64(x.proxy.opts.Limits.ServiceRequests) {
+	if pool.requests.add(1).InFlight-pool.upgraded.Load() > int64(x.proxy.opts.Limits.ServiceRequests) {
 		x.refuse(http.StatusServiceUnavailable, "the service has too many requests in flight")
 		return
 	}
 	upgrade := requestedUpgrade(x.r)
 	out := x.outgoing(rest, upgrade)
 	defer x.upload.finish()
-	var tried []*task
-	var failed error
-	for len(tried) < maxAttempts {
-		t, err := pool.acquire(x.r.Context(), tried)
-		if err != nil {
-			failed = cmp.Or(failed, err)
-			break
-		}
-		if failed = x.attempt(t, out, upgrade != ""); failed == nil {
+	failed := x.readShortBody()
+	if failed == nil {
+		if failed = x.tryTasks(out, upgrade != ""); failed == nil {
 			return
 		}
-		if !x.repeatable(failed) {
-			break
-		}
-		tried = append(tried, t)
 	}
 	if x.status = x.statusOf(failed); x.status == statusClientGone {
 		panic(http.ErrAbortHandler)
@@ -55,15 +46,14 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	}
 	out := *r
 	out.RequestURI, out.Close, out.Body = "", false, nil
-	out.URL = &url.URL{
-		Scheme: "http", Host: x.route.authority, Path: r.URL.Path, RawPath: x.path, RawQuery: r.URL.RawQuery, ForceQuery: r.URL.ForceQuery,
-	}
+	out.URL = &url.URL{Scheme: "http", Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
 	if s.Protocol == HTTPS {
 		out.URL.Scheme = "https"
 	}
 	if s.Strip {
-		out.URL.RawPath = cmp.Or(rest, "/")
-		out.URL.Path = unescape(out.URL.RawPath)
+		setPath(out.URL, cmp.Or(rest, "/"))
+	} else {
+		setPath(out.URL, x.path)
 	}
 	if r.ContentLength != 0 {
 		// Silence is normal in a gRPC stream.
@@ -73,10 +63,19 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	return &out
 }
 
+// readShortBody reads a body that can share a packet with its headers, which the transport otherwise sends ahead. A task
+// whose listen backlog is full resets a connection at its second packet.
+func (x *exchange) readShortBody() (err error) {
+	if r := x.r; r.ContentLength > 0 && r.ContentLength <= maxShortBody && r.Header["Expect"] == nil {
+		x.shortBody, err = io.ReadAll(x.upload)
+	}
+	return err
+}
+
 // attempt sends a request to an acquired task and relays its response. After an error, nothing was sent to the client.
 func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error) {
 	start := time.Now()
-	x.taskName = t.Name
+	x.task = t
 	endless := false
 	defer func() {
 		if err != nil {
@@ -89,7 +88,12 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 	if upgrade {
 		return x.upgrade(t, out)
 	}
-	response, err := t.transport.RoundTrip(out)
+	if x.shortBody != nil {
+		out = new(*out) // the transport may still read the one of an earlier attempt
+		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
+	}
+	response, release, err := x.roundTrip(t, out)
+	defer release()
 	if err != nil {
 		return err
 	}
@@ -103,18 +107,6 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 		t.finish(start, response.StatusCode)
 	}
 	return x.relay(response)
-}
-
-// repeatable reports whether a failed request may be sent to another task.
-func (x *exchange) repeatable(err error) bool {
-	if x.statusOf(err) != http.StatusBadGateway {
-		return false
-	}
-	if x.upload != nil && x.upload.started.Load() {
-		return false
-	}
-	_, unsent := errors.AsType[connectError](err)
-	return unsent || x.upload == nil && (x.r.Method == http.MethodGet || x.r.Method == http.MethodHead)
 }
 
 // statusOf returns the status for a request that got no response.

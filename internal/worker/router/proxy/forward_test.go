@@ -173,6 +173,52 @@ func TestFailedConnections(t *testing.T) {
 	})
 }
 
+func TestUnansweredConnectionsAreTriedAgain(t *testing.T) {
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		only := taskAt("only", 1)
+		r.backends[address(only)] = nil
+		r.route("web", Service{Tasks: []Task{only}}, "shop.test")
+		start := time.Now()
+		wantStatus(t, "a task that never answers", get(c, "https://shop.test/"), http.StatusBadGateway)
+		wantElapsed(t, "giving up", start, progressTimeout+2*time.Second)
+		time.AfterFunc(20*time.Second, func() { r.serveTask(only, echo, nil) })
+		if got := do(c, http.MethodPost, "https://shop.test/", strings.NewReader("order")); got.seen().Body != 5 {
+			t.Errorf("a task that answers after 20 s: %+v", got)
+		}
+	})
+}
+
+func TestResponsesAreRecorded(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		task := r.task("web", 1, func(w http.ResponseWriter, q *http.Request) {
+			w.WriteHeader(map[string]int{"/": 200, "/broken": 500, "/missing": 404}[q.URL.Path])
+		})
+		c := r.client(visitor, 2)
+		for task.SpecVersion = range uint64(maxVersions + 2) {
+			r.route("web", Service{Tasks: []Task{task}}, "shop.test")
+			for _, path := range []string{"/", "/broken", "/missing", "/broken"} {
+				get(c, "https://shop.test"+path)
+			}
+			time.Sleep(time.Second)
+		}
+		list := r.Responses(map[string]bool{"web": true})
+		slices.SortFunc(list, func(a, b RouteResponses) int { return int(a.Age - b.Age) })
+		got := list[0]
+		if len(list) != maxVersions || got.SpecVersion != task.SpecVersion || got.Route != "shop.test" || got.Age != time.Second ||
+			got.Count != 4 || got.Failures != 0b0101 || len(got.URLs) != 2 || got.URLs[0].Worked == got.URLs[1].Worked {
+			t.Errorf("%+v", list)
+		}
+		time.Sleep(outcomeGap)
+		for i := range 2 * maxURLs {
+			get(c, fmt.Sprint("https://shop.test/?", i))
+		}
+		list = r.Responses(map[string]bool{"web": true})
+		if got := slices.MinFunc(list, func(a, b RouteResponses) int { return int(a.Age - b.Age) }); len(got.URLs) != maxURLs || got.Failures != 0 {
+			t.Errorf("%d URLs, %+v", len(got.URLs), got.Outcomes)
+		}
+	})
+}
+
 func TestOnlySafeRequestsAreRepeated(t *testing.T) {
 	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
 		var calls atomic.Int64
@@ -352,10 +398,13 @@ func TestWebsockets(t *testing.T) {
 		if report := r.Report(); len(report.Busy) > 0 || report.Connections != 1 {
 			t.Errorf("with a websocket to a removed task: %+v", report)
 		}
+		if got := r.Services()["chat"]; got.InFlight != 1 || got.RequestSeconds < 24*3600 {
+			t.Errorf("the websocket does not count as load: %+v", got)
+		}
 		must(t, c.Close())
 		synctest.Wait()
-		if open := r.Report().Connections; open != 0 {
-			t.Errorf("%d connections are left", open)
+		if open, load := r.Report().Connections, r.Services()["chat"].InFlight; open != 0 || load != 0 {
+			t.Errorf("%d connections and %d requests are left", open, load)
 		}
 	})
 }

@@ -72,17 +72,33 @@ func forwardedHTTPS(h http.Header) bool {
 	return strings.EqualFold(strings.TrimSpace(first), "https")
 }
 
+// removeForgeable removes the forwarding headers that the client could have written. A proxy passes on those that it does
+// not set itself.
+func (x *exchange) removeForgeable() {
+	h, trusted := x.r.Header, x.table.TrustedHeaders
+	chain := h["X-Forwarded-For"]
+	for name := range h {
+		switch {
+		case !isForwardingHeader(name):
+		case !x.trusted || strings.Contains(name, "_"):
+			delete(h, name)
+		case slices.Contains(trusted, strings.ToLower(name)):
+		case len(trusted) > 0, name == "X-Real-Ip" && chain != nil:
+			delete(h, name)
+		}
+	}
+	if x.trusted && chain != nil && h["X-Forwarded-For"] == nil && x.client.IsValid() {
+		h["X-Forwarded-For"] = []string{x.client.String()}
+	}
+}
+
 // rewriteHeaders turns the request's headers into those for a task.
 func (x *exchange) rewriteHeaders() {
 	h := x.r.Header
 	trailers := hasToken(h["Te"], "trailers")
 	removeHopHeaders(h)
 	delete(h, "Proxy") // CGI would expose it as HTTP_PROXY
-	for name := range h {
-		if isForwardingHeader(name) && (!x.trusted || strings.Contains(name, "_")) {
-			delete(h, name)
-		}
-	}
+	x.removeForgeable()
 	values := make([]string, 0, 8) // one allocation for all values
 	set := func(name, value string) {
 		values = append(values, value)

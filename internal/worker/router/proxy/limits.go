@@ -6,13 +6,17 @@ import "time"
 const (
 	// headerTimeout applies to each of the PROXY header, the TLS handshake and the headers of a request.
 	headerTimeout = 10 * time.Second
-	// progressTimeout is how long a client may stall an upload or a download.
+	// progressTimeout is how long a client may stall an upload or a download, and a task's node may be silent.
 	progressTimeout = time.Minute
 	// idleTimeout closes a client's connection that has no request.
 	idleTimeout = 3 * time.Minute
-	// connectTimeout applies to a connection to a task, and avoidFor is how long a task is avoided after a failed one.
-	connectTimeout = time.Second
-	avoidFor       = 10 * time.Second
+	// connectTimeout applies to the first attempt to connect to a task. It doubles up to maxConnectTimeout for further ones.
+	connectTimeout, maxConnectTimeout = time.Second, 4 * time.Second
+	// avoidFor is how long a task is avoided after a failed connection.
+	avoidFor = 10 * time.Second
+	// A silent connection to a task is probed after keepAliveIdle, and then every checkInterval. The task counts as
+	// unreachable once all its connections have been silent for unreachableAfter.
+	keepAliveIdle, checkInterval, unreachableAfter = 2 * time.Second, time.Second, 4 * time.Second
 	// pooledTimeout closes an unused connection to a task. It is below the keep-alive timeouts of common servers, from 2 s
 	// in Gunicorn: a POST that is sent while the server closes the connection cannot be repeated.
 	pooledTimeout = time.Second
@@ -25,13 +29,15 @@ const (
 // Limits on sizes and counts.
 const (
 	maxHeaderBytes = 64 << 10
+	// maxShortBody is the size up to which a request's body is read before a task is chosen.
+	maxShortBody = 1400
 	// maxStreams is the number of concurrent requests on one HTTP/2 connection.
 	maxStreams = 128
 	// uploadWindow and downloadWindow are what the router buffers for one HTTP/2 stream from a client and from a task. A
 	// client's connection has twice the former, so that one stalled upload does not block its other streams.
 	uploadWindow, downloadWindow = 512 << 10, 256 << 10
 	maxFrameBytes                = 64 << 10
-	// maxAttempts is the number of tasks that one request is tried on.
+	// maxAttempts is the number of tasks that may refuse or drop one request.
 	maxAttempts = 3
 	// maxPooled is the number of unused connections to one task.
 	maxPooled = 256

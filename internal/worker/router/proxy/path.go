@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -28,11 +29,46 @@ func (s *site) match(path string) (found *route, rest string, ok bool) {
 		if loose == nil {
 			loose = looseSegments(path)
 		}
-		if len(loose) >= len(r.loose) && slices.Equal(loose[:len(r.loose)], r.loose) {
+		if hasSegments(loose, r.loose) {
 			return nil, "", false
 		}
 	}
 	return found, rest, true
+}
+
+func hasSegments(path, prefix []string) bool {
+	return len(path) >= len(prefix) && slices.Equal(path[:len(prefix)], prefix)
+}
+
+// originalPath returns the path of a request as the client has sent it. URL.EscapedPath would decode and encode it again
+// if it has a character such as | that should have been escaped, and so turn %2F into a slash.
+func originalPath(u *url.URL) string {
+	if u.RawPath == "" {
+		return u.EscapedPath()
+	}
+	return escapeDelimiters(u.RawPath)
+}
+
+// escapeDelimiters escapes the characters at which a server would end a path or a query that the router has not ended.
+func escapeDelimiters(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, " ", "%20"), "#", "%23")
+}
+
+// setPath makes a URL's request have an escaped path.
+func setPath(u *url.URL, path string) {
+	if !strings.HasPrefix(path, "//") { // an opaque one would be taken for a host
+		u.Opaque = path
+		return
+	}
+	var escaped []byte
+	for _, c := range []byte(path) {
+		if c > '~' || strings.IndexByte("\"<>\\^`{|}", c) >= 0 {
+			escaped = fmt.Appendf(escaped, "%%%02X", c)
+		} else {
+			escaped = append(escaped, c)
+		}
+	}
+	u.Path, u.RawPath = unescape(path), string(escaped)
 }
 
 // cutSegments removes the given decoded segments from the start of an escaped path.

@@ -11,6 +11,7 @@ import (
 
 var (
 	errNoTask      = errors.New("the service has no ready task")
+	errAllTried    = errors.New("all tasks were tried")
 	errTooManyHeld = errors.New("the service has no ready task, and too many requests are waiting for one")
 )
 
@@ -19,6 +20,7 @@ type pool struct {
 	proxy     *Proxy
 	members   atomic.Pointer[members]
 	requests  meter
+	upgraded  atomic.Int64  // the connections among requests
 	weighted  atomic.Uint64 // requests that were distributed by weight
 	held      atomic.Int64
 	passwords *passwords
@@ -38,7 +40,7 @@ type members struct {
 }
 
 func newPool(p *Proxy) *pool {
-	created := &pool{proxy: p, passwords: newPasswords()}
+	created := &pool{proxy: p, passwords: newPasswords(), recorder: recorder{responses: responses{}}}
 	created.members.Store(&members{replaced: make(chan struct{})})
 	return created
 }
@@ -66,7 +68,7 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 			spec := taskSpec{Task: ready, protocol: s.Protocol, timeout: s.Timeout}
 			t := unused[spec]
 			if t == nil {
-				t = newTask(p.proxy, spec)
+				t = newTask(p, spec)
 			}
 			delete(unused, spec)
 			next.tasks, byWeight[weight] = append(next.tasks, t), append(byWeight[weight], t)
@@ -95,7 +97,7 @@ func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
 		}
 		t := p.choose(m, tried)
 		if t == nil {
-			return nil, errNoTask
+			return nil, errAllTried
 		}
 		if t.acquire() { // else it was removed just now
 			return t, nil

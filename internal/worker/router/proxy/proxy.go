@@ -46,7 +46,7 @@ type buffer [32 << 10]byte
 // New returns a Proxy without routes.
 func New(opts Options) *Proxy {
 	if opts.Dial == nil {
-		opts.Dial = taskDialer().DialContext
+		opts.Dial = new(net.Dialer).DialContext
 	}
 	p := &Proxy{
 		opts: opts, clients: newClients(opts.Limits), accepted: newHandoff(), buffers: sync.Pool{New: func() any { return new(buffer) }},

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"strconv"
 	"sync"
 	"time"
@@ -31,10 +30,11 @@ func DurationBounds() [11]time.Duration {
 	return [...]time.Duration{5 * ms, 10 * ms, 25 * ms, 50 * ms, 100 * ms, 250 * ms, 500 * ms, 1000 * ms, 2500 * ms, 5000 * ms, 10000 * ms}
 }
 
-// recorder collects the Activity of a service.
+// recorder collects the Activity and the last responses of a service.
 type recorder struct {
-	mu       sync.Mutex
-	activity *Activity // nil if no request has ended since take
+	mu        sync.Mutex
+	activity  *Activity // nil if no request has ended since take
+	responses responses
 }
 
 func (r *recorder) take() *Activity {
@@ -74,6 +74,9 @@ func (x *exchange) record() {
 	} else {
 		a.Dropped++
 	}
+	if x.task != nil && x.status != statusClientGone {
+		r.responses.add(x, x.start.Add(elapsed))
+	}
 	r.mu.Unlock()
 	if first {
 		x.proxy.notify()
@@ -96,7 +99,11 @@ func (x *exchange) appendEntry(b []byte, elapsed time.Duration) []byte {
 	b = append(strconv.AppendInt(append(b, ' '), x.sent, 10), "B "...)
 	tenths := int64(elapsed / (100 * time.Microsecond))
 	b = append(strconv.AppendInt(b, tenths/10, 10), '.', byte('0'+tenths%10), 'm', 's', ' ')
-	b = appendText(b, cmp.Or(x.taskName, "-"), '!')
+	if x.task != nil {
+		b = appendText(b, x.task.Name, '!')
+	} else {
+		b = append(b, '-')
+	}
 	if x.failure != "" {
 		b = appendText(append(b, ' '), x.failure, ' ')
 	}

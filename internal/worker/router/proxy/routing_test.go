@@ -60,6 +60,19 @@ func TestHTTPPort(t *testing.T) {
 		wantStatus(t, "challenge for an unknown host", get(c, "http://other.test"+challengePath+"abc"), http.StatusNotFound)
 		wantStatus(t, "a forged protocol", get(c, "http://shop.test/", "X-Forwarded-Proto", "https"), http.StatusPermanentRedirect)
 		wantStatus(t, "an odd label", raw(r.connect(visitor, 80), "GET / HTTP/1.1\r\nHost: a;b.any.test\r\n\r\n"), http.StatusBadRequest)
+		r.configure(func(s *Settings) { s.Challenges = map[string]string{"shop.test/pending": "pending.print"} })
+		if got := get(c, "http://shop.test"+challengePath+"pending"); got.Body != "pending.print" {
+			t.Errorf("a pending challenge: %+v", got)
+		}
+		wantStatus(t, "another token", get(c, "http://shop.test"+challengePath+"abc"), http.StatusPermanentRedirect)
+		wantStatus(t, "another host's token", get(c, "http://www.shop.test"+challengePath+"pending"), http.StatusPermanentRedirect)
+		wantStatus(t, "a health check", get(c, "http://192.0.2.1"+healthPath), http.StatusOK)
+		r.configure(func(s *Settings) { s.Networks, s.HTTPSPort, s.PublicPort = nil, 8443, 443 })
+		wantStatus(t, "a health check without a network", get(c, "http://shop.test"+healthPath), http.StatusServiceUnavailable)
+		if got := raw(r.connect(visitor, 80), "GET /a%2Fb|c HTTP/1.1\r\nHost: shop.test\r\n\r\n"); got.Header.Get("Location") != "https://shop.test/a%2Fb|c" {
+			t.Errorf("redirect to a forwarded port: %+v", got)
+		}
+		r.configure(func(s *Settings) { s.PublicPort = 0 })
 		for port, want := range map[uint16]string{443: "https://shop.test//a?b", 8443: "https://shop.test:8443//a?b"} {
 			r.configure(func(s *Settings) { s.HTTPSPort = port })
 			if got := get(c, "http://shop.test:80//a?b"); got.Status != http.StatusPermanentRedirect || got.Header.Get("Location") != want {
@@ -153,6 +166,15 @@ func TestForwardingHeaders(t *testing.T) {
 		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header); diff != "" {
 			t.Errorf("from a trusted proxy: %s", diff)
 		}
+		forged = append(forged, "X-Real-Ip", "192.0.2.1", "X-Forwarded-Port", "1", "Forwarded", "for=192.0.2.1")
+		if got := get(cdn, "http://shop.test/", forged...).seen().Header.Get("X-Real-Ip"); got != "198.51.100.7" {
+			t.Errorf("X-Real-IP is %s", got)
+		}
+		r.configure(func(s *Settings) { s.TrustedHeaders = []string{"x-forwarded-prefix", "x-forwarded-proto"} })
+		want["X-Forwarded-For"], want["X-Forwarded-Host"] = []string{"198.51.100.7, 10.9.0.1"}, []string{"shop.test"}
+		if diff := cmp.Diff(want, get(cdn, "http://shop.test/", forged...).seen().Header); diff != "" {
+			t.Errorf("from a proxy that is trusted with two headers: %s", diff)
+		}
 		for chain, status := range map[string]int{"192.0.2.1, 198.51.100.7": 403, "192.0.2.1, junk": 403, "junk, 192.0.2.1:80": 200} {
 			wantStatus(t, chain, get(cdn, "https://office.test/", "X-Forwarded-For", chain), status)
 		}
@@ -180,6 +202,12 @@ func TestProxyProtocol(t *testing.T) {
 				t.Errorf("%q from %s: client %q, want %q", c.header, c.from, got, c.want)
 			}
 		}
+		for header, want := range map[string]int{
+			"PROXY TCP4 198.51.100.7 10.0.0.1 5000 443\r\n": http.StatusOK, "PROXY TCP4 198.51.100.7 10.0.0.1 5000 80\r\n": http.StatusPermanentRedirect,
+			proxySignature + "\x21\x11\x00\x0c\xc6\x33\x64\x08\x0a\x00\x00\x01\x13\x88\x01\xbb": http.StatusOK,
+		} {
+			wantStatus(t, "without TLS after "+header, raw(r.connect("10.9.0.1", 80), header+request), want)
+		}
 	})
 }
 
@@ -190,7 +218,7 @@ func FuzzReadProxyHeader(f *testing.F) {
 	f.Add(proxySignature + "\x21\x21\x00\x24" + strings.Repeat("\x01", 40))
 	f.Fuzz(func(t *testing.T, input string) {
 		in := strings.NewReader(input)
-		source, err := readProxyHeader(in)
+		source, _, err := readProxyHeader(in)
 		used := len(input) - in.Len()
 		if used > len(proxySignature)+4+maxProxyBlock || source.Zone() != "" || source.Is4In6() {
 			t.Fatalf("read %d bytes, source %s", used, source)
@@ -198,10 +226,10 @@ func FuzzReadProxyHeader(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := readProxyHeader(strings.NewReader(input[:used])); err != nil || again != source {
+		if again, _, err := readProxyHeader(strings.NewReader(input[:used])); err != nil || again != source {
 			t.Fatalf("the header alone gives %s, %v; want %s", again, err, source)
 		}
-		if _, err := readProxyHeader(strings.NewReader(input[:used-1])); err == nil {
+		if _, _, err := readProxyHeader(strings.NewReader(input[:used-1])); err == nil {
 			t.Fatal("it read beyond the header")
 		}
 	})
@@ -242,5 +270,39 @@ func TestBasicAuthentication(t *testing.T) {
 		s.Users = nil
 		r.route("web", s, "shop.test")
 		wantStatus(t, "no users", as("ann:new"), http.StatusUnauthorized)
+	})
+}
+
+func TestGuardsForPaths(t *testing.T) {
+	hash, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost)
+	must(t, err)
+	run(t, func(t *testing.T, r *rig) {
+		r.route("web", Service{
+			Tasks: []Task{r.task("web", 1, echo)}, Strip: true, Allow: ranges("192.0.2.0/24"), AllowPaths: []string{"/internal/"},
+			Authenticate: true, Users: map[string]string{"ann": string(hash)}, UsersPaths: []string{"/admin"}, HidePassword: true, PassPreflight: true,
+		}, "shop.test", "shop.test/app")
+		send := func(line, headers string) result {
+			return raw(r.connectTLS(visitor, "shop.test"), line+" HTTP/1.1\r\nHost: shop.test\r\n"+headers+"\r\n")
+		}
+		for status, paths := range map[int]string{
+			200: "/ /administrator /x/admin /app/x", 403: "/internal /INTERNAL/x", 400: "/x/../admin",
+			401: `/admin /admin/x?y //admin /ADMIN /admin;x /admin%2Fx /%61dmin /admin\x /;/admin /app/admin`,
+		} {
+			for path := range strings.FieldsSeq(paths) {
+				wantStatus(t, path, send("GET "+path, ""), status)
+			}
+		}
+		if got := send("GET /admin#x", "").seen().URI; got != "/admin%23x" {
+			t.Errorf("a path with a fragment arrives as %s", got)
+		}
+		const preflight = "Origin: https://other.test\r\nAccess-Control-Request-Method: PUT\r\n"
+		wantStatus(t, "a preflight", send("OPTIONS /admin", preflight), http.StatusOK)
+		wantStatus(t, "another method", send("GET /admin", preflight), http.StatusUnauthorized)
+		wantStatus(t, "a preflight from outside the allow-list", send("OPTIONS /internal", preflight), http.StatusForbidden)
+		for _, c := range [][3]string{{"/admin", "Basic YW5uOnB3", ""}, {"/", "Basic YW5uOnB3", ""}, {"/", "Bearer x", "Bearer x"}} {
+			if got := send("GET "+c[0], "Authorization: "+c[1]+"\r\n"); got.Status != http.StatusOK || got.seen().Header.Get("Authorization") != c[2] {
+				t.Errorf("%v: %+v", c, got)
+			}
+		}
 	})
 }

@@ -11,6 +11,9 @@ import (
 // statusClientGone is recorded for a request whose client disconnected before the response, as in nginx.
 const statusClientGone = 499
 
+// healthPath is the path of the router's own health check, for any host.
+const healthPath = "/.well-known/skep/health"
+
 // exchange is one request and its response. It belongs to the handler's goroutine.
 type exchange struct {
 	proxy   *Proxy
@@ -27,19 +30,21 @@ type exchange struct {
 	client  netip.Addr
 	route   *route  // nil until one is selected
 	upload  *upload // nil for a request without a body
+	// shortBody is the whole upload, if it was read in advance.
+	shortBody []byte
 
 	// For the access log.
-	status   int
-	sent     int64
-	taskName string
-	failure  string
+	status  int
+	sent    int64
+	task    *task // the last one that was tried, or nil
+	failure string
 }
 
 func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	c, _ := r.Context().Value(connKey{}).(*conn)
 	x := &exchange{proxy: p, table: p.table.Load(), conn: c, w: w, control: http.NewResponseController(w), r: r, start: time.Now()}
 	x.host, x.port = splitHost(r.Host)
-	x.path = r.URL.EscapedPath()
+	x.path = originalPath(r.URL)
 	x.trusted, x.client = contains(x.table.TrustedProxies, c.peer), c.peer
 	if x.trusted {
 		x.client = forwardedClient(r.Header, c.peer, x.table.TrustedProxies)
@@ -51,7 +56,7 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	requests := c.client.requests.Add(1)
 	defer c.client.requests.Add(-1)
 	defer x.record()
-	if rest, ok := x.selectRoute(); ok && x.admit(requests) {
+	if rest, ok := x.selectRoute(); ok && x.admit(requests, rest) {
 		x.forward(rest)
 	}
 }
@@ -59,6 +64,10 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 // selectRoute sets the route and returns the path after its prefix. If ok is false, it has responded.
 func (x *exchange) selectRoute() (rest string, ok bool) {
 	r := x.r
+	if x.path == healthPath {
+		x.reportHealth()
+		return "", false
+	}
 	if r.TLS != nil && !x.table.covers(r.TLS, x.host) {
 		x.refuse(http.StatusMisdirectedRequest, "")
 		return "", false
@@ -82,7 +91,7 @@ func (x *exchange) selectRoute() (rest string, ok bool) {
 	case x.route == nil && s.redirect != nil:
 		x.route = s.redirect
 		x.redirect(s.redirect.Host)
-	case r.TLS == nil && (!x.trusted || !forwardedHTTPS(r.Header)):
+	case !x.secure():
 		x.redirect(x.host)
 	case x.route == nil:
 		x.refuse(http.StatusNotFound, "")
@@ -92,27 +101,34 @@ func (x *exchange) selectRoute() (rest string, ok bool) {
 	return "", false
 }
 
-// admit applies the client's limit and the route's guards. If it returns false, it has responded.
-func (x *exchange) admit(clientRequests int64) bool {
-	s := x.route.service
-	switch {
-	case !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests):
-		x.refuse(http.StatusTooManyRequests, "the client has too many requests in flight")
-		return false
-	case len(s.Allow) > 0 && !contains(s.Allow, x.client):
-		x.refuse(http.StatusForbidden, "the client's address is not allowed")
-		return false
-	default:
-		return !s.Authenticate || x.authenticate()
+// query returns the request's query, as a task gets it.
+func (x *exchange) query() string { return escapeDelimiters(x.r.URL.RawQuery) }
+
+// secure reports whether the client has used HTTPS, to the router or to a trusted proxy.
+func (x *exchange) secure() bool {
+	return x.r.TLS != nil || x.trusted && forwardedHTTPS(x.r.Header) ||
+		x.conn.proxiedPort == 443 || x.conn.proxiedPort == x.table.publicPort()
+}
+
+// reportHealth answers the health check of a load balancer.
+func (x *exchange) reportHealth() {
+	if len(x.table.Networks) == 0 {
+		x.refuse(http.StatusServiceUnavailable, "")
+	} else {
+		x.respond(http.StatusOK, "ok\n")
 	}
 }
 
 // redirect sends the client to the same path and query on a host's HTTPS port.
 func (x *exchange) redirect(host string) {
-	if port := x.table.HTTPSPort; port != 443 {
+	if port := x.table.publicPort(); port != 443 {
 		host += ":" + strconv.Itoa(int(port))
 	}
-	x.w.Header().Set("Location", "https://"+host+x.r.URL.RequestURI())
+	target := x.path
+	if x.r.URL.RawQuery != "" || x.r.URL.ForceQuery {
+		target += "?" + x.query()
+	}
+	x.w.Header().Set("Location", "https://"+host+target)
 	x.refuse(http.StatusPermanentRedirect, "")
 }
 

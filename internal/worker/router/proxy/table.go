@@ -38,6 +38,10 @@ type route struct {
 	pool    *pool
 	// segments is the decoded path, and loose its form for looseSegments.
 	segments, loose []string
+	// allowPaths and usersPaths are those of the service, in that form too.
+	allowPaths, usersPaths [][]string
+	// address is the host with the path.
+	address string
 	// authority keys the pooled connections of a task. It holds the TLS server name and the route's port.
 	authority string
 }
@@ -73,9 +77,11 @@ func newTable(c *Config, pools map[string]*pool, previous *table) *table {
 }
 
 func (t *table) addService(s *Service, p *pool) {
+	allowPaths, usersPaths := loosePaths(s.AllowPaths), loosePaths(s.UsersPaths)
 	for i, spec := range s.Routes {
 		r := &route{
 			Route: spec, service: s, pool: p, segments: decodedSegments(spec.Path), loose: looseSegments(spec.Path),
+			allowPaths: allowPaths, usersPaths: usersPaths, address: spec.Host + spec.Path,
 			authority: net.JoinHostPort(strings.TrimPrefix(spec.Host, "*."), strconv.Itoa(int(spec.Port))),
 		}
 		at := t.addSite(spec.Host)
@@ -87,6 +93,13 @@ func (t *table) addService(s *Service, p *pool) {
 			}
 		}
 	}
+}
+
+func loosePaths(paths []string) (list [][]string) {
+	for _, path := range paths {
+		list = append(list, looseSegments(path))
+	}
+	return list
 }
 
 func (t *table) addSite(host string) *site {

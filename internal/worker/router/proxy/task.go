@@ -7,12 +7,10 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // taskSpec is everything that a task's connections depend on.
@@ -30,6 +28,7 @@ type task struct {
 
 	proxy      *Proxy
 	transport  *http.Transport
+	link       *link
 	removed    atomic.Bool
 	avoidUntil atomic.Pointer[time.Time] // nil unless a connection failed
 
@@ -47,14 +46,18 @@ type TaskStats struct {
 	Elapsed time.Duration
 }
 
-func newTask(p *Proxy, spec taskSpec) *task {
-	t := &task{taskSpec: spec, proxy: p}
+func newTask(p *pool, spec taskSpec) *task {
+	t := &task{taskSpec: spec, proxy: p.proxy}
+	t.link = &link{conns: map[*taskConn]struct{}{}, waiting: map[*context.CancelCauseFunc]struct{}{}, failOver: func() bool {
+		t.avoid()
+		return slices.ContainsFunc(p.members.Load().tasks, func(other *task) bool { return !other.avoided() })
+	}}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(spec.protocol != H2C)
 	protocols.SetHTTP2(spec.protocol == HTTPS)
 	protocols.SetUnencryptedHTTP2(spec.protocol == H2C)
 	dial := func(ctx context.Context, _, authority string) (net.Conn, error) {
-		return t.dial(ctx, authority, "h2", "http/1.1")
+		return t.dial(ctx, authority, true)
 	}
 	t.transport = &http.Transport{
 		Protocols: protocols, DialContext: dial, DialTLSContext: dial, DisableCompression: true,
@@ -65,31 +68,27 @@ func newTask(p *Proxy, spec taskSpec) *task {
 	return t
 }
 
-// taskDialer returns a dialer whose connections fail within about a minute if the task's node disappears.
-func taskDialer() *net.Dialer {
-	return &net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
-		return c.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(progressTimeout.Milliseconds())) // best effort
-		})
-	}}
-}
-
 // connectError is a failure to connect to a task, which has therefore received nothing of the request.
 type connectError struct{ error }
 
-// dial connects to the task for a route's authority. alpn lists the protocols to offer if the task uses TLS.
-func (t *task) dial(ctx context.Context, authority string, alpn ...string) (net.Conn, error) {
+// dial connects to the task for a route's authority. A connection that is not pooled is for an upgrade, and so for HTTP/1.1.
+func (t *task) dial(ctx context.Context, authority string, pooled bool) (net.Conn, error) {
 	name, portText, _ := net.SplitHostPort(authority) // made by addService
 	port, _ := strconv.ParseUint(portText, 10, 16)
-	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	timeout, _ := ctx.Value(connectKey{}).(time.Duration)
+	connecting, cancel := context.WithTimeout(ctx, cmp.Or(timeout, connectTimeout))
 	defer cancel()
 	c, err := t.proxy.opts.Dial(connecting, "tcp", netip.AddrPortFrom(t.Addr, cmp.Or(uint16(port), t.Port)).String())
+	alpn := []string{"http/1.1"}
+	if err == nil && pooled {
+		c, alpn = t.link.add(c), []string{"h2", "http/1.1"}
+	}
 	if err == nil && t.protocol == HTTPS {
 		c, err = handshake(ctx, c, name, alpn)
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			t.avoidUntil.Store(new(time.Now().Add(avoidFor)))
+			t.avoid()
 		}
 		return nil, connectError{err}
 	}
@@ -109,6 +108,8 @@ func handshake(ctx context.Context, c net.Conn, serverName string, alpn []string
 	}
 	return secure, nil
 }
+
+func (t *task) avoid() { t.avoidUntil.Store(new(time.Now().Add(avoidFor))) }
 
 func (t *task) avoided() bool {
 	until := t.avoidUntil.Load()

@@ -62,8 +62,12 @@ func (t *table) covers(state *tls.ConnectionState, host string) bool {
 // challengeResponse returns the response to an HTTP-01 challenge; ok is false for any other request.
 func (t *table) challengeResponse(r *http.Request, host string) (response string, ok bool) {
 	token, ok := strings.CutPrefix(r.URL.Path, challengePath)
-	if !ok || t.Thumbprint == "" || t.sites[host] == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !ok || t.sites[host] == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return "", false
+	}
+	if len(t.Challenges) > 0 || t.Thumbprint == "" {
+		response, ok = t.Challenges[host+"/"+token]
+		return response, ok
 	}
 	// The token is echoed, so it must not be able to hold markup.
 	const base64URL = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"

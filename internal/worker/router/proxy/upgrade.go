@@ -35,10 +35,11 @@ func requestedUpgrade(r *http.Request) string {
 // upgrade sends an upgrade request on a connection of its own. If the task agrees, it joins the two connections and
 // returns at once, so that the memory of the request is freed and the task does not count as busy.
 func (x *exchange) upgrade(t *task, out *http.Request) error {
-	backend, err := t.dial(x.r.Context(), x.route.authority, "http/1.1")
+	backend, err := t.dial(out.Context(), x.route.authority, false)
 	if err != nil {
 		return err
 	}
+	respellWebSocket(out.Header)
 	joined := false
 	stop := context.AfterFunc(x.r.Context(), func() { _ = backend.Close() })
 	defer func() {
@@ -64,14 +65,25 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 	removeHopHeaders(response.Header)
 	var head bytes.Buffer
 	head.WriteString("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n")
+	respellWebSocket(response.Header)
 	_ = response.Header.Write(&head) // a Buffer does not fail
 	head.WriteString("\r\n")
 	head.Write(buffered(fromBackend))
 	x.status, joined = http.StatusSwitchingProtocols, true
-	tunnel := &tunnel{proxy: x.proxy}
+	tunnel := newTunnel(x.route.pool)
 	go tunnel.copy(client, backend, head.Bytes())
 	go tunnel.copy(backend, client, buffered(fromClient.Reader))
 	return nil
+}
+
+// respellWebSocket restores the spelling of RFC 6455, which net/http changes and some programs depend on.
+func respellWebSocket(h http.Header) {
+	for _, name := range [...]string{"Accept", "Extensions", "Key", "Protocol", "Version"} {
+		if values := h["Sec-Websocket-"+name]; values != nil {
+			delete(h, "Sec-Websocket-"+name)
+			h["Sec-WebSocket-"+name] = values
+		}
+	}
 }
 
 // exchangeHeaders writes a request without a body and reads the headers of the response, skipping informational ones.
@@ -104,9 +116,17 @@ func buffered(r *bufio.Reader) []byte {
 
 // tunnel is an upgraded connection. Only TCP keep-alives limit its silence.
 type tunnel struct {
-	proxy *Proxy
+	pool  *pool
+	ended atomic.Bool
 	// halfClosed is set when one direction has ended. The other then has to make progress.
 	halfClosed atomic.Bool
+}
+
+// newTunnel returns a tunnel that counts as a request in flight to a service until it ends.
+func newTunnel(p *pool) *tunnel {
+	p.upgraded.Add(1)
+	p.requests.add(1)
+	return &tunnel{pool: p}
 }
 
 // copy writes first and then relays one direction. It closes both connections if it fails or is the second to end.
@@ -122,7 +142,10 @@ func (t *tunnel) copy(to, from net.Conn, first []byte) {
 		_ = to.SetReadDeadline(time.Now().Add(progressTimeout))
 		return
 	}
-	_, _ = to.Close(), from.Close()
+	if _, _ = to.Close(), from.Close(); !t.ended.Swap(true) {
+		t.pool.requests.add(-1)
+		t.pool.upgraded.Add(-1)
+	}
 }
 
 // relay copies until an error. Most websockets are idle, so it holds a large buffer only while reads fill the small one.
@@ -131,11 +154,11 @@ func (t *tunnel) relay(to, from net.Conn) error {
 	for {
 		n, err := t.step(to, from, small)
 		if err == nil && n == len(small) {
-			large, _ := t.proxy.buffers.Get().(*buffer)
+			large, _ := t.pool.proxy.buffers.Get().(*buffer)
 			for err == nil && n >= len(small) {
 				n, err = t.step(to, from, large[:])
 			}
-			t.proxy.buffers.Put(large)
+			t.pool.proxy.buffers.Put(large)
 		}
 		if err != nil {
 			return err

@@ -1,0 +1,45 @@
+package proxy
+
+import (
+	"net/http"
+	"slices"
+)
+
+// admit applies the client's limit and the route's guards. rest is the path after the route's prefix. If it returns
+// false, it has responded.
+func (x *exchange) admit(clientRequests int64, rest string) bool {
+	s := x.route.service
+	switch {
+	case !x.trusted && clientRequests > int64(x.proxy.opts.Limits.ClientRequests):
+		x.refuse(http.StatusTooManyRequests, "the client has too many requests in flight")
+		return false
+	case len(s.Allow) > 0 && !contains(s.Allow, x.client) && x.below(x.route.allowPaths, rest):
+		x.refuse(http.StatusForbidden, "the client's address is not allowed")
+		return false
+	case !s.Authenticate:
+		return true
+	case x.below(x.route.usersPaths, rest) && (!s.PassPreflight || !isPreflight(x.r)) && !x.authenticate():
+		return false
+	}
+	// Browsers also send a password to the paths beside the one that asked for it.
+	if user, _, _ := x.r.BasicAuth(); s.HidePassword && s.Users[user] != "" {
+		delete(x.r.Header, "Authorization")
+	}
+	return true
+}
+
+// below reports whether a guard that is limited to some paths applies. It does if any server could read the client's
+// path, or the one that the task gets, as one of them.
+func (x *exchange) below(paths [][]string, rest string) bool {
+	matches := func(path string) bool {
+		loose := looseSegments(path)
+		return slices.ContainsFunc(paths, func(prefix []string) bool { return hasSegments(loose, prefix) })
+	}
+	return len(paths) == 0 || matches(x.path) || x.route.service.Strip && matches(rest)
+}
+
+// isPreflight reports whether a request is a CORS preflight, which browsers send without credentials.
+func isPreflight(r *http.Request) bool {
+	return r.Method == http.MethodOptions && r.ContentLength == 0 && r.Header.Get("Origin") != "" &&
+		r.Header.Get("Access-Control-Request-Method") != ""
+}

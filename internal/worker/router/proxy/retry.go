@@ -1,0 +1,85 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// This file decides which tasks a request is tried on.
+
+// connectKey is the context key of a timeout that replaces connectTimeout.
+type connectKey struct{}
+
+// tryTasks sends a request to tasks until one responds, and relays the response. The tasks that do not answer a connection
+// attempt are tried in rounds, with a growing timeout: a packet may be lost, or their listen backlog may be full.
+func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
+	var failed, silent []*task
+	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
+	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
+		t, err := x.route.pool.acquire(x.r.Context(), slices.Concat(failed, silent))
+		if errors.Is(err, errAllTried) && len(silent) > 0 {
+			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
+			out = out.WithContext(context.WithValue(x.r.Context(), connectKey{}, timeout))
+			continue
+		}
+		if err != nil {
+			return cmp.Or(failure, err)
+		}
+		switch failure = x.attempt(t, out, upgrade); {
+		case failure == nil || !x.repeatable(failure):
+			return failure
+		case !unanswered(failure):
+			failed = append(failed, t)
+		case !silentSince.IsZero() && time.Since(silentSince) >= limit:
+			return failure
+		default:
+			silent, silentSince = append(silent, t), cmp.Or(silentSince, time.Now())
+		}
+	}
+	return failure
+}
+
+// unanswered reports whether a task has neither accepted nor refused a request.
+func unanswered(err error) bool {
+	unsent, _ := errors.AsType[connectError](err)
+	cause, ok := errors.AsType[net.Error](unsent.error)
+	return ok && cause.Timeout() || errors.Is(err, errUnreachable)
+}
+
+// safe reports whether a request may be repeated although a task may have received it.
+func (x *exchange) safe() bool {
+	return x.upload == nil && (x.r.Method == http.MethodGet || x.r.Method == http.MethodHead)
+}
+
+// repeatable reports whether a failed request may be sent again.
+func (x *exchange) repeatable(err error) bool {
+	if x.statusOf(err) != http.StatusBadGateway || x.upload != nil && x.upload.started.Load() && x.shortBody == nil {
+		return false
+	}
+	_, unsent := errors.AsType[connectError](err)
+	return unsent || x.safe()
+}
+
+// roundTrip sends a request to a task. A safe one fails with errUnreachable if the task's node stops responding before the
+// response begins, and another task can take it. The caller must call release when it has read the response.
+func (x *exchange) roundTrip(t *task, out *http.Request) (_ *http.Response, release func(), _ error) {
+	if !x.safe() {
+		response, err := t.transport.RoundTrip(out)
+		return response, func() {}, err
+	}
+	ctx, cancel := context.WithCancelCause(out.Context())
+	t.link.await(&cancel)
+	response, err := t.transport.RoundTrip(out.WithContext(ctx))
+	if t.link.done(&cancel); errors.Is(context.Cause(ctx), errUnreachable) {
+		if err == nil {
+			_ = response.Body.Close()
+		}
+		response, err = nil, errUnreachable
+	}
+	return response, func() { cancel(nil) }, err
+}
