@@ -181,13 +181,14 @@ func (r *managerRole) register(m *member) {
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
-	status.Autoscaler = scaler
+	responses := usage.Responses()
+	status.Autoscaler, status.Responses = scaler, responses
 	mover, backups := r.newVolumeControllers(m, tunnels)
 	status.Volumes = r.volumeDialer(tunnels)
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,
 		KeysApplied: dispatch.KeysApplied, Clock: m.cfg.Clock, Level: m.cfg.Level,
-		Traffic: usage.Traffic,
+		Traffic: usage.Traffic, Responses: responses.Of,
 	})
 	for _, s := range []*grpc.Server{r.server, r.local.Server} {
 		api.RegisterRaftServer(s, r.replica.RaftServer())
@@ -221,7 +222,7 @@ func (r *managerRole) register(m *member) {
 		leader.RunTerm, dispatch.Run, authority.Run, broker.Run, tunnels.Run, images.Run, status.Run, https.Run,
 		usage.Run, scaler.Run, jobs.Run, r.notifier.Run, tags.Run, stackrollback.Controller{State: r.replica, Log: r.log}.Run,
 		volumectl.Controller{State: r.replica, Tunnel: r.reach, Log: r.log}.Run,
-		mover.Run, backups.Run, r.events.Run,
+		responses.Run, mover.Run, backups.Run, r.events.Run,
 	}
 	if m.cfg.server != nil {
 		r.lead = append(r.lead, func(ctx context.Context) error { return m.cfg.server.RunDeployments(ctx, r.replica) })

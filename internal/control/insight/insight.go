@@ -27,6 +27,8 @@ type Server struct {
 	RoundTrip func() time.Duration
 	// Autoscaler may be nil. Set it before the first call.
 	Autoscaler Autoscaler
+	// Responses may be nil. Set it before the first call.
+	Responses Responses
 	// Volumes reaches the volumes of nodes; it may be nil. Set it before the first call.
 	Volumes volumecall.Dialer
 
@@ -41,6 +43,14 @@ type Autoscaler interface {
 	Awaited(nodeID string, serviceIDs []string)
 	// Statuses describes the last decisions, by service ID.
 	Statuses(now time.Time) map[string]*skepv1.ScaleStatus
+}
+
+// Responses is what the leader's reader of responses takes from the reports of nodes, and adds to the observations.
+type Responses interface {
+	// Report records the services for which a node's router has recently responded with a status 5xx.
+	Report(nodeID string, serviceIDs []string)
+	// Failing returns the routes that mostly fail.
+	Failing() []*skepv1.FailingRoute
 }
 
 // New returns an Insight.

@@ -50,7 +50,10 @@ func (i *Server) Report(ctx context.Context, req *skepv1.NodeReport) (*skepv1.Re
 	if i.Autoscaler != nil {
 		i.Autoscaler.Awaited(nodeID, req.GetAwaitedServices())
 	}
-	req.AwaitedServices = nil
+	if i.Responses != nil {
+		i.Responses.Report(nodeID, req.GetFailingServices())
+	}
+	req.AwaitedServices, req.FailingServices = nil, nil
 	i.locked(func() { i.observer.Report(nodeID, req, i.now()) })
 	return new(skepv1.ReportResponse), nil
 }
@@ -65,6 +68,9 @@ func (i *Server) observations() *skepv1.Observations {
 	i.locked(func() { observed = i.observer.Observations(i.now()) })
 	if i.Autoscaler != nil {
 		observed.Scaling = i.Autoscaler.Statuses(i.now())
+	}
+	if i.Responses != nil {
+		observed.FailingRoutes = i.Responses.Failing()
 	}
 	if i.RoundTrip != nil {
 		observed.ManagerRoundTripMs = uint32(i.RoundTrip().Milliseconds())

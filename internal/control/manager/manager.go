@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -64,21 +65,24 @@ type Config struct {
 	// Traffic returns how many requests the routers have completed to a task, and how many of them failed with 5xx. The
 	// counts grow every few seconds while the task's service has canaries, and start at zero in each term. It may be nil.
 	Traffic func(taskID string) (requests, failures uint64)
+	// Responses returns the recent responses of a service's routes, if any had a status 5xx. It may be nil.
+	Responses func(serviceID string) []*skepv1.RouteResponses
 }
 
 // Manager runs terms of leadership, one at a time.
 type Manager struct {
-	state   replica.State
-	members Membership
-	self    string
-	level   model.Level
-	boot    *Bootstrap
-	log     *slog.Logger
-	metrics *metrics
-	random  io.Reader
-	clock   func() time.Time
-	taken   func(ctx context.Context, version uint64) error // may be nil
-	traffic func(taskID string) (requests, failures uint64)
+	state     replica.State
+	members   Membership
+	self      string
+	level     model.Level
+	boot      *Bootstrap
+	log       *slog.Logger
+	metrics   *metrics
+	random    io.Reader
+	clock     func() time.Time
+	taken     func(ctx context.Context, version uint64) error // may be nil
+	traffic   func(taskID string) (requests, failures uint64)
+	responses func(serviceID string) []*skepv1.RouteResponses // may be nil
 }
 
 // New returns a Manager and registers its metrics.
@@ -99,8 +103,8 @@ func New(c Config) *Manager {
 		c.Traffic = func(string) (uint64, uint64) { return 0, 0 }
 	}
 	return &Manager{
-		traffic: c.Traffic,
-		state:   c.State, members: c.Membership, self: c.NodeID, level: c.Level, boot: c.Bootstrap,
+		traffic: c.Traffic, responses: c.Responses,
+		state: c.State, members: c.Membership, self: c.NodeID, level: c.Level, boot: c.Bootstrap,
 		log: c.Log, metrics: newMetrics(c.Registerer, c.State), random: c.Random, clock: c.Clock, taken: c.KeysApplied,
 	}
 }

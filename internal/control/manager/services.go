@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -348,6 +349,9 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Traffic = func(taskID string) (t orch.Traffic) {
 				t.Requests, t.Errors = c.traffic(taskID)
 				return t
+			}
+			if c.responses != nil && routes.OnErrors(routes.Settings().Get(s), service) == routes.FailOnErrors {
+				v.Responses = func() []*skepv1.RouteResponses { return c.responses(id) }
 			}
 		}
 		v.Most = limits.MaxTasks(s, service)

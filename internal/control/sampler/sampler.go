@@ -1,4 +1,4 @@
-// Package sampler measures the CPU use and the router traffic of services, for autoscaling and for judging canaries.
+// Package sampler measures the CPU use and the router traffic of services, for autoscaling, rollouts and status.
 //
 // It runs on the leader, and asks nodes only while a service needs it. The goroutine of Run owns the last readings;
 // the other methods are safe for concurrent use. Nothing is stored, so a new leader counts from zero. Package
@@ -55,7 +55,7 @@ type Sampler struct {
 func New(cfg Config) *Sampler {
 	s := &Sampler{cfg: cfg, rounds: make(chan Round, 1), traffic: map[string]counts{}}
 	s.queries = prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "skep_manager_usage_queries_total", Help: "Queries to nodes for the load of autoscaled services and canaries.",
+		Name: "skep_manager_usage_queries_total", Help: "Queries to nodes for the load or the responses of services.",
 	}, []string{"result"})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(s.queries)

@@ -40,7 +40,12 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 	describe := func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
 	}
+	var account []*skepv1.Problem
+	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() && routes.Settings().Get(e.State).GetEnabled() {
+		account = Type{"certificate-account", Soon, OfSwarm}.Plain("the ACME account has not been changed: " + why)
+	}
 	return slices.Concat(
+		account,
 		missing.Problems(Type{"certificate-missing", Outage, OfServices}, describe),
 		renewal.Problems(Type{"certificate-renewal-failed", Soon, OfServices}, describe),
 		flawed.Problems(Type{"certificate-setup", Impaired, OfServices}, describe),

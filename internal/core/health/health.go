@@ -116,7 +116,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := &evaluation{Input: in, now: now}
 	s := e.service(v)
-	return slices.Concat(s.notes(), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
+	return slices.Concat(s.notes(), e.failingNotes(v, ""), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
 		transferNotes(in.State, s.GetName()), backupNotes(in.State, v, now), e.clusterVolumeNotes(v))
 }
 

@@ -78,14 +78,15 @@ func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRou
 		return &skepv1.ExplainRouteResponse{Notes: whyNoRoute(settings, sites, host, path)}
 	}
 	resp, claims := new(skepv1.ExplainRouteResponse), routes.ClaimsOf(in.State, sites)
+	var failing []string
 	if r == nil {
 		if !slices.Contains(site.Redirects, host) {
 			host = routes.WildcardFor(host)
 		}
 		resp.Route = e.redirectInfo(site, host, claims)
 	} else {
-		resp.Route = e.routeInfo(site, r, claims)
-		resp.Notes = slices.Concat(faultTexts(settings, site), e.backendNotes(site, resp.GetRoute()))
+		resp.Route, failing = e.routeInfo(site, r, claims), e.failingNotes(site.Service, routes.Address(r))
+		resp.Notes = slices.Concat(faultTexts(settings, site), failing, e.backendNotes(site, resp.GetRoute()))
 	}
 	e.explainRouters(resp, settings, site)
 	resp.Notes = append(resp.Notes, resp.GetRoute().GetCertificate().GetNotes()...)
@@ -94,7 +95,7 @@ func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRou
 	}
 	c := resp.GetRoute().GetCertificate()
 	resp.Working = resp.GetServingNodes() > 0 && c.GetNotAfter() != nil && c.GetState() != certs.Expired && c.GetState() != certs.Unusable &&
-		(r == nil || resp.GetRoute().GetReady() > 0 && (site.Users == "" || site.Passwords != nil))
+		len(failing) == 0 && (r == nil || resp.GetRoute().GetReady() > 0 && (site.Users == "" || site.Passwords != nil))
 	return resp
 }
 
@@ -171,6 +172,14 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 	}
 }
 
+// forPaths names the paths to which a guard is limited, if it is.
+func forPaths(preposition string, paths []string) string {
+	if len(paths) == 0 {
+		return ""
+	}
+	return preposition + strings.Join(paths, ", ")
+}
+
 // settingNotes describes the guards of a route and the path from the router to the tasks.
 func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 	var notes, allowed []string
@@ -178,10 +187,11 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 		allowed = append(allowed, p.String())
 	}
 	if len(allowed) > 0 {
-		notes = append(notes, "only clients from "+strings.Join(allowed, ", ")+" are admitted; others get 403")
+		notes = append(notes, "only clients from "+strings.Join(allowed, ", ")+" are admitted"+forPaths(" to ", site.AllowPaths)+"; others get 403")
 	}
 	if site.Passwords != nil {
-		notes = append(notes, fmt.Sprintf("clients need a password: secret %s lists %s", site.Users, count(len(site.Passwords), "user")))
+		notes = append(notes, fmt.Sprintf("clients need a password%s: secret %s lists %s",
+			forPaths(" for ", site.UsersPaths), site.Users, count(len(site.Passwords), "user")))
 	}
 	if site.Strip && r.GetPath() != "" {
 		notes = append(notes, "tasks get requests without the prefix "+r.GetPath())

@@ -20,7 +20,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 	if settings == nil {
 		return nil
 	}
-	var refused, empty, deaf Groups
+	var refused, empty, deaf, failing Groups
 	sites, commands := routes.Sites(e.State), map[string]string{}
 	for _, site := range sites {
 		name, changed := site.Name(), timeOf(site.Service.GetMeta().GetUpdatedAt())
@@ -36,6 +36,9 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && e.lasted(since, Grace) {
 			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
 		}
+		for _, f := range e.failingRoutes(site.Service) {
+			failing.Add(e.failingText(f), name, timeOf(f.GetSince()))
+		}
 		for t, f := range e.taskFaults() {
 			since := timeOf(f.GetSince())
 			if t.GetServiceId() == v.GetId() && f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING && e.lasted(since, Grace) {
@@ -50,7 +53,33 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		refused.Problems(Type{"route-not-served", Outage, OfServices}, describe),
 		empty.Problems(Type{"route-without-task", Outage, OfServices}, describe),
 		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
+		failing.Problems(Type{"route-failing", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
+			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep logs --https " + names[0]}
+		}),
 		e.routerProblems(settings, sites))
+}
+
+// failingRoutes returns the routes of a service whose responses are mostly 5xx, unless the service opts out.
+func (e *evaluation) failingRoutes(service *api.Service) []*skepv1.FailingRoute {
+	return slices.DeleteFunc(slices.Clone(e.Observed.GetFailingRoutes()), func(f *skepv1.FailingRoute) bool {
+		return f.GetServiceId() != service.GetId() || routes.OnErrors(routes.Settings().Get(e.State), service) == routes.IgnoreErrors
+	})
+}
+
+func (e *evaluation) failingText(f *skepv1.FailingRoute) string {
+	host, _, _ := strings.Cut(f.GetRoute(), "/")
+	url := routeURL(routes.Settings().Get(e.State), &skepv1.Route{Host: host, Path: f.GetRoute()[len(host):]})
+	return fmt.Sprintf("%s mostly fails: %d of its last %d responses had a status 5xx", url, f.GetFailures(), f.GetResponses())
+}
+
+// failingNotes describes the routes of a service that mostly fail, or only the one with an address if that is not "".
+func (e *evaluation) failingNotes(service *api.Service, address string) (notes []string) {
+	for _, f := range e.failingRoutes(service) {
+		if address == "" || f.GetRoute() == address {
+			notes = append(notes, e.failingText(f)+"; `skep logs --https "+model.NameOf(service)+"` lists them")
+		}
+	}
+	return notes
 }
 
 // faultTexts returns why the routers do not serve a site as its labels ask.
@@ -74,7 +103,7 @@ func noTaskText(v *service) string {
 
 // routeURL returns the URL at which clients reach a route.
 func routeURL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
-	if port := settings.GetHttpsPort(); port != 443 {
+	if port := cmp.Or(settings.GetPublicPort(), settings.GetHttpsPort()); port != 443 {
 		return fmt.Sprintf("https://%s:%d%s", r.GetHost(), port, r.GetPath())
 	}
 	return "https://" + routes.Address(r)

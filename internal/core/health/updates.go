@@ -43,7 +43,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 	}
 	switch {
 	case r.GetPaused():
-		u.code, u.text = "update-paused", "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, rollout.Message(r))
+		u.code, u.text = "update-paused", "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
 		if !rollout.PausedByFailure(r) {
 			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
 		}

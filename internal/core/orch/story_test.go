@@ -116,6 +116,8 @@ func (s *story) run(words []string) {
 			s.traffic = map[string]Traffic{}
 		}
 		s.traffic[args[0]] = Traffic{Requests: s.number(args[1]), Errors: s.number(args[2])}
+	case "responses":
+		s.respond(args[0], uint32(s.number(args[1])), uint32(s.number(args[2])))
 	case "promote":
 		s.command(rollout.Promote)
 		s.logEvent("service updating: %s", rollout.Message(s.rollout()))
@@ -141,6 +143,21 @@ func (s *story) run(words []string) {
 		s.Fatalf("line %d: unknown command %s", s.line, words[0])
 	}
 	s.wait(0)
+}
+
+// respond records the last responses of one URL for the spec versions of the tasks with an image.
+func (s *story) respond(img string, count, failures uint32) {
+	if s.responses == nil {
+		s.responses = map[uint64]*skepv1.RouteResponses{}
+	}
+	o := &skepv1.Outcomes{Count: count, Failures: 1<<failures - 1}
+	for _, t := range s.tasks {
+		if version := t.GetSpecVersion().GetIndex(); image(t) == img {
+			s.responses[version] = &skepv1.RouteResponses{
+				SpecVersion: version, Route: "web.test", Outcomes: o, Urls: []*skepv1.URLResponses{{Outcomes: o, Worked: failures < count}},
+			}
+		}
+	}
 }
 
 // editTask changes the task with a name.

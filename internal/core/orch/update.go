@@ -24,7 +24,7 @@ func (w *work) update(slots []*slot) (rolledBack bool) {
 	if !w.paused() {
 		dirty = w.begin(slots)
 	}
-	if rollout.Replacing(w.rollout) && w.judge(slots, len(dirty)) {
+	if rollout.Replacing(w.rollout) && (w.judge(slots, len(dirty)) || w.judgeRoutes(slots)) {
 		return true
 	}
 	if w.paused() {

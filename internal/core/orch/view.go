@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -45,6 +46,8 @@ type View struct {
 	Occupied func(nodeID string) bool
 	// Traffic returns what the routers have counted for a task. It is nil if the service has no routes.
 	Traffic func(taskID string) Traffic
+	// Responses returns the recent responses of the service's routes. It is nil unless they can fail a rollout.
+	Responses func() []*skepv1.RouteResponses
 	// Clock is the timestamp for new records; zero means the time passed to the decider.
 	Clock time.Time
 	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.
@@ -84,6 +87,7 @@ func Decide(v View, now time.Time) model.Plan {
 	}
 	w := newWork(v, now)
 	w.loadRollouts()
+	w.admitStarted()
 	switch {
 	case v.Service == nil:
 		w.removeAll()

@@ -37,13 +37,14 @@ type world struct {
 	seen       map[string]Seen
 	nodeSince  map[string]time.Time
 	drainSince map[string]time.Time
-	commands   []*api.Task          // one-off commands
-	occupied   bool                 // other services have tasks on the nodes
-	traffic    map[string]Traffic   // of each task, by image; nil without routes
-	since      map[string]time.Time // of what a task's agent is at
-	base       time.Duration        // by which the present leader's clock was ahead when it began
-	ahead      time.Duration        // by which the leader's clock is
-	version    uint64               // of the last write
+	commands   []*api.Task                       // one-off commands
+	occupied   bool                              // other services have tasks on the nodes
+	traffic    map[string]Traffic                // of each task, by image; nil without routes
+	responses  map[uint64]*skepv1.RouteResponses // by spec version; nil unless they can fail a rollout
+	since      map[string]time.Time              // of what a task's agent is at
+	base       time.Duration                     // by which the present leader's clock was ahead when it began
+	ahead      time.Duration                     // by which the leader's clock is
+	version    uint64                            // of the last write
 	ids        int
 	names      map[string]string // of tasks, by id: slot or node, and a number
 	count      map[string]int    // of the tasks that each place has had
@@ -161,6 +162,9 @@ func (w *world) view() View {
 	}
 	if w.traffic != nil {
 		v.Traffic = func(id string) Traffic { return w.traffic[image(w.task(id))] }
+	}
+	if w.responses != nil {
+		v.Responses = func() []*skepv1.RouteResponses { return slices.Collect(maps.Values(w.responses)) }
 	}
 	if w.most != nil {
 		v.Headroom = w.turn

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // Parts of the messages in Docker's update status. Scripts match them, and so do leaders of earlier versions.
@@ -53,6 +54,11 @@ func InProgress(service *api.Service) bool {
 	return state != api.UpdateStatus_UNKNOWN && state != api.UpdateStatus_COMPLETED && state != api.UpdateStatus_ROLLBACK_COMPLETED
 }
 
+// ShowsUpdate reports whether the current rollout of a service is Active and no rollback. It reads it as InProgress does.
+func ShowsUpdate(service *api.Service) bool {
+	return service.GetUpdateStatus().GetState() == api.UpdateStatus_UPDATING
+}
+
 // ShowsRollback is RolledBack for the current rollout of a service, and reads it as InProgress does.
 func ShowsRollback(service *api.Service) bool {
 	return service.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED
@@ -76,7 +82,7 @@ func Message(r *skepv1.Rollout) string {
 	case PausedByFailure(r):
 		return Noun(r) + " paused " + Reason(r.GetCause())
 	case r.GetPaused():
-		return Noun(r) + pausedBy + r.GetPausedBy()
+		return Noun(r) + pausedBy + model.CallerName(r.GetPausedBy())
 	case Details(r) == "":
 		return Activity(r)
 	default:

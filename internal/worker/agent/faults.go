@@ -129,9 +129,10 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}
-		var woken <-chan struct{}
-		if router, ok := a.cfg.Router.(Activator); ok {
+		var woken, failed <-chan struct{}
+		if router, ok := a.cfg.Router.(RouterObserver); ok {
 			report.AwaitedServices, woken = router.Awaited()
+			report.FailingServices, failed = router.Failing()
 		}
 		if !proto.Equal(report, sent) {
 			stamped := proto.CloneOf(report)
@@ -154,6 +155,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 			return ctx.Err()
 		case <-tick.C:
 		case <-woken:
+		case <-failed:
 		case <-a.worker.anonymous.added:
 		}
 	}

@@ -25,11 +25,14 @@ type Router interface {
 	Fault() error
 }
 
-// Activator is implemented by a Router that holds requests for services that are scaled to zero.
-type Activator interface {
+// RouterObserver is implemented by a Router whose requests the leader acts on.
+type RouterObserver interface {
 	// Awaited returns the sorted IDs of the on-demand services whose requests are held, and a channel that is closed when
 	// the list changes.
 	Awaited() (serviceIDs []string, changed <-chan struct{})
+	// Failing returns the sorted IDs of the services that have recently had a response with a status 5xx, and a channel
+	// that is closed when one is added.
+	Failing() (serviceIDs []string, added <-chan struct{})
 }
 
 // drainWait is the longest a stopping task keeps running while routers have requests in flight to it.

@@ -27,7 +27,7 @@ func UsageServer(cpu CPUSource, router Router) tunnel.Handler {
 			return err
 		}
 		answer := new(skepv1.UsageAnswer)
-		if router != nil && len(q.GetRoutedServices()) > 0 {
+		if router != nil && len(q.GetRoutedServices())+len(q.GetResponseServices()) > 0 {
 			answer.Routers = router.Usage(ctx, q)
 		}
 		if cpu != nil && len(q.GetCpuServices()) > 0 {

@@ -66,7 +66,8 @@ type quorum struct {
 func (q quorum) canLose() int { return max(0, q.Reachable-q.Needed) }
 
 func statusCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var check bool
+	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, services and problems",
 		Long: `Show the state of the whole swarm on one screen: this node, the managers and how many failures they
@@ -80,8 +81,12 @@ than 50 services, those with problems are shown first; skep ls shows all. On a w
 shows only that node.
 
 With --json, the field health is healthy, changing, degraded or down, and unknown on a worker that
-has no problem itself.`,
+has no problem itself.
+
+The exit code is 0 whenever the daemon answers. With --check, it is 1 if there is a problem; notes do
+not count.`,
 		Example: `  skep status
+  skep status --check >/dev/null || echo "the swarm has a problem"
   skep --json status | jq .problems`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -92,11 +97,18 @@ has no problem itself.`,
 			s.tidyProblems()
 			s.Health = s.health()
 			if a.JSON {
-				return a.PrintJSON(s)
+				err = a.PrintJSON(s)
+			} else {
+				err = printStatus(a, s)
 			}
-			return printStatus(a, s)
+			if err == nil && check && (len(s.Problems) > 0 || s.Health == health.Down) {
+				return cmdutil.ExitError{Code: 1}
+			}
+			return err
 		},
 	}
+	c.Flags().BoolVar(&check, "check", false, "exit with 1 if there is a problem")
+	return c
 }
 
 // findAdvice follows the error of a manager without a leader.
@@ -284,7 +296,7 @@ func origin(p *skepv1.Problem) (lines string) {
 		return lines
 	}
 	lines += fmt.Sprintf("\nlikely cause: revision %d of %s%s, %s: %s", c.GetRevision(), c.GetService(),
-		cmdutil.Prefixed(" by ", planfmt.Caller(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
+		cmdutil.Prefixed(" by ", model.CallerName(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
 	if c.GetRollbackTo() != 0 {
 		lines += fmt.Sprintf("\nto undo it, run `skep rollback %s %d`", c.GetService(), c.GetRollbackTo())
 	}

@@ -1,0 +1,118 @@
+package https
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
+)
+
+const failingStack = `
+services:
+  web:
+    image: IMAGE
+    command: [site]
+    environment: {BROKEN: "$BROKEN"}
+    deploy:
+      update_config: {failure_action: $ACTION, monitor: 8s}
+      rollback_config: {monitor: 1s}
+      labels: {skep.https: shop.test $LABELS}
+`
+
+// TestFailingRoute releases a version that responds with 500, while a client sends requests through one router.
+func TestFailingRoute(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 3, 1)
+	s.LoadImages(t)
+	w := wiki{Project: s.NewProject(t, "shop", ""), lan: s.NewExternalHost(t), roots: s.EnableHTTPS(t, "m1")}
+	write := func(broken, action, labels string) {
+		w.Write(t, "compose.yaml", strings.NewReplacer("IMAGE", testimage.V1, "$BROKEN", broken, "$ACTION", action, "$LABELS", labels).Replace(failingStack))
+	}
+	fails := func(command string, want ...string) {
+		t.Helper()
+		out, err := w.Skep(t, "", strings.Fields(command)...)
+		if err == nil || slices.ContainsFunc(want, func(text string) bool { return !strings.Contains(out, text) }) {
+			t.Fatalf("skep %s: %v, want a failure with %q\n%s", command, err, want, out)
+		}
+	}
+	w.Must(t, "", "https grant shop.test --stack shop")
+	write("", "rollback", "")
+	w.Must(t, "", harness.DeployAndWait)
+	w.want(t, "w1", "https://shop.test/", "200")
+	defer w.visit(t, "https://shop.test/")()
+	w.Must(t, "", "status --check")
+
+	t.Log("an automatic rollback")
+	write("1", "rollback", "")
+	fails(harness.DeployAndWait, "rolled back", "the route shop.test fails on the new tasks")
+	w.want(t, "w1", "https://shop.test/", "200")
+	w.WantProblem(t, "m1", time.Minute)
+
+	t.Log("a pause, while the leader and the router's daemon restart")
+	w.label(t, "shop_web", "--env-add", "BROKEN=2", "--update-failure-action", "pause")
+	leader, err := s.Leader(t, "m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range []string{leader, "w1"} {
+		s.Dev(t, "kill", node)
+		s.Dev(t, "start", node)
+	}
+	w.WantProblem(t, "m1", 2*time.Minute, "shop_web", "is paused", "fails on the new tasks")
+	w.WantProblem(t, "m1", time.Minute, "shop_web", "https://shop.test mostly fails")
+	w.Must(t, "", "status", "mostly fails")
+	w.Must(t, "", "explain shop_web", "mostly fails")
+	fails("status --check", "mostly fails")
+	fails("explain https://shop.test", "mostly fails")
+	for stack, sees := range map[string]bool{"shop": true, "blog": false} {
+		if out := w.statusOfViewer(t, stack); strings.Contains(out, "shop.test") != sees {
+			t.Errorf("a viewer of the stack %s reads:\n%s", stack, out)
+		}
+	}
+
+	t.Log("a service that opts out")
+	write("", "rollback", "")
+	w.Must(t, "", harness.DeployAndWait)
+	w.WantProblem(t, "m1", time.Minute)
+	write("3", "rollback", ", skep.https.on-errors: report")
+	w.Must(t, "", harness.DeployAndWait)
+	w.WantProblem(t, "m1", time.Minute, "https://shop.test mostly fails")
+	w.label(t, "shop_web", "--label-add", "skep.https.on-errors=ignore")
+	w.WantProblem(t, "m1", time.Minute)
+}
+
+// visit requests a URL at w1 ten times a second, until the returned function is called.
+func (w wiki) visit(t *testing.T, url string) (stop func()) {
+	t.Helper()
+	addr := w.Node(t, "w1").Addr
+	client := &http.Client{Transport: harness.RouterTransport(w.lan.NetNS, w.roots, func() string { return addr })}
+	ctx, cancel := context.WithCancel(t.Context())
+	var group sync.WaitGroup
+	group.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			q, _ := http.NewRequestWithContext(ctx, http.MethodHead, url, nil)
+			if response, err := client.Do(q); err == nil {
+				response.Body.Close()
+			}
+		}
+	})
+	return func() { cancel(); group.Wait(); client.CloseIdleConnections() }
+}
+
+// statusOfViewer returns what skep status prints for a user who may see one stack.
+func (w wiki) statusOfViewer(t *testing.T, stack string) string {
+	t.Helper()
+	dir := t.TempDir()
+	file := filepath.Join(dir, "context")
+	w.Must(t, "", "user add "+stack+"-viewer --role viewer --stack "+stack+" -o "+file)
+	harness.Run(t, "docker", "--config", dir, "context", "import", "viewer", file)
+	return harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", w.Name, "w1", "--", "env", "-u", "DOCKER_HOST",
+		"NO_PROXY=*", "DOCKER_CONFIG="+dir, "DOCKER_CONTEXT=viewer", harness.SkepBinary(t), "status")
+}

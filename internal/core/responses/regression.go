@@ -1,0 +1,101 @@
+package responses
+
+import (
+	"maps"
+	"math"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// Regression returns a route that worked on the old tasks of a service and mostly fails on the new ones, or nil. Its
+// counts are those of the new tasks, for the paths that worked.
+//
+// Each path has one vote, however often it is requested, so that no client decides by repeating a request.
+func Regression(before, after []*skepv1.RouteResponses) *skepv1.FailingRoute {
+	old := newBaseline(before)
+	for _, route := range byRoute(after) {
+		var paths, responses tally
+		var evidence uint32
+		for _, p := range old.compare(route) {
+			if paths, responses = paths.plus(p.urls.vote()), responses.plus(p.responses); p.urls.fails() {
+				evidence += p.evidence
+			}
+		}
+		if paths.fails() && evidence >= enough {
+			return &skepv1.FailingRoute{
+				ServiceId: route[0].GetServiceId(), Route: route[0].GetRoute(), Responses: responses.all, Failures: responses.failed,
+			}
+		}
+	}
+	return nil
+}
+
+// baseline says what worked on the old tasks, by the hashes of URLs and paths.
+type baseline struct {
+	urls  map[uint64]bool
+	paths map[uint64]tally // of their URLs
+}
+
+func newBaseline(list []*skepv1.RouteResponses) baseline {
+	latest, worked := map[uint64]*skepv1.URLResponses{}, map[uint64]bool{}
+	for _, r := range list {
+		for _, u := range r.GetUrls() {
+			if known := latest[u.GetUrl()]; known == nil || u.GetOutcomes().GetAge() < known.GetOutcomes().GetAge() {
+				latest[u.GetUrl()] = u
+			}
+			worked[u.GetUrl()] = worked[u.GetUrl()] || u.GetWorked()
+		}
+	}
+	lastFailed := func(u *skepv1.URLResponses) bool { return u.GetOutcomes().GetFailures()&1 != 0 }
+	// A URL that has stopped working shows an outage, so the successes before it prove nothing.
+	outage := math.Inf(1)
+	for url, u := range latest {
+		if worked[url] && lastFailed(u) {
+			outage = min(outage, u.GetOutcomes().GetAge())
+		}
+	}
+	b := baseline{map[uint64]bool{}, map[uint64]tally{}}
+	for url, u := range latest {
+		vote := tallyOf(u.GetOutcomes()).vote()
+		if lastFailed(u) || u.GetOutcomes().GetAge() > outage {
+			vote.failed = 1
+		}
+		b.urls[url], b.paths[u.GetPath()] = !vote.fails(), b.paths[u.GetPath()].plus(vote)
+	}
+	return b
+}
+
+// comparison is how a path that worked does on the new tasks.
+type comparison struct {
+	urls, responses tally
+	// evidence is the number of failures that count towards enough.
+	evidence uint32
+}
+
+// compare returns the comparisons for a route, by path. A path is judged by the URLs that worked. Only if the new tasks
+// have had none of them, it is judged by those with other queries, of which each counts once.
+func (b baseline) compare(route []*skepv1.RouteResponses) map[uint64]comparison {
+	type key struct{ path, url uint64 }
+	urls := map[key]tally{}
+	for _, r := range route {
+		for _, u := range r.GetUrls() {
+			if k := (key{u.GetPath(), u.GetUrl()}); u.GetOutcomes().GetAge() <= together {
+				urls[k] = urls[k].plus(tallyOf(u.GetOutcomes()))
+			}
+		}
+	}
+	same, other := map[uint64]comparison{}, map[uint64]comparison{}
+	add := func(c comparison, t tally, evidence uint32) comparison {
+		return comparison{c.urls.plus(t.vote()), c.responses.plus(t), c.evidence + evidence}
+	}
+	for k, t := range urls {
+		switch worked, known := b.urls[k.url]; {
+		case worked:
+			same[k.path] = add(same[k.path], t, t.failed)
+		case !known && 2*b.paths[k.path].failed < b.paths[k.path].all:
+			other[k.path] = add(other[k.path], t, t.vote().failed)
+		}
+	}
+	maps.Copy(other, same)
+	return other
+}
