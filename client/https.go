@@ -21,6 +21,11 @@ func (c *Client) RenewCertificates(ctx context.Context, req *skepv1.RenewCertifi
 	return call[skepv1.RenewCertificatesResponse](ctx, c, post("/https/renew", nil, req))
 }
 
+// RenewAccount gives the ACME account a new key, or replaces the account.
+func (c *Client) RenewAccount(ctx context.Context, req *skepv1.RenewAccountRequest) (*skepv1.RenewAccountResponse, error) {
+	return call[skepv1.RenewAccountResponse](ctx, c, post("/https/account", nil, req))
+}
+
 // LocalRoot returns the root certificate of the local authority for .localhost, .test and .internal.
 func (c *Client) LocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
 	return call[skepv1.GetLocalRootResponse](ctx, c, get("/https/root", nil))

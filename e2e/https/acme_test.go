@@ -66,6 +66,16 @@ func TestCertificates(t *testing.T) {
 	}
 	p.wantOrders(t, 1, 1)
 
+	t.Log("the account gets a new key, and is then replaced")
+	if rolled, replaced := p.skep(t, "https", "rotate-account"), p.skep(t, "https", "rotate-account", "--replace"); rolled == replaced ||
+		!strings.Contains(rolled, "with a new key") || !strings.Contains(replaced, "with a new key") {
+		t.Errorf("the commands print %q and %q", rolled, replaced)
+	}
+	if p.mu.Lock(); p.accepted["rollover-account-key"] != 1 || p.accepted["my-account"] != 1 {
+		t.Errorf("Pebble has accepted %v, want a rollover and a deactivation", p.accepted)
+	}
+	p.mu.Unlock()
+
 	t.Log("port 80 is closed")
 	harness.Run(t, "nsenter", "--net="+p.lan.NetNS, "nft",
 		"add table ip closed; add chain ip closed out { type filter hook output priority 0; }; add rule ip closed out tcp dport 80 reject")

@@ -2,8 +2,6 @@ package certificates
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,13 +9,10 @@ import (
 	"time"
 
 	"github.com/mholt/acmez/v3/acme"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
-	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -104,6 +99,11 @@ func (a *authority) connect(ctx context.Context) error {
 		hint := ""
 		if problem, _ := errors.AsType[acme.Problem](err); problem.Type == acme.ProblemTypeExternalAccountRequired {
 			hint = "; pass its credentials to `skep https enable --eab`"
+		} else if a.settings.GetEabKeyId() != "" && rejectsAccount(err) {
+			hint = "; if the external account can be used only once, pass another to `skep https enable --eab`"
+		}
+		if a.keys.GetChange() == skepv1.HTTPSKeys_CHANGE_ROLLOVER {
+			return fmt.Errorf("cannot change the account's key at %s: %s%s", a.settings.GetDirectory(), describe(err), hint)
 		}
 		return fmt.Errorf("cannot register an account at %s: %s%s", a.settings.GetDirectory(), describe(err), hint)
 	}
@@ -126,70 +126,4 @@ func (a *authority) readClock(ctx context.Context) error {
 		return errors.New("it answers with HTTP " + resp.Status)
 	}
 	return nil
-}
-
-// register creates the account, or finds the one that its key already has.
-func (a *authority) register(ctx context.Context) error {
-	stored := certs.Account().Get(a.controller.cfg.State.View())
-	email := a.settings.GetEmail()
-	if stored.GetUrl() != "" && stored.GetDirectory() == a.settings.GetDirectory() && stored.GetEmail() == email {
-		return nil
-	}
-	account, err := a.account("")
-	if err != nil {
-		return err
-	}
-	thumbprint, err := account.Thumbprint()
-	if err != nil {
-		return err
-	}
-	var contact []string
-	if email != "" {
-		contact = []string{"mailto:" + email}
-	}
-	account.TermsOfServiceAgreed, account.Contact = true, contact
-	if id := a.settings.GetEabKeyId(); id != "" {
-		eab := acme.EAB{KeyID: id, MACKey: base64.RawURLEncoding.EncodeToString(a.keys.GetEabKey())}
-		if err := account.SetExternalAccountBinding(ctx, a.client, eab); err != nil {
-			return err
-		}
-	}
-	if account, err = a.client.NewAccount(ctx, account); err != nil {
-		return err
-	}
-	if account.Location == "" {
-		return errors.New("the response has no Location header")
-	}
-	if stored.GetUrl() == account.Location && email != "" { // an existing account keeps its contact
-		update := acme.Account{PrivateKey: account.PrivateKey, Location: account.Location, Contact: contact}
-		if _, err := a.client.UpdateAccount(ctx, update); err != nil {
-			return err
-		}
-	}
-	a.store(ctx, func(s *skepv1.ACMEAccount) {
-		s.Url, s.Email, s.Thumbprint, s.Error = account.Location, email, thumbprint, ""
-	})
-	a.controller.cfg.Log.Info("ACME account registered", slog.String("account", account.Location))
-	return nil
-}
-
-// account returns the swarm's account with a URL, for requests.
-func (a *authority) account(url string) (acme.Account, error) {
-	key, err := pki.ParseKey(a.keys.GetAccountKey())
-	return acme.Account{PrivateKey: key, Location: url}, err
-}
-
-// store changes the account's record, unless ctx ends first.
-func (a *authority) store(ctx context.Context, change func(*skepv1.ACMEAccount)) {
-	_, _ = a.controller.update(ctx, func(tx *store.Tx) error { // fails only when ctx has ended
-		before := certs.Account().Get(tx.Snapshot())
-		account := proto.CloneOf(before)
-		if before.GetDirectory() != a.settings.GetDirectory() {
-			account = &skepv1.ACMEAccount{Directory: a.settings.GetDirectory(), Orders: before.GetOrders()}
-		}
-		if change(account); proto.Equal(before, account) {
-			return nil
-		}
-		return certs.Account().Put(tx, rand.Reader, account)
-	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 )
 
 // Config is what a Controller works with. State, Services, AwaitRouters and Log must be set.
@@ -44,6 +45,9 @@ type Services interface {
 // Controller keeps a valid certificate for every routed host.
 type Controller struct {
 	cfg Config
+	// records serializes the changes of one DNS record, which a domain and its wildcard share. Some providers replace all
+	// its values at once.
+	records keyed.Locks
 }
 
 // New returns a Controller, which does nothing until Run is called.
@@ -128,7 +132,7 @@ func (t *term) reconcile(ctx context.Context, s *store.Snapshot) {
 		t.stop()
 		t.settings, t.keys = https.GetAcme(), keys
 	}
-	want, needsACME := map[string]routes.Claim{}, false
+	want, needsACME := map[string]routes.Claim{}, len(t.keys.GetNextAccountKey()) > 0
 	for r := range s.Below(model.HTTPSCertificateKind) {
 		name := certs.HostOf(r)
 		want[name] = routes.Claim{Host: name} // unused, unless it is claimed below
@@ -176,7 +180,8 @@ func (t *term) notify(e model.Event) {
 			t.authority.wake()
 		}
 	case model.HTTPSAccountKind:
-		if t.authority == nil || certs.Account().Decode(old).GetUrl() == certs.Account().Decode(updated).GetUrl() {
+		was, is := certs.Account().Decode(old), certs.Account().Decode(updated)
+		if t.authority == nil || was.GetUrl() == is.GetUrl() && (was.GetError() == "" || is.GetError() != "") {
 			return
 		}
 		t.authority.wake()

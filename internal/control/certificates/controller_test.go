@@ -271,7 +271,7 @@ func TestAuthorityChanges(t *testing.T) {
 		w.pass(10 * time.Second)
 		w.wantCount(shop, 1, 1)
 
-		w.ca.set(func() { w.ca.account++ }) // it has lost the account
+		w.ca.set(func() { w.ca.accounts[0].key = "" }) // it has lost the account
 		w.renew(shop)
 		w.pass(5 * time.Minute)
 		w.wantCount(shop, 2, 2)
@@ -482,6 +482,18 @@ func TestDNSJob(t *testing.T) {
 		w.pass(time.Second)
 		if w.wantCount("*.example.com", 2, 1); w.state.View().Len(model.Services) != 2 {
 			w.t.Error("a copy of the job is left")
+		}
+	})
+}
+
+func TestJobsOfOneRecordTakeTurns(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.update(func(tx *store.Tx) error { return tx.Create(fixture.Service("hook", "hook")) })
+		w.enable(&skepv1.EnableHTTPSRequest{DnsJob: new("hook")})
+		w.point("example.com", "10.0.0.1") // which no authority reaches
+		w.route("web", "*.example.com", "example.com", "*.example.org")
+		if w.pass(time.Minute); w.state.View().Len(model.Services) != 4 {
+			w.t.Errorf("%d jobs run at once for two records", w.state.View().Len(model.Services)-2)
 		}
 	})
 }

@@ -31,7 +31,7 @@ const (
 )
 
 // fakeAuthority is an ACME server in memory. It fails the test if a client exceeds a limit of Let's Encrypt, or ignores
-// Retry-After. It does not verify signatures; the end-to-end tests with Pebble do.
+// Retry-After. It answers for accounts as Boulder does.
 type fakeAuthority struct {
 	t   *testing.T
 	key *ecdsa.PrivateKey
@@ -52,11 +52,21 @@ type fakeAuthority struct {
 	// intercept is called before and after each request. If it returns true, the connection breaks.
 	intercept func() bool
 
-	account  int
+	// accounts are by the last part of their URL. singleUse makes it accept each external account only once.
+	accounts  []*fakeAccount
+	singleUse bool
+	// verifies makes it check signatures, which is slow.
+	verifies bool
 	requests int
 	warned   map[string]bool
 	orders   []*fakeOrder
 	failed   map[string][]time.Time
+}
+
+// fakeAccount has a key in the form of a JWK. A lost one has none.
+type fakeAccount struct {
+	key, external string
+	deactivated   bool
 }
 
 type fakeOrder struct {
@@ -99,12 +109,11 @@ func (f *fakeAuthority) count(host string) (orders, issued int) {
 }
 
 func (f *fakeAuthority) RoundTrip(req *http.Request) (*http.Response, error) {
-	var jws struct{ Protected, Payload string }
+	var jws signed
 	if req.Body != nil {
 		_ = json.NewDecoder(req.Body).Decode(&jws)
 	}
-	protected, _ := base64.RawURLEncoding.DecodeString(jws.Protected)
-	payload, _ := base64.RawURLEncoding.DecodeString(jws.Payload)
+	payload := decode(jws.Payload)
 	f.Lock()
 	if f.hangs != "" && strings.Contains(string(payload), f.hangs) {
 		f.Unlock()
@@ -119,12 +128,13 @@ func (f *fakeAuthority) RoundTrip(req *http.Request) (*http.Response, error) {
 	w.Header().Set("Date", trueTime().UTC().Format(http.TimeFormat))
 	w.Header().Set("Replay-Nonce", "nonce")
 	w.Header().Set("Content-Type", "application/json")
-	var signer struct{ KID string }
-	_ = json.Unmarshal(protected, &signer)
-	base := "https://" + req.URL.Host
-	var body any = acme.Problem{Status: http.StatusBadRequest, Type: acme.ProblemTypeAccountDoesNotExist, Detail: "no such account"}
-	if signer.KID == "" || signer.KID == fmt.Sprint(base, "/account/", f.account) {
-		body = f.serve(w.Header(), base, strings.Split(req.URL.Path+"//", "/")[1:], payload)
+	base, path := "https://"+req.URL.Host, strings.Split(req.URL.Path+"//", "/")[1:]
+	var body any
+	if req.Method == http.MethodPost {
+		body = f.serveAccount(w.Header(), base, path[0], jws)
+	}
+	if body == nil {
+		body = f.serve(w.Header(), base, path, payload)
 	}
 	if p, ok := body.(acme.Problem); ok {
 		w.Header().Set("Content-Type", "application/problem+json")
@@ -147,7 +157,7 @@ func (f *fakeAuthority) serve(header http.Header, base string, path []string, pa
 	switch path[0] {
 	case "directory":
 		d := acme.Directory{
-			NewNonce: base + "/nonce", NewAccount: base + "/account", NewOrder: base + "/new",
+			NewNonce: base + "/nonce", NewAccount: base + "/register", KeyChange: base + "/key", NewOrder: base + "/new",
 			Meta: &acme.DirectoryMeta{CAAIdentities: []string{"ca.example"}},
 		}
 		if f.ari {
@@ -156,9 +166,6 @@ func (f *fakeAuthority) serve(header http.Header, base string, path []string, pa
 		return d
 	case "nonce":
 		return nil
-	case "account":
-		header.Set("Location", fmt.Sprint(base, "/account/", f.account))
-		return acme.Account{Status: acme.StatusValid}
 	case "ari":
 		return f.window(header, path[1])
 	case "new":

@@ -31,15 +31,15 @@ func (h *host) continueOrder(ctx context.Context, v certs.View) error {
 	if err == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	f := classify(err)
+	f, doubted := classify(err), rejectsAccount(err)
 	if demand.refusal != nil {
 		f.RetryAfter = demand.wait
 	}
 	h.log.Warn("certificate order failed", slog.String("error", certs.Printable(f.Text)))
 	_, err = h.edit(ctx, func(current certs.View) {
 		current.Failed(f, h.now())
-		if f.Type == "accountDoesNotExist" && current.Account.GetUrl() == v.Account.GetUrl() {
-			current.Account.Url = ""
+		if doubted && current.Account.GetUrl() == v.Account.GetUrl() {
+			current.Account.Url = "" // registering again finds out
 		}
 	})
 	return err
@@ -185,14 +185,18 @@ func (h *host) prepare(ctx context.Context, offered []acme.Challenge) (acme.Chal
 	}
 	challenge := offered[slices.Index(types, usable[i])]
 	var chain, key []byte
-	if challenge.Type == certs.TLSALPN01 {
+	token := ""
+	switch challenge.Type {
+	case certs.HTTP01:
+		token = challenge.Token
+	case certs.TLSALPN01:
 		var err error
 		if chain, key, err = certs.ALPNResponse(rand.Reader, h.claim.Host, challenge.KeyAuthorization, h.now()); err != nil {
 			return challenge, err
 		}
 	}
 	index, err := h.editOrder(ctx, func(_ certs.View, o *skepv1.HostCertificate_Order) {
-		o.Challenge, o.AlpnChain, o.AlpnKey = challenge.Type, chain, key
+		o.Challenge, o.Token, o.AlpnChain, o.AlpnKey = challenge.Type, token, chain, key
 	})
 	if err != nil {
 		return challenge, err

@@ -114,6 +114,11 @@ func (h *host) removeTXT(ctx context.Context, txt *skepv1.HostCertificate_TXT) e
 }
 
 func (h *host) changeTXT(ctx context.Context, action string, txt *skepv1.HostCertificate_TXT) error {
+	unlock, err := h.controller.records.Lock(ctx, txt.GetName())
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	switch {
 	case h.settings.GetDnsJob() != "":
 		return h.runJob(ctx, action, txt)

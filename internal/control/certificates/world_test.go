@@ -63,7 +63,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 			Engine: &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}},
 		}
 		w := &world{t: t, state: fixture.NewState(t, fixture.Cluster(), node, fixture.Overlay("net", "net")), ca: newFakeAuthority(t), zone: map[string][]dns.RR{}}
-		fixture.RaiseLevel(t, w.state, model.LevelHTTPS)
+		fixture.RaiseLevel(t, w.state, model.LevelNewest)
 		w.admin, w.ca.validate, w.stop = httpsadmin.New(w.state, rand.Reader), w.validate, func() {}
 		// Package acme caches directories by URL.
 		w.enable(&skepv1.EnableHTTPSRequest{Directory: new("https://" + rand.Text() + ".example/directory"), Resolver: new("192.0.2.53")})
@@ -131,7 +131,7 @@ func (w *world) remove(name string) {
 // served returns the certificate that routers have under a name, or nil, and the account's thumbprint.
 func (w *world) served(name string) (*x509.Certificate, string) {
 	s := w.state.View()
-	list, thumbprint := certs.Served(s, routes.Claims(s))
+	list, thumbprint := certs.Served(s, routes.Claims(s)), certs.Account().Get(s).GetThumbprint()
 	for _, c := range list {
 		if c.GetName() == name {
 			pair, err := tls.X509KeyPair(c.GetChain(), c.GetKey())
@@ -142,6 +142,12 @@ func (w *world) served(name string) (*x509.Certificate, string) {
 		}
 	}
 	return nil, thumbprint
+}
+
+// responses returns what routers answer to HTTP-01 challenges.
+func (w *world) responses() map[string]string {
+	responses, _ := certs.HTTPResponses(w.state.View(), routes.Claims(w.state.View()))
+	return responses
 }
 
 // valid returns the certificate of a host, and fails the test unless clients accept it.
@@ -264,7 +270,7 @@ func (w *world) validate(host, challenge, token string) string {
 		return "NXDOMAIN"
 	case addresses[0].A.String() != nodeAddress || slices.Contains(w.closed, challenge):
 		return addresses[0].A.String() + ": Timeout\nduring connect"
-	case thumbprint == "" || challenge == certs.TLSALPN01 && (alpn == nil || !strings.Contains(string(alpn.Raw), string(digest[:]))):
+	case challenge == certs.HTTP01 && w.responses()[host+"/"+token] != token+"."+thumbprint || challenge == certs.TLSALPN01 && (alpn == nil || !strings.Contains(string(alpn.Raw), string(digest[:]))):
 		w.t.Errorf("%s was validated by %s before routers had the response", host, challenge)
 	}
 	return ""

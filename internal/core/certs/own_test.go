@@ -77,7 +77,7 @@ func TestCheckOwn(t *testing.T) {
 	}
 
 	secret := &api.Secret{Spec: &api.SecretSpec{Data: windows}}
-	served, _ := Served(store.Empty(), []routes.Claim{
+	served := Served(store.Empty(), []routes.Claim{
 		{Host: "example.com", Own: "tls", Secret: secret}, {Host: "example.org", Own: "tls", Secret: secret}, {Host: "example.net", Own: "gone"},
 	})
 	if len(served) != 1 || !bytes.Equal(served[0].GetChain(), slices.Concat(leaf, root)) {

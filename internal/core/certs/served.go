@@ -11,12 +11,9 @@ import (
 const alpnPrefix = "acme-tls/1:"
 
 // Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
-// challenges, and the thumbprint of the ACME account key. The result depends only on resources and on the claims: an
-// expired certificate is served until it is replaced.
-func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.RouterCertificate, thumbprint string) {
-	if len(claims) == 0 {
-		return nil, ""
-	}
+// challenges. The result depends only on resources and on the claims: an expired certificate is served until it is
+// replaced.
+func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.RouterCertificate) {
 	s = s.Whole()
 	add := func(name string, chain, key []byte) {
 		if len(chain) > 0 {
@@ -40,5 +37,19 @@ func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.Ro
 			add(c.Host, b.chain, b.key)
 		}
 	}
-	return certificates, Account().Get(s).GetThumbprint()
+	return certificates
+}
+
+// HTTPResponses returns the responses to the pending HTTP-01 challenges of the claims, by HOST/TOKEN. If there are any, it
+// also returns the thumbprint of the ACME account key, which older routers need.
+func HTTPResponses(s *store.Snapshot, claims []routes.Claim) (responses map[string]string, thumbprint string) {
+	for _, c := range claims {
+		if token := Records().Get(s.Whole(), c.Host).GetOrder().GetToken(); token != "" && c.Own == "" {
+			if responses == nil {
+				responses, thumbprint = map[string]string{}, Account().Get(s.Whole()).GetThumbprint()
+			}
+			responses[c.Host+"/"+token] = token + "." + thumbprint
+		}
+	}
+	return responses, thumbprint
 }

@@ -30,6 +30,11 @@ func (a *API) httpsEndpoints() []Endpoint {
 			authz.SetObject(r, cmp.Or(req.GetHost(), "all hosts"))
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/account", Role: users.Admin,
+			Summary: "changed the key of the ACME account",
+			Doc:     "Gives the ACME account a new key, or replaces the account.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewAccount, nil),
+		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/https/root", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Returns the root certificate of the local authority for `.localhost`, `.test` and `.internal`.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.GetLocalRoot, nil),

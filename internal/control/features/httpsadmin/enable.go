@@ -1,6 +1,7 @@
 package httpsadmin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -17,7 +18,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,13 +46,18 @@ func New(all replica.State, random io.Reader) *Server {
 
 // EnableHTTPS enables the router and changes the settings that the request has.
 func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest) (*skepv1.EnableHTTPSResponse, error) {
-	featurelevel.Await(ctx, h.state.Unscoped(), model.LevelHTTPS)
+	featurelevel.Await(ctx, h.state.Unscoped(), model.LevelRoutes)
 	var newPorts []uint32
 	var replaced int
 	s, err := h.state.Commit(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := featurelevel.Require(s, model.LevelHTTPS, "the HTTPS router"); err != nil {
 			return err
+		}
+		if level, field := model.SettingLevel(req); level > model.LevelBase {
+			if err := featurelevel.Require(s, level, "the setting "+string(field.Name())); err != nil {
+				return err
+			}
 		}
 		before, keysBefore := routes.Settings().Get(s), certs.Keys().Get(s)
 		settings, keys := proto.CloneOf(before), proto.CloneOf(keysBefore)
@@ -68,7 +73,10 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 		if err := apply(settings, keys, req); err != nil {
 			return err
 		}
-		if err := check(s, before, settings); err != nil {
+		if s.Allows(model.LevelRoutes) {
+			applyDefaults(before, settings, req)
+		}
+		if err := cmp.Or(check(s, before, settings), h.followExternalAccount(s, before.GetAcme(), settings.GetAcme(), keys)); err != nil {
 			return err
 		}
 		newPorts = slices.DeleteFunc([]uint32{settings.GetHttpPort(), settings.GetHttpsPort()}, func(port uint32) bool {
@@ -109,14 +117,11 @@ func issuedBy(s *store.Snapshot, old, current string) (n int) {
 }
 
 func (h *Server) newKeys(s *store.Snapshot) (*skepv1.HTTPSKeys, error) {
-	key, err := pki.NewKey(h.random)
+	key, err := certs.NewAccountKey(h.random)
 	if err != nil {
 		return nil, err
 	}
-	keys := new(skepv1.HTTPSKeys)
-	if keys.AccountKey, err = pki.EncodeKey(key); err != nil {
-		return nil, err
-	}
+	keys := &skepv1.HTTPSKeys{AccountKey: key}
 	keys.LocalRoot, keys.LocalKey, err = certs.NewLocalRoot(h.random, s.Cluster().GetId(), time.Now())
 	return keys, err
 }

@@ -34,7 +34,7 @@ func list(values ...string) *skepv1.EnableHTTPSRequest_Values {
 func newServer(t *testing.T, objects ...model.Object) (*Server, *ops.Ops, *replica.Memory) {
 	t.Helper()
 	o, state := fixture.NewOps(t, nil, append(objects, fixture.Cluster(), fixture.Overlay("net", "net"))...)
-	fixture.RaiseLevel(t, state, model.LevelHTTPS)
+	fixture.RaiseLevel(t, state, model.LevelNewest)
 	return New(state, rand.Reader), o, state
 }
 
@@ -72,6 +72,7 @@ func TestEnableChangesOnlyWhatIsGiven(t *testing.T) {
 	keys := certs.Keys().Get(state.View())
 	want := &skepv1.HTTPSSettings{
 		Enabled: true, HttpPort: 80, HttpsPort: 8443, TrustedProxies: []string{"10.0.0.1/32"}, ProxyProtocol: true,
+		TrustedHeaders: []string{"x-forwarded-proto"}, OnErrors: "fail",
 		Acme: &skepv1.ACMESettings{
 			Directory: "https://ca.example/dir", Profile: "short", EabKeyId: "id",
 			DnsServer: "[2001:db8::53]:53", TsigName: "skep", TsigAlgorithm: "hmac-sha256",
@@ -173,4 +174,30 @@ func TestLargeSwarmNeedsConstraint(t *testing.T) {
 	}
 	_, err = h.EnableHTTPS(t.Context(), &request{Constraints: list()})
 	wantError(t, err, codes.FailedPrecondition, "33 nodes")
+}
+
+func TestUpgradeKeepsFormerDefaults(t *testing.T) {
+	h, _, state := newServer(t)
+	enable(t, h, new(request))
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, TrustedProxies: []string{"10.0.0.1/32"}})
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		req  *request
+		want string
+	}{
+		{&request{TrustedProxies: list("10.0.0.2")}, "[] "},
+		{&request{TrustedHeaders: list("X-Forwarded-Host"), OnErrors: new("ignore")}, "[x-forwarded-host x-forwarded-proto] ignore"},
+		{&request{TrustedHeaders: list("all")}, "[] ignore"},
+		{&request{TrustedHeaders: list(), OnErrors: new("")}, "[x-forwarded-proto] fail"},
+	} {
+		s := enable(t, h, c.req).GetSettings()
+		if got := fmt.Sprint(s.GetTrustedHeaders(), " ", s.GetOnErrors()); got != c.want {
+			t.Errorf("after %v: %q, want %q", c.req, got, c.want)
+		}
+	}
+	_, err := h.EnableHTTPS(t.Context(), &request{TrustedHeaders: list("CF-Connecting-IP")})
+	wantError(t, err, codes.InvalidArgument, "other headers always reach the tasks")
 }

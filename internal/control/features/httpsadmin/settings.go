@@ -8,6 +8,7 @@ import (
 	"net/mail"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,10 +62,61 @@ func applyRouter(s *skepv1.HTTPSSettings, req *skepv1.EnableHTTPSRequest) error 
 			s.TrustedProxies = append(s.TrustedProxies, prefix.String())
 		}
 	}
+	if set(&s.PublicPort, req.PublicPort); s.GetPublicPort() > math.MaxUint16 {
+		return model.Invalidf("--public-port must be a port from 1 to 65535, not %d", s.GetPublicPort())
+	}
+	if set(&s.OnErrors, req.OnErrors); s.GetOnErrors() != "" {
+		if err := routes.CheckOnErrors(s.GetOnErrors()); err != nil {
+			return model.Invalidf("--on-errors: %v", err)
+		}
+	}
+	if err := applyHeaders(s, req.GetTrustedHeaders()); err != nil {
+		return err
+	}
 	if set(&s.ProxyProtocol, req.ProxyProtocol); s.GetProxyProtocol() && len(s.GetTrustedProxies()) == 0 {
 		return model.Invalidf("the PROXY protocol is read only from trusted proxies: add --trusted-proxy, or use --proxy-protocol=false")
 	}
 	return nil
+}
+
+// protoHeader is always taken from trusted proxies, so a list with only this header is the strictest.
+const protoHeader = "x-forwarded-proto"
+
+var forwardingHeader = regexp.MustCompile(`^(forwarded|x-real-ip|x-forwarded-[a-z0-9-]{1,64})$`)
+
+func applyHeaders(s *skepv1.HTTPSSettings, names *skepv1.EnableHTTPSRequest_Values) error {
+	if names == nil {
+		return nil
+	}
+	if len(s.GetTrustedProxies()) == 0 && len(names.GetValues()) > 0 {
+		return model.Invalidf("--trusted-header has no effect without --trusted-proxy")
+	}
+	if s.TrustedHeaders = nil; slices.Equal(names.GetValues(), []string{"all"}) {
+		return nil
+	}
+	list := []string{protoHeader}
+	for _, name := range names.GetValues() {
+		if list = append(list, strings.ToLower(name)); !forwardingHeader.MatchString(strings.ToLower(name)) {
+			return model.Invalidf("--trusted-header: %.80q is not Forwarded, X-Real-IP or X-Forwarded-NAME, nor the single word all; "+
+				"other headers always reach the tasks", name)
+		}
+	}
+	slices.Sort(list)
+	s.TrustedHeaders = slices.Compact(list)
+	return nil
+}
+
+// applyDefaults sets the defaults that differ from the behaviour of earlier versions. They apply when a setting is first
+// used, so that an upgrade changes nothing.
+func applyDefaults(before, s *skepv1.HTTPSSettings, req *skepv1.EnableHTTPSRequest) {
+	if s.GetOnErrors() == "" && (before == nil || req.OnErrors != nil) {
+		s.OnErrors = routes.FailOnErrors
+	}
+	if len(s.GetTrustedProxies()) == 0 {
+		s.TrustedHeaders = nil
+	} else if len(before.GetTrustedProxies()) == 0 && req.GetTrustedHeaders() == nil {
+		s.TrustedHeaders = []string{protoHeader}
+	}
 }
 
 func applyAuthority(s *skepv1.ACMESettings, keys *skepv1.HTTPSKeys, req *skepv1.EnableHTTPSRequest) error {

@@ -19,6 +19,7 @@ renew themselves. An admin enables it once; a service then needs only the label 
   skep https ls
   skep https renew shop.example.com`,
 	}
-	c.AddCommand(enableCommand(a), disableCommand(a), lsCommand(a), renewCommand(a), rootCommand(a), grantCommand(a), revokeCommand(a))
+	c.AddCommand(enableCommand(a), disableCommand(a), lsCommand(a), renewCommand(a), rotateAccountCommand(a), rootCommand(a),
+		grantCommand(a), revokeCommand(a))
 	return c
 }

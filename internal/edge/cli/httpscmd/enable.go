@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -30,7 +31,7 @@ their certificates from the swarm's local authority; see skep https root.
 
 Run it again to see the settings or to change some. Flags that you omit keep their values, and an empty
 value restores the default. Changing --acme also resets --acme-root, --acme-internal, --eab and
---profile, and replaces all certificates of the previous authority.
+--profile, and replaces all certificates of the previous authority. Changing --eab registers a new account.
 
 Wildcards and hosts that the authority cannot reach need the DNS-01 challenge: --dns-server or --dns-job.`,
 		Example: `  skep https enable
@@ -58,7 +59,10 @@ Wildcards and hosts that the authority cannot reach need the DNS-01 challenge: -
 	f.StringArray("constraint", nil, "route only on the nodes that match this placement `constraint` (repeatable)")
 	f.Uint32("http-port", 80, "the `port` for HTTP")
 	f.Uint32("https-port", 443, "the `port` for HTTPS")
-	f.StringSlice("trusted-proxy", nil, "accept forwarding headers from this address or `range` (repeatable)")
+	f.Uint32("public-port", 0, "the `port` at which clients reach HTTPS, if another one is forwarded to --https-port")
+	f.StringSlice("trusted-proxy", nil, "take the client's address and protocol from this address or `range` (repeatable)")
+	f.StringSlice("trusted-header", nil, "also pass on this forwarding `header` of trusted proxies, or all (repeatable)")
+	f.String("on-errors", "", "the `action` if a route mostly responds with 5xx: fail a rollout that causes it (default), report or ignore")
 	f.Bool("proxy-protocol", false, "expect the PROXY protocol from trusted proxies")
 	f.String("acme", "", "the `URL` of the authority's ACME directory (default Let's Encrypt)")
 	f.String("acme-root", "", "a PEM `file` with the root certificates that verify the directory's server")
@@ -94,6 +98,8 @@ func enableRequest(f *pflag.FlagSet, stdin io.Reader) (*skepv1.EnableHTTPSReques
 	req := &skepv1.EnableHTTPSRequest{
 		Constraints: values(given(f, "constraint", f.GetStringArray)), TrustedProxies: values(given(f, "trusted-proxy", f.GetStringSlice)),
 		HttpPort: given(f, "http-port", f.GetUint32), HttpsPort: given(f, "https-port", f.GetUint32),
+		PublicPort: given(f, "public-port", f.GetUint32), TrustedHeaders: values(given(f, "trusted-header", f.GetStringSlice)),
+		OnErrors:      text("on-errors"),
 		ProxyProtocol: given(f, "proxy-protocol", f.GetBool), Internal: given(f, "acme-internal", f.GetBool),
 		Directory: text("acme"), Eab: text("eab"), Profile: text("profile"), Email: text("email"),
 		Resolver: text("resolver"), DnsServer: text("dns-server"), Tsig: text("dns-tsig"), DnsJob: text("dns-job"),
@@ -150,6 +156,9 @@ func printSettings(a *cmdutil.App, r *skepv1.EnableHTTPSResponse) error {
 	rows := slices.DeleteFunc([][]string{
 		{"constraint", strings.Join(s.GetConstraints(), ", ")},
 		{"trusted-proxy", strings.Join(s.GetTrustedProxies(), ", ")},
+		{"trusted-header", only(len(s.GetTrustedProxies()) > 0, cmp.Or(strings.Join(s.GetTrustedHeaders(), ", "), "all"))},
+		{"public-port", only(s.GetPublicPort() != 0, fmt.Sprint(s.GetPublicPort()))},
+		{"on-errors", cmp.Or(s.GetOnErrors(), routes.ReportErrors)},
 		{"proxy-protocol", only(s.GetProxyProtocol(), "true")},
 		{"acme", acme.GetDirectory()},
 		{"acme-root", only(acme.GetRoot() != "", "set")},
