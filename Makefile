@@ -107,6 +107,7 @@ lint: deps-lint fmt-check tidy lint-go lint-shell lint-js ## check formatting an
 lint-go: $(BIN)/golangci-lint
 	$(BIN)/golangci-lint run ./...
 	cd buildkit && "$(abspath $(BIN))/golangci-lint" run ./...
+	cd examples/dns-job && "$(abspath $(BIN))/golangci-lint" run ./...
 
 lint-shell: deps-lint
 	git grep --untracked -InE '^#!.*sh$$' | sed -n 's/:1:#!.*//p' | xargs shellcheck
@@ -117,19 +118,23 @@ lint-js: deps-eslint
 
 .PHONY: tidy
 tidy: ## check that go.mod is tidy
-	@for dir in . buildkit; do $(GO) -C $$dir mod tidy -diff >/dev/null || { echo "$$dir/go.mod is not tidy: run go mod tidy there"; exit 1; }; done
+	@for dir in . buildkit examples/dns-job; do $(GO) -C $$dir mod tidy -diff >/dev/null || { echo "$$dir/go.mod is not tidy: run go mod tidy there"; exit 1; }; done
 
 vuln: $(BIN)/govulncheck ## look for known vulnerabilities; needs the Go vulnerability database, or a mirror in GOVULNDB
 	@./tools/vulncheck.sh $(BIN)/govulncheck
 
 # Two of the slow packages mostly wait, so more packages run at once than there are CPUs.
-.PHONY: unit unit-buildkit
+.PHONY: unit unit-buildkit unit-examples
 unit: deps-unit build $(BIN)/gotestsum ## all unit, property and golden tests, and a short simulation (root); RUN selects tests
 	$(GOTEST) -p $$(($$(nproc) + 2)) -timeout 45m -run '$(RUN)' $(UNIT)
 	$(SKIPCHECK)
 
 unit-buildkit: deps-up $(BIN)/gotestsum ## the unit tests of the image builder (root)
 	cd buildkit && $(GOTEST) ./...
+	$(SKIPCHECK)
+
+unit-examples: $(BIN)/gotestsum ## the tests of examples/dns-job, against mocks of the DNS providers
+	cd examples/dns-job && $(GOTEST) ./...
 	$(SKIPCHECK)
 
 .PHONY: smoke
@@ -151,7 +156,7 @@ interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docke
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
+FULL := test unit-examples lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
 	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes soak
 
 .PHONY: full $(FULL)

@@ -12,4 +12,5 @@ fi
 status=0
 "$govulncheck" -db "$db" ./cmd/... || status=$?
 "$govulncheck" -db "$db" -C buildkit ./skep-buildkit || status=$?
+"$govulncheck" -db "$db" -C examples/dns-job . || status=$?
 exit "$status"
