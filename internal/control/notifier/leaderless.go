@@ -82,8 +82,10 @@ func (n *Notifier) checkLeader(ctx context.Context, o *outage, targets []*skepv1
 		}
 	}
 	for _, t := range targets {
-		for name := t.GetName(); len(o.pending[name]) > 0 && n.send(ctx, t, o.pending[name][0]) == nil; {
-			o.pending[name] = o.pending[name][1:]
+		for name := t.GetName(); len(o.pending[name]) > 0; o.pending[name] = o.pending[name][1:] {
+			if err := n.send(ctx, t, o.pending[name][0]); err != nil && !rejected(err) {
+				break
+			}
 		}
 	}
 }

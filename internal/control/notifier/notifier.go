@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -209,7 +210,8 @@ func (t *term) evaluate(ctx context.Context) error {
 	return nil
 }
 
-// write replaces the record of a target, unless the target has been removed. Only this goroutine changes records.
+// write replaces the record of a target, unless the target has been removed. Only this goroutine changes records,
+// except that a successful test clears a rejection.
 func (t *term) write(ctx context.Context, one *target, old, updated *skepv1.NotifyRecord) error {
 	if proto.Equal(old, updated) {
 		return nil
@@ -272,11 +274,13 @@ func (t *term) record(ctx context.Context, res result) error {
 	switch {
 	case res.messageID == "":
 		one.beating, r.HeartbeatError = false, failure
-	case res.err != nil:
+	case res.err != nil && !rejected(res.err):
 		one.delay = min(max(2*one.delay, firstRetry), lastRetry)
 		one.sending, one.retry, r.Error = false, time.Now().Add(one.delay), failure
 	default:
-		one.sending, one.delay, r.Error = false, 0, ""
+		if one.sending, one.delay, r.Error = false, 0, ""; res.err != nil {
+			r.Dropped, r.Rejection, r.RejectedAt = r.GetDropped()+1, failure, timestamppb.New(t.cfg.Clock())
+		}
 		r.Queue = slices.DeleteFunc(r.GetQueue(), func(m *skepv1.Notification) bool { return m.GetId() == res.messageID })
 	}
 	if err := t.write(ctx, one, old, r); err != nil {

@@ -3,6 +3,7 @@ package notifier_test
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -29,6 +30,8 @@ import (
 type hooks struct {
 	// status is the response; 0 refuses the connection, and -1 never responds.
 	status atomic.Int32
+	// limit, if it is set, is the length of the longest body that is not rejected.
+	limit atomic.Int32
 
 	mu   sync.Mutex
 	seen map[string][]string // "ID BODY" by path
@@ -42,6 +45,9 @@ func (h *hooks) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body []byte
 	if r.Body != nil {
 		body, _ = io.ReadAll(r.Body)
+	}
+	if limit := int(h.limit.Load()); limit > 0 && len(body) > limit {
+		return &http.Response{StatusCode: http.StatusRequestEntityTooLarge, Body: http.NoBody}, nil
 	}
 	h.mu.Lock()
 	h.seen[r.URL.Path] = append(h.seen[r.URL.Path], r.Header.Get("X-Skep-Id")+" "+string(body))
@@ -72,7 +78,7 @@ type swarm struct {
 func newSwarm(t *testing.T, targets ...*skepv1.NotifyTarget) *swarm {
 	t.Helper()
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "shop_web"), fixture.Service("s2", "blog_web"))
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, model.LevelNewest)
 	w := &swarm{hooks: &hooks{seen: map[string][]string{}}}
 	w.hooks.status.Store(http.StatusOK)
 	w.cfg = notifier.Config{
@@ -190,6 +196,30 @@ func TestManagerWithoutLeader(t *testing.T) {
 		}
 		if got := w.hooks.take("/team"); len(got) > 0 {
 			t.Errorf("the target of a stack got %q", got)
+		}
+	})
+}
+
+func TestRejectedMessageBlocksNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSwarm(t, textTarget("ops"))
+		problem := func() string {
+			return fmt.Sprint(slices.DeleteFunc(w.cfg.Problems(t.Context(), w.cfg.State.View()), func(p *skepv1.Problem) bool {
+				return p.GetCode() != "notify-failing"
+			}))
+		}
+		w.hooks.limit.Store(10)
+		w.lead(t, 5*time.Minute)
+		w.hooks.limit.Store(0)
+		if _, err := w.cfg.State.Update(t.Context(), func(tx *store.Tx) error { return tx.Remove(model.Services, "s1") }); err != nil {
+			t.Fatal(err)
+		}
+		w.lead(t, 5*time.Minute)
+		if got := w.hooks.take("/ops"); len(got) != 1 || !strings.Contains(got[0], "Resolved") || !strings.Contains(problem(), "a message was dropped") {
+			t.Errorf("the target got %q, and status has %s", got, problem())
+		}
+		if _, err := w.server.TestTarget(t.Context(), &skepv1.TestTargetRequest{Name: "ops"}); err != nil || problem() != "[]" {
+			t.Errorf("after a test: %s, %v", problem(), err)
 		}
 	})
 }

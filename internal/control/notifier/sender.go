@@ -34,10 +34,32 @@ func NewMessage(item *skepv1.NotificationItem, now time.Time) *skepv1.Notificati
 
 func newID() string { return strings.ToLower(rand.Text()) }
 
-// Send delivers a message of a swarm.
-func (s Sender) Send(ctx context.Context, t *skepv1.NotifyTarget, swarmID string, n *skepv1.Notification) error {
-	header, body := notify.Render(t, swarmID, n)
-	return s.request(ctx, http.MethodPost, t.GetUrl(), header, body)
+// statusError is a response with a status of failure.
+type statusError int
+
+func (e statusError) Error() string {
+	return fmt.Sprintf("the target responded with %d %s", int(e), http.StatusText(int(e)))
+}
+
+// rejected reports whether a target has refused a message for its content, so that sending it again would not help.
+func rejected(err error) bool {
+	status, _ := errors.AsType[statusError](err)
+	return status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge || status == http.StatusUnprocessableEntity
+}
+
+// Send delivers a message of a swarm. It tries shorter forms of one that the target rejects.
+func (s Sender) Send(ctx context.Context, t *skepv1.NotifyTarget, swarmID string, n *skepv1.Notification) (err error) {
+	var sent []byte
+	for _, limit := range notify.Limits(t.GetFormat()) {
+		header, body := notify.Render(t, swarmID, notify.Shorten(t, n, limit))
+		if bytes.Equal(body, sent) {
+			continue
+		}
+		if sent, err = body, s.request(ctx, http.MethodPost, t.GetUrl(), header, body); !rejected(err) {
+			break
+		}
+	}
+	return err
 }
 
 // Beat requests the heartbeat URL of a target.
@@ -71,7 +93,7 @@ func (s Sender) request(ctx context.Context, method, address string, header map[
 	case 3:
 		return fmt.Errorf("the target responded with the redirect %d, which is not followed", code)
 	default:
-		return fmt.Errorf("the target responded with %d %s", code, http.StatusText(code))
+		return statusError(code)
 	}
 }
 

@@ -19,7 +19,7 @@ const (
 	Delay = time.Minute
 	// together is how soon after a change others must follow to be announced with it.
 	together = 15 * time.Second
-	// retryFor is how long a message is kept for delivery.
+	// retryFor is how long a message is kept for delivery, and how long a rejected one is reported.
 	retryFor = 24 * time.Hour
 	// maxQueue bounds the undelivered messages of a target; the oldest are dropped. maxItems and maxKeys bound a message.
 	maxQueue = 40
@@ -75,6 +75,9 @@ func Decide(v View, now time.Time) Plan {
 	r := p.Record
 	if r.GetOpen() == nil {
 		r.Open = map[string]*skepv1.Announcement{}
+	}
+	if v.Clock.Sub(r.GetRejectedAt().AsTime()).Abs() > retryFor {
+		r.Rejection, r.RejectedAt = "", nil
 	}
 	note := func(key string) {
 		if p.Since[key] = v.Since[key]; p.Since[key].IsZero() {

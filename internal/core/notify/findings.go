@@ -103,10 +103,7 @@ func withoutOutput(text string) string {
 			text = before + mark
 		}
 	}
-	if len(text) > maxText {
-		text = strings.ToValidUTF8(text[:maxText], "") + "…"
-	}
-	return text
+	return truncate(text, maxText)
 }
 
 // overtakenWithin is how soon after a rollback another change may hide it from the next evaluation. Such a rollback
@@ -139,7 +136,8 @@ func Events(s *store.Snapshot) []Finding {
 		if name := model.NameOf(service); !model.Muted(service) && (newest || recent(service, revision.At)) {
 			list = append(list, Finding{
 				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
-				Text: "service " + name + ": returned to an earlier revision by " + cmp.Or(revision.Who, "a user"), Event: true, Urgent: true,
+				Text:  "service " + name + ": returned to an earlier revision by " + model.CallerName(cmp.Or(revision.Who, "a user")),
+				Event: true, Urgent: true,
 			})
 		}
 	}

@@ -13,10 +13,21 @@ import (
 
 // The formats of messages.
 const (
-	JSON  = "json"
-	Slack = "slack"
-	Text  = "text"
+	JSON    = "json"
+	Slack   = "slack"
+	Text    = "text"
+	Discord = "discord"
+	Teams   = "teams"
+	Gotify  = "gotify"
 )
+
+// FormatLevel returns the level that introduced a format.
+func FormatLevel(format string) model.Level {
+	if slices.Contains([]string{Discord, Teams, Gotify}, format) {
+		return model.LevelRoutes
+	}
+	return model.LevelWorkloads
+}
 
 // minKey is the minimum length of a signing key, in bytes.
 const minKey = 16
@@ -44,8 +55,8 @@ func Check(t *skepv1.NotifyTarget) error {
 		return invalid("the heartbeat URL must begin with https:// or http:// and a host")
 	case t.GetUrl() == "" && (t.GetFormat()+t.GetKey() != "" || len(t.GetStacks()) > 0):
 		return invalid("a format, a key and stacks apply only to messages: give a URL for them")
-	case t.GetUrl() != "" && !slices.Contains([]string{JSON, Slack, Text}, t.GetFormat()):
-		return invalid("the format %q must be json, slack or text", t.GetFormat())
+	case t.GetUrl() != "" && !slices.Contains([]string{JSON, Slack, Discord, Teams, Gotify, Text}, t.GetFormat()):
+		return invalid("the format %q must be json, slack, discord, teams, gotify or text", t.GetFormat())
 	case (t.GetFormat() == JSON || t.GetKey() != "") && len(t.GetKey()) < minKey:
 		return invalid("the signing key must have at least %d characters", minKey)
 	}
@@ -69,6 +80,9 @@ func Failure(r *skepv1.NotifyRecord) string {
 		return "messages are not delivered: " + r.GetError()
 	case r.GetHeartbeatError() != "":
 		return "the heartbeat is not delivered: " + r.GetHeartbeatError()
+	case r.GetRejection() != "":
+		return "a message was dropped at " + r.GetRejectedAt().AsTime().Format("15:04 MST") + ", because " + r.GetRejection() +
+			", also after it was shortened: check the format; a successful test clears this"
 	default:
 		return ""
 	}

@@ -51,10 +51,13 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		return nil, wire.ToStatus(err)
 	}
 	t.Stacks = slices.Compact(slices.Sorted(slices.Values(stackname.Keys(t.GetStacks()))))
-	featurelevel.Await(ctx, o.state.Unscoped(), model.LevelWorkloads)
+	featurelevel.Await(ctx, o.state.Unscoped(), notify.FormatLevel(t.GetFormat()))
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := featurelevel.Require(s, model.LevelWorkloads, "notifications"); err != nil {
+			return err
+		}
+		if err := featurelevel.Require(s, notify.FormatLevel(t.GetFormat()), "the format "+t.GetFormat()); err != nil {
 			return err
 		}
 		if notify.Records().Resource(s, t.GetName()) != nil {
@@ -122,6 +125,17 @@ func (o *Server) TestTarget(ctx context.Context, req *skepv1.TestTargetRequest) 
 		beaten = model.Wrap(model.Precondition, o.sender.Beat(ctx, t), "send a heartbeat to notification target "+t.GetName())
 	}
 	if err := cmp.Or(sent, beaten); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	err = o.state.Update(ctx, func(tx *store.Tx) error {
+		r := notify.Records().Get(tx.Snapshot(), req.GetName())
+		if r.GetRejection() == "" {
+			return nil
+		}
+		r.Rejection, r.RejectedAt = "", nil
+		return notify.Records().Put(tx, o.random, req.GetName(), r)
+	})
+	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return new(skepv1.TestTargetResponse), nil

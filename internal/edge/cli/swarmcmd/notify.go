@@ -97,7 +97,7 @@ swarm is silent.`,
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&t.Format, "format", "", "format of the messages: json (the default), slack or text")
+	f.StringVar(&t.Format, "format", "", "format of the messages: json (the default), slack, discord, teams, gotify or text")
 	f.StringSliceVar(&t.Stacks, "stack", nil, "send only messages about the services of this stack (repeatable)")
 	f.StringVar(&t.HeartbeatUrl, "heartbeat", "", "URL that the leader requests every minute")
 	f.StringVar(&keyFile, "key-file", "", "file with the key that signs messages, or - for standard input")
