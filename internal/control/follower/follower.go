@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -45,12 +46,16 @@ const (
 	atOnce          = 4
 	// batchRecords bounds the records in one transaction.
 	batchRecords = 100
+	// maxManifests bounds the images whose manifests are remembered.
+	maxManifests = 2000
 )
 
 // Registry reads from image registries. It obeys their rate limits, and fails during one.
 type Registry interface {
 	// Digest returns the digest that a tag names, without fetching the manifest.
 	Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
+	// Manifests returns the digests in the index of an image, as follow.Manifests. Registries count that as a pull.
+	Manifests(ctx context.Context, ref string, auth *registry.AuthConfig) (map[string][]string, error)
 	// Signatures returns the unverified signatures of an image that is named with its digest.
 	Signatures(ctx context.Context, ref string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error)
 }
@@ -69,6 +74,8 @@ type Config struct {
 type Follower struct {
 	cfg    Config
 	checks *prometheus.CounterVec
+	// manifests are those of the images that were compared, by name with digest. Only Run uses them.
+	manifests map[string]follow.Manifests
 }
 
 // New returns a Follower and registers its metrics.
@@ -76,7 +83,7 @@ func New(cfg Config) *Follower {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	return &Follower{cfg: cfg, checks: promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
+	return &Follower{cfg: cfg, manifests: map[string]follow.Manifests{}, checks: promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "skep_follow_checks_total", Help: "The checks of services' image tags by this leader.",
 	}, []string{"result"})}
 }
@@ -156,7 +163,7 @@ type question struct{ tag, auth string }
 
 // answer is what a registry has said about a question.
 type answer struct {
-	auth   *registry.AuthConfig
+	auth   *registry.AuthConfig // the last that was tried
 	digest string
 	err    error
 	// signatures are fetched when the first service needs them.
@@ -184,11 +191,10 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 		if plan.Ask && s.Allows(model.LevelWorkloads) {
 			task := logins.Given(s, &api.Task{Spec: service.GetSpec().GetTask(), ServiceAnnotations: service.GetSpec().GetAnnotations()})
 			q := question{plan.Record.GetTag(), task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()}
-			auth, err := authconfig.Decode(q.auth)
-			if err != nil || *auth == (registry.AuthConfig{}) {
-				q.auth, auth = "", nil
+			if decodeAuth(q.auth) == nil {
+				q.auth = ""
 			}
-			answers[q] = cmp.Or(answers[q], &answer{auth: auth})
+			answers[q] = cmp.Or(answers[q], new(answer))
 			checks = append(checks, check{service, plan.Record, answers[q]})
 		}
 	}
@@ -218,11 +224,51 @@ func (f *Follower) ask(ctx context.Context, answers map[question]*answer) {
 		group.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 			defer cancel()
-			a.digest, a.err = f.cfg.Registry.Digest(ctx, q.tag, a.auth)
+			a.err = logins.Try(q.auth, func(auth string) (err error) {
+				a.auth = decodeAuth(auth)
+				a.digest, err = f.cfg.Registry.Digest(ctx, q.tag, a.auth)
+				return err
+			})
 			return nil
 		})
 	}
 	_ = group.Wait() // the errors are in the answers
+}
+
+// decodeAuth returns nil for empty and malformed credentials.
+func decodeAuth(text string) *registry.AuthConfig {
+	if auth, err := authconfig.Decode(text); err == nil && *auth != (registry.AuthConfig{}) {
+		return auth
+	}
+	return nil
+}
+
+// same reports whether a service would run the same on another image of its tag. It would not if the registry has deleted
+// the one that it has.
+func (f *Follower) same(ctx context.Context, s *store.Snapshot, c check, image string) (bool, error) {
+	running := copies.Digest(c.service.GetSpec().GetTask().GetContainer().GetImage())
+	if running == "" {
+		return false, nil
+	}
+	if len(f.manifests) >= maxManifests {
+		clear(f.manifests)
+	}
+	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
+	defer cancel()
+	running = c.record.GetTag() + "@" + running
+	for _, ref := range []string{image, running} {
+		if _, known := f.manifests[ref]; !known {
+			manifests, err := f.cfg.Registry.Manifests(ctx, ref, c.answer.auth)
+			if err != nil && model.KindOf(err) != model.NotFound {
+				return false, err
+			}
+			f.manifests[ref] = manifests
+		}
+		if len(f.manifests[ref]) == 0 {
+			return false, nil
+		}
+	}
+	return follow.Same(s, c.service, f.manifests[running], f.manifests[image]), nil
 }
 
 // apply updates a service if its answer calls for that, and notes the outcome in its record. It fails if the service has
@@ -231,6 +277,13 @@ func (f *Follower) apply(ctx context.Context, s *store.Snapshot, c check, clock 
 	a, name := c.answer, model.NameOf(c.service)
 	image := follow.Answer(s, c.service, c.record, clock, a.digest, a.err)
 	result := "unchanged"
+	if image != "" {
+		if same, err := f.same(ctx, s, c, image); err != nil {
+			image, c.record.Error = "", fmt.Sprintf("the registry did not return the index of %s: %.500s", c.record.GetTag(), err)
+		} else if same {
+			image = ""
+		}
+	}
 	if image != "" {
 		if len(trust.Required(s, name, image)) > 0 && !a.fetched {
 			ask, cancel := context.WithTimeout(ctx, registryTimeout)

@@ -47,6 +47,18 @@ type swarm struct {
 	err        error
 	signatures []*skepv1.ImageSignature
 	asked      map[string]int // by user
+	// denied is a user whose credentials have expired, and indexes are the manifests of the images that have some.
+	denied  string
+	indexes map[string]map[string][]string
+}
+
+func (w *swarm) Manifests(_ context.Context, ref string, _ *registry.AuthConfig) (map[string][]string, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.indexes != nil {
+		w.asked["manifests"]++
+	}
+	return w.indexes[strings.TrimPrefix(ref, tag+"@")], nil
 }
 
 func (w *swarm) Digest(_ context.Context, _ string, auth *registry.AuthConfig) (string, error) {
@@ -55,7 +67,9 @@ func (w *swarm) Digest(_ context.Context, _ string, auth *registry.AuthConfig) (
 	if auth == nil {
 		auth = new(registry.AuthConfig)
 	}
-	w.asked[auth.Username]++
+	if w.asked[auth.Username]++; w.denied != "" && auth.Username == w.denied {
+		return "", model.Errorf(model.Denied, "the token has expired")
+	}
 	return w.digest, w.err
 }
 
@@ -188,5 +202,56 @@ func TestSignaturesAreRequired(t *testing.T) {
 		w.want("web", 1, "the update was refused")
 		w.hour(func() { w.signatures = []*skepv1.ImageSignature{signature} })
 		w.want("web", 2, "")
+	})
+}
+
+func TestOnlyRunningPlatformsCount(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSwarm(t, "web")
+		run := func(architecture string) {
+			w.write(func(tx *store.Tx) error {
+				n, task := fixture.Node(architecture, api.NodeRole_WORKER, api.NodeStatus_READY), fixture.Task(architecture, "web", 1, api.TaskState_RUNNING, api.TaskState_RUNNING)
+				n.Description.Platform, task.NodeId = &api.Platform{Os: "linux", Architecture: architecture}, architecture
+				return errors.Join(tx.Create(n), tx.Create(task))
+			})
+		}
+		index := func(amd64, arm64 string) map[string][]string {
+			return map[string][]string{"linux/amd64": {amd64}, "linux/arm64": {arm64}}
+		}
+		run("x86_64")
+		w.hour(func() {
+			w.digest, w.indexes = digest(2), map[string]map[string][]string{digest(1): index("a", "b"), digest(2): index("a", "c"), digest(3): index("d", "c")}
+		})
+		w.want("web", 1, "")
+		if w.hour(func() {}); w.asked["manifests"] != 0 {
+			t.Error("the manifests are requested at every check")
+		}
+		run("aarch64")
+		w.hour(func() {})
+		w.want("web", 2, "")
+		w.hour(func() { w.digest = digest(3) })
+		w.want("web", 3, "")
+	})
+}
+
+func TestExpiredCredentials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSwarm(t, "shop_web")
+		login := func(stack string) {
+			w.write(func(tx *store.Tx) error {
+				return logins.Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.example", Username: stack, Password: "p", Stack: stack})
+			})
+		}
+		w.write(func(tx *store.Tx) error {
+			service := model.Clone(tx.Snapshot().Service("shop_web"))
+			service.GetSpec().GetTask().GetContainer().PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: "eyJ1c2VybmFtZSI6Im93biJ9"}
+			return tx.Update(service)
+		})
+		login("blog")
+		w.hour(func() { w.digest, w.denied = digest(2), "own" })
+		w.want("shop_web", 1, "the token has expired")
+		login("shop")
+		w.hour(func() {})
+		w.want("shop_web", 2, "")
 	})
 }

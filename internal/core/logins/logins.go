@@ -102,31 +102,55 @@ func Remove(tx *store.Tx, registry, stack string) error {
 	return tx.Remove(model.Resources, r.GetId())
 }
 
-// Given returns the task to send to its node, with the swarm's credentials added if it has yet to pull its image
-// and its service has none of its own. It does not modify t.
+// fallbackKey is the field of a service's credentials that holds the swarm's. Docker Engines and older nodes ignore it.
+const fallbackKey = "skepFallback"
+
+// Given returns the task to send to its node, with the swarm's credentials added if it has yet to pull its image. They
+// follow those of its service, which may have expired. It does not modify t.
 func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	c := t.GetSpec().GetContainer()
-	if c == nil || t.GetStatus().GetState() >= api.TaskState_READY || !anonymous(c.GetPullOptions().GetRegistryAuth()) {
+	if c == nil || t.GetStatus().GetState() >= api.TaskState_READY {
 		return t
 	}
 	l := For(s, c.GetImage(), t.GetServiceAnnotations().GetName())
 	if l == nil {
 		return t
 	}
+	auth := encode(map[string]any{"username": l.GetUsername(), "password": l.GetPassword(), "serveraddress": l.GetRegistry()})
+	if own := decode(c.GetPullOptions().GetRegistryAuth()); len(own) > 0 { // a client that is not logged in sends an empty object
+		own[fallbackKey] = auth
+		auth = encode(own)
+	}
 	t = model.Clone(t)
-	t.GetSpec().GetContainer().PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: encode(l)}
+	t.GetSpec().GetContainer().PullOptions = &api.ContainerSpec_PullOptions{RegistryAuth: auth}
 	return t
 }
 
-// anonymous reports whether a service's credentials are empty. The Docker client sends an empty JSON object
-// when the user is not logged in.
-func anonymous(auth string) bool { return auth == "" || strings.TrimRight(auth, "=") == "e30" }
+// Try calls a registry with the credentials of a task as Given returns it, and with the swarm's if it denies the service's.
+// If it denies both, Try returns the first error.
+func Try(auth string, call func(auth string) error) error {
+	err := call(auth)
+	if fallback, _ := decode(auth)[fallbackKey].(string); fallback != "" && model.KindOf(err) == model.Denied {
+		if second := call(fallback); model.KindOf(second) != model.Denied {
+			return second
+		}
+	}
+	return err
+}
 
-// encode formats credentials as they appear in a service spec.
-func encode(l *skepv1.RegistryLogin) string {
-	data, err := json.Marshal(map[string]string{"username": l.GetUsername(), "password": l.GetPassword(), "serveraddress": l.GetRegistry()})
+// decode reads credentials as they appear in a service spec. It returns nil if they are malformed.
+func decode(auth string) (fields map[string]any) {
+	data, _ := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(auth))
+	if json.Unmarshal(data, &fields) != nil {
+		return nil
+	}
+	return fields
+}
+
+func encode(fields map[string]any) string {
+	data, err := json.Marshal(fields)
 	if err != nil {
-		return "" // unreachable: strings always marshal
+		return "" // unreachable: they are strings, or were read from JSON
 	}
 	return base64.URLEncoding.EncodeToString(data)
 }

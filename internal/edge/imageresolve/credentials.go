@@ -37,6 +37,28 @@ func (a *Resolver) RegistryAuth(ctx context.Context, r Request, image string) *r
 	return &registry.AuthConfig{Username: found.GetLogin().GetUsername(), Password: found.GetLogin().GetPassword()}
 }
 
+// orSwarmLogin calls a registry about an image. If it denies the credentials, which may have expired, it is called again
+// with those that the swarm keeps for the requesting user.
+func orSwarmLogin[T any](
+	ctx context.Context, a *Resolver, image string, auth *registry.AuthConfig,
+	call func(context.Context, string, *registry.AuthConfig) (T, error),
+) (T, error) {
+	result, err := call(ctx, image, auth)
+	if auth == nil || model.KindOf(err) != model.Denied {
+		return result, err
+	}
+	if login := a.RegistryAuth(ctx, Request{}, image); login != nil && *login != *auth {
+		if result, second := call(ctx, image, login); model.KindOf(second) != model.Denied {
+			return result, second
+		}
+	}
+	return result, err
+}
+
+func (a *Resolver) distribution(ctx context.Context, image string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
+	return orSwarmLogin(ctx, a, image, auth, a.local.Distribution)
+}
+
 // withImages rejects a service's images that the registry does not let a scoped user read, if per-stack credentials
 // exist for that registry: nodes cache images that they pulled for other users. The returned context carries the
 // images that the user may read, which the leader's decision relies on.
@@ -82,7 +104,7 @@ func (a *Resolver) mayReadImage(ctx context.Context, image string, login func() 
 	}
 	ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)
 	defer cancel()
-	if _, err = a.local.Distribution(ask, image, login()); err == nil {
+	if _, err = a.distribution(ask, image, login()); err == nil {
 		return nil
 	}
 	if _, far := a.imageElsewhere(ctx, image); far == nil {

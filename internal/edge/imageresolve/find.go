@@ -62,7 +62,7 @@ func (a *Resolver) locateImage(ctx context.Context, ref string, auth *registry.A
 
 // askRegistry resolves a reference in its registry, and remembers for a tag whether that failed.
 func (a *Resolver) askRegistry(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
-	found, err := a.local.Distribution(ctx, ref, auth)
+	found, err := a.distribution(ctx, ref, auth)
 	if copies.Digest(ref) == "" && !errors.Is(ctx.Err(), context.Canceled) {
 		a.images.note(nameKey(ref), lookup{failure: err})
 	}

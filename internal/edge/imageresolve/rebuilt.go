@@ -60,7 +60,7 @@ func (a *Resolver) rebuilt(ctx context.Context, running, wanted string, login fu
 	} else {
 		ask, cancel := context.WithTimeout(ctx, pulledImageTimeout)
 		defer cancel()
-		before, err = a.local.Distribution(ask, running, login())
+		before, err = a.distribution(ask, running, login())
 	}
 	return err == nil && before.Descriptor.Annotations[runtime.ContentAnnotation] == resolved.content
 }

@@ -63,7 +63,7 @@ func (a *Resolver) checkImages(ctx context.Context, container *api.ContainerSpec
 			timeout = localImageTimeout
 		}
 		ask, cancel := context.WithTimeout(ctx, timeout)
-		_, err := a.local.Distribution(ask, image, a.loginFor(ctx, Request{}, container, image)())
+		_, err := a.distribution(ask, image, a.loginFor(ctx, Request{}, container, image)())
 		cancel()
 		name, digest, _ := strings.Cut(image, "@")
 		switch {

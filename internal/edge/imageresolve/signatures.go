@@ -81,7 +81,7 @@ func (a *Resolver) signaturesOf(
 func (a *Resolver) signatures(ctx context.Context, image string, auth *registry.AuthConfig) ([]*skepv1.ImageSignature, error) {
 	ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
 	defer cancel()
-	return a.local.Signatures(ctx, image, auth)
+	return orSwarmLogin(ctx, a, image, auth, a.local.Signatures)
 }
 
 // serviceAuth returns the credentials for the image of a service: those of the request, of the service, or of

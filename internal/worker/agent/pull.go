@@ -162,13 +162,19 @@ func (p *pulls) fromRegistry(ctx context.Context, engine Puller, spec *api.Conta
 	if err := p.backoffError(key); err != nil {
 		return err
 	}
-	err := engine.Pull(ctx, spec.GetImage(), "", decodeAuth(spec.GetPullOptions().GetRegistryAuth()), nil)
+	err := pullWithLogins(ctx, engine, spec, nil)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 	err = pullError(spec.GetImage(), err)
 	p.note(key, err)
 	return err
+}
+
+func pullWithLogins(ctx context.Context, engine Puller, spec *api.ContainerSpec, progress func(runtime.Progress)) error {
+	return logins.Try(spec.GetPullOptions().GetRegistryAuth(), func(auth string) error {
+		return engine.Pull(ctx, spec.GetImage(), "", decodeAuth(auth), progress)
+	})
 }
 
 // pullKey returns the key for tracking pull failures. It includes the credentials, because others may succeed.
@@ -202,7 +208,7 @@ func ask(ctx context.Context, engine Puller, spec *api.ContainerSpec) (answered 
 	defer cancel()
 	silence := time.AfterFunc(offlinePull, cancel)
 	defer silence.Stop()
-	err = engine.Pull(call, spec.GetImage(), "", decodeAuth(spec.GetPullOptions().GetRegistryAuth()), func(runtime.Progress) {
+	err = pullWithLogins(call, engine, spec, func(runtime.Progress) {
 		if !answered { // calls are sequential
 			answered = silence.Stop()
 		}

@@ -3,6 +3,7 @@ package agent
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"io"
 	"log/slog"
@@ -28,6 +29,7 @@ type fakeRegistry struct {
 	answer, serves time.Duration // time until the registry responds, and until the download is complete
 	err            error         // of the download
 	pulls          int
+	user           string       // the only one who may pull, if it is set
 	copied         *atomic.Bool // copies from another node while tasks wait for it; may be nil
 }
 
@@ -38,8 +40,10 @@ func (s *fakeRegistry) InspectImage(context.Context, string) (*image.InspectResp
 	return nil, model.Errorf(model.NotFound, "No such image")
 }
 
-func (s *fakeRegistry) Pull(ctx context.Context, _, _ string, _ *registry.AuthConfig, progress func(runtime.Progress)) error {
-	s.pulls++
+func (s *fakeRegistry) Pull(ctx context.Context, _, _ string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
+	if s.pulls++; s.user != "" && auth.Username != s.user {
+		return model.Errorf(model.Denied, "the token of %s has expired", auth.Username)
+	}
 	for i, wait := range []time.Duration{s.answer, s.serves} {
 		select {
 		case <-time.After(wait):
@@ -56,6 +60,19 @@ func (s *fakeRegistry) Pull(ctx context.Context, _, _ string, _ *registry.AuthCo
 func (s *fakeRegistry) pull(t *testing.T, p *pulls) error {
 	t.Helper()
 	return p.pull(t.Context(), s, &api.ContainerSpec{Image: "shop:latest"}, nil, slog.New(slog.DiscardHandler))
+}
+
+func TestExpiredCredentialsFallBack(t *testing.T) {
+	encode := func(text string) string { return base64.URLEncoding.EncodeToString([]byte(text)) }
+	spec := &api.ContainerSpec{Image: "shop:latest", PullOptions: &api.ContainerSpec_PullOptions{
+		RegistryAuth: encode(`{"username":"own","skepFallback":"` + encode(`{"username":"swarm"}`) + `"}`),
+	}}
+	for user, pulls := range map[string]int{"own": 1, "swarm": 2, "other": 2} {
+		s := &fakeRegistry{user: user}
+		if err := newPulls().pull(t.Context(), s, spec, nil, slog.New(slog.DiscardHandler)); (err != nil) != (user == "other") || s.pulls != pulls {
+			t.Errorf("%s may pull: %d attempts, %v", user, s.pulls, err)
+		}
+	}
 }
 
 // An update by tag must not keep the old image and report success when the download takes longer than 15 s.

@@ -42,6 +42,9 @@ type ImageEditor interface {
 	Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error)
 	// Digest asks the registry which digest a reference names. It uses HEAD, which registries do not count as a pull.
 	Digest(ctx context.Context, ref string, auth *registry.AuthConfig) (string, error)
+	// Manifests asks the registry for the digests in the index that a reference names, by OS/ARCHITECTURE. It returns none
+	// for an image without an index.
+	Manifests(ctx context.Context, ref string, auth *registry.AuthConfig) (map[string][]string, error)
 }
 
 // Registries covers the registry operations other than transferring a single image.

@@ -49,7 +49,8 @@ limited to stacks can run an image from this registry only if the registry grant
 because nodes cache images pulled for other users.
 
 Use a dedicated read-only account. The swarm stores the password encrypted on the managers' disks
-and never shows it. A service created with --with-registry-auth keeps using its own credentials.`,
+and never shows it. A service created with --with-registry-auth uses its own credentials first,
+and this login if the registry denies them.`,
 		Example: `  skep registry login registry.example -u deploy
 
   skep registry login registry.example -u shop --stack shop

@@ -450,6 +450,12 @@ func (e *Engine) Digest(ctx context.Context, ref string, auth *registry.AuthConf
 	return found.Descriptor.Digest.String(), nil
 }
 
+// Manifests implements runtime.ImageEditor. The images have no index.
+func (e *Engine) Manifests(ctx context.Context, ref string, auth *registry.AuthConfig) (map[string][]string, error) {
+	_, err := e.Distribution(ctx, ref, auth)
+	return nil, err
+}
+
 // Distribution implements runtime.ImageEditor.
 func (e *Engine) Distribution(_ context.Context, ref string, _ *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	e.mu.Lock()

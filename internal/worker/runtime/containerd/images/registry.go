@@ -80,6 +80,38 @@ func (s *Store) Digest(ctx context.Context, ref string, auth *registry.AuthConfi
 	return target.Digest.String(), nil
 }
 
+// Manifests implements runtime.ImageEditor.
+func (s *Store) Manifests(ctx context.Context, ref string, auth *registry.AuthConfig) (map[string][]string, error) {
+	named, err := reference.ParseDockerRef(ref)
+	if err != nil {
+		return nil, model.Errorf(model.Invalid, "invalid reference format: %w", err)
+	}
+	r := s.cfg.Registries.Resolver(ctx, named, auth)
+	name, target, err := r.Resolve(ctx, named.String())
+	if err != nil {
+		return nil, RegistryError(named, err)
+	}
+	var index ocispec.Index
+	if images.IsIndexType(target.MediaType) {
+		fetcher, err := r.Fetcher(ctx, name)
+		if err == nil {
+			err = fetchJSON(ctx, fetcher, target, &index)
+		}
+		if err != nil {
+			return nil, RegistryError(named, err)
+		}
+	}
+	digests := map[string][]string{}
+	for _, m := range index.Manifests {
+		if m.Platform == nil { // it may run anywhere, so nothing can be said by platform
+			return map[string][]string{}, nil
+		}
+		key := m.Platform.OS + "/" + model.Architecture(m.Platform.Architecture)
+		digests[key] = append(digests[key], m.Digest.String())
+	}
+	return digests, nil
+}
+
 // Distribution implements runtime.ImageEditor.
 func (s *Store) Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute) // a registry that is slow is not absent
