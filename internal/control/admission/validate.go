@@ -170,6 +170,10 @@ func validateOptions(spec *api.ServiceSpec) error {
 	if o.CPUPeriod+o.CPUQuota > 0 && spec.GetTask().GetResources().GetLimits().GetNanoCpus() > 0 {
 		return model.Invalidf("label %s and the CPU limit of the service exclude each other: keep one of them", model.OptionLabel("cpu-quota"))
 	}
+	if o.ReadyHost != "" && (o.Ready == nil || o.Ready.Path == "") {
+		return model.Invalidf("label %s has no effect without an HTTP probe: set %s=http://:PORT/PATH, or remove it",
+			model.OptionLabel("ready.host"), model.ReadyLabel)
+	}
 	if o.MAC != "" {
 		return validateMAC(spec)
 	}

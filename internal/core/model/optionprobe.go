@@ -3,12 +3,25 @@ package model
 import (
 	"encoding/json"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 )
 
-// readyOption is the option of ReadyLabel.
-const readyOption = "ready"
+// readyOption is the option of ReadyLabel, and readyHostOption that of its Host header.
+const readyOption, readyHostOption = "ready", "ready.host"
+
+var hostHeader = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,253}(:[0-9]{1,5})?$`)
+
+// probeHost returns a parser for the Host header of a probe.
+func probeHost(to *string) func(string) error {
+	return func(value string) error {
+		if *to = strings.TrimSpace(value); !hostHeader.MatchString(*to) {
+			return Errorf(Invalid, "must be a host name in ASCII, such as shop.example.com")
+		}
+		return nil
+	}
+}
 
 // Probe is a readiness probe. It runs Command if that is set, and otherwise connects to Port inside the task's sandbox.
 type Probe struct {
@@ -56,7 +69,8 @@ func networkProbe(value string) (*Probe, error) {
 	case u.Scheme != "http" && u.Scheme != "tcp":
 		return nil, Errorf(Invalid, "the scheme %s is not supported: use http, tcp or a command", u.Scheme)
 	case u.Hostname() != "" || u.User != nil:
-		return nil, Errorf(Invalid, "the probe connects to the task itself: omit the host, as in %s://:8080", u.Scheme)
+		return nil, Errorf(Invalid, "the probe connects to the task itself: omit the host, as in %s://:8080; the label %s sets "+
+			"the Host header", u.Scheme, OptionLabel(readyHostOption))
 	case port == 0 || port > 65535:
 		return nil, Errorf(Invalid, "the port must be a number from 1 to 65535, as in %s://:8080", u.Scheme)
 	case u.Scheme == "http":

@@ -13,12 +13,14 @@ const (
 	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
 	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
-	OptionsNewest = "7"
+	OptionsNewest = "8"
 )
 
 // OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
+	case readyHostOption:
+		return 8
 	case csiOption, csiDriverOption:
 		return 7
 	case readyOption:
@@ -87,6 +89,8 @@ type Options struct {
 	PostStart, PreStop []Hook
 	// Ready decides whether the task gets traffic; nil for none.
 	Ready *Probe
+	// ReadyHost is the Host header of an HTTP probe; "" for localhost.
+	ReadyHost string
 	// CSI is set if the container is a CSI driver.
 	CSI CSIService
 }
@@ -130,6 +134,7 @@ func optionReaders(o *Options) map[string]func(value string) error {
 		postStart:             hooks(&o.PostStart),
 		preStop:               hooks(&o.PreStop),
 		readyOption:           probe(&o.Ready),
+		readyHostOption:       probeHost(&o.ReadyHost),
 		csiOption:             oneOf(&o.CSI.Role, CSINode, CSIController, CSIBoth),
 		csiDriverOption:       o.CSI.readDriver,
 	}

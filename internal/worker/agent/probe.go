@@ -38,6 +38,7 @@ type LoopbackDialer interface {
 type prober struct {
 	m         *managed
 	probe     *model.Probe
+	host      string // of an HTTP probe; "" for localhost
 	container *container.InspectResponse
 	// command delivers the result of the command that is running; nil if none is.
 	command  chan error
@@ -120,7 +121,7 @@ func (p *prober) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	request.Close = true
+	request.Close, request.Host = true, p.host
 	request.Header.Set("User-Agent", "skep-ready")
 	path, _, _ := strings.Cut(p.probe.Path, "?")
 	var response *http.Response

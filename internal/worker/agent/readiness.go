@@ -40,7 +40,9 @@ func (m *managed) startProbes(ctx context.Context, task *api.Task, c *container.
 	r.results = make(chan error)
 	ctx, cancel := context.WithCancel(ctx)
 	var probing sync.WaitGroup
-	probing.Go(func() { (&prober{m: m, probe: probe, container: c}).run(ctx, first, r.results) })
+	probing.Go(func() {
+		(&prober{m: m, probe: probe, host: optionsOf(task).ReadyHost, container: c}).run(ctx, first, r.results)
+	})
 	return r, func() {
 		cancel()
 		probing.Wait()

@@ -15,7 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// probedNetworks is a fake Networks whose containers respond with a status. They refuse connections while it is zero.
+// probedNetworks is a fake Networks whose containers respond to the host shop.test with a status.
+// They refuse connections while it is zero.
 type probedNetworks struct {
 	noNetworks
 
@@ -30,7 +31,7 @@ func (n *probedNetworks) DialLoopback(context.Context, int, uint16) (net.Conn, e
 	client, server := net.Pipe()
 	go func() {
 		defer server.Close()
-		if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+		if q, err := http.ReadRequest(bufio.NewReader(server)); err == nil && q.Host == "shop.test" {
 			_, _ = fmt.Fprintf(server, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n", status)
 		}
 	}()
@@ -53,7 +54,7 @@ func TestReadinessProbe(t *testing.T) {
 			}
 		}
 		const unready = "not ready: GET /ready returns status 503"
-		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{model.ReadyLabel: "http://:80/ready?token=x"}))
+		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{model.ReadyLabel: "http://:80/ready?token=x", "skep.ready.host": "shop.test"}))
 		after(0, time.Hour, api.TaskState_STARTING, "")
 		after(302, 3*time.Second, api.TaskState_RUNNING, "")
 		after(503, time.Hour, api.TaskState_RUNNING, unready)
