@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	_ "time/tzdata" // for hosts without a time zone database
@@ -100,15 +101,37 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 	return parse(words)
 }
 
-// sundayAsZero rewrites the weekday 7, which crontab accepts and the library does not.
+// sundayAsZero rewrites the items in which Sunday ends the week, as 7 or sun. crontab accepts them, and the library does not.
 func sundayAsZero(field string) string {
+	const sunday = 7
+	days := []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}
+	number := func(text string) int {
+		if n, err := strconv.Atoi(text); err == nil {
+			return n
+		}
+		return slices.Index(days, strings.ToLower(text))
+	}
 	items := strings.Split(field, ",")
 	for i, item := range items {
-		if from, ok := strings.CutSuffix(item, "-7"); item == "7" || item == "7-7" {
-			items[i] = "0"
-		} else if ok {
-			items[i] = from + "-6,0"
+		span, stepText, stepped := strings.Cut(item, "/")
+		first, last, ranged := strings.Cut(span, "-")
+		from, to, step := number(first), number(last), 1
+		if !ranged {
+			to = from
+		} else if to == 0 && from > 0 {
+			to = sunday
 		}
+		if stepped {
+			step, _ = strconv.Atoi(stepText) // the library reports the error
+		}
+		if to != sunday || from < 0 || from > to || step < 1 {
+			continue
+		}
+		var list []string
+		for day := from; day <= to; day += min(step, sunday+1) {
+			list = append(list, strconv.Itoa(day%sunday))
+		}
+		items[i] = strings.Join(list, ",")
 	}
 	return strings.Join(items, ",")
 }
