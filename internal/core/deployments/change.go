@@ -166,7 +166,7 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 		return "rolled back service " + name
 	case e.Kind == model.Remove:
 		if own.GetName() != "" {
-			Fail(tx, d, w.Who+" removed service "+name)
+			Fail(tx, d, model.CallerName(w.Who)+" removed service "+name)
 		}
 		if !hasServices(tx.Snapshot(), d.GetStack()) {
 			return "removed the stack"

@@ -73,7 +73,7 @@ func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, reason string)
 
 // Canceled returns the reason for Cancel. how says what a user did.
 func Canceled(who, how string) string {
-	return "the deployment was canceled, because " + who + " " + how
+	return "the deployment was canceled, because " + model.CallerName(who) + " " + how
 }
 
 // Expired returns the IDs of the resources that are no longer needed: results that are older than an age, and deployments

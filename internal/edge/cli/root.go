@@ -2,8 +2,10 @@ package cli
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skep-dev/skep/internal/edge/cli/accesscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -84,5 +86,18 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return fmt.Errorf("%w: see `%s --help`", err, c.CommandPath())
 	})
+	root.PersistentPreRunE = checkExclusiveFlags
 	return root
+}
+
+// checkExclusiveFlags does cobra's check of mutually exclusive flags ahead of it, with an error that users understand.
+func checkExclusiveFlags(c *cobra.Command, _ []string) (err error) {
+	c.Flags().Visit(func(f *pflag.Flag) {
+		for other := range strings.FieldsSeq(strings.Join(f.Annotations["cobra_annotation_mutually_exclusive"], " ")) {
+			if err == nil && other != f.Name && c.Flags().Changed(other) {
+				err = fmt.Errorf("--%s and --%s cannot be used together: remove one of them", f.Name, other)
+			}
+		}
+	})
+	return err
 }

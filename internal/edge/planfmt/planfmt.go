@@ -203,22 +203,6 @@ func amount(what string, n int64) string {
 	}
 }
 
-// Caller shortens a caller from the audit log: "uid=0 gid=0 pid=7 (docker)" becomes "root (docker)".
-func Caller(who string) string {
-	uid, rest, local := strings.Cut(strings.TrimPrefix(who, "uid="), " gid=")
-	if !local {
-		return who
-	}
-	name := "uid " + uid
-	if uid == "0" {
-		name = "root"
-	}
-	if _, program, ok := strings.Cut(rest, " ("); ok {
-		name += " (" + program
-	}
-	return name
-}
-
 // Plural returns "1 thing" or "n things".
 func Plural(n int, thing string) string {
 	if n == 1 {

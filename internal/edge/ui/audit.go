@@ -9,6 +9,7 @@ import (
 	"time"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
@@ -52,7 +53,7 @@ func auditPage(v *view) []section {
 	states := map[string]State{audit.Done: OK, audit.Failed: Warning, audit.Refused: Down}
 	for _, c := range slices.Backward(records) {
 		t.add(fmt.Sprint(c.Who, " ", c.Object, " ", c.Name, " ", c.Seq), cell{when(c.Time)},
-			cell{badge(cmp.Or(states[c.Outcome], Unknown), capitalized(c.Outcome))}, cell{text(planfmt.Caller(c.Who)), detail(text(c.From))},
+			cell{badge(cmp.Or(states[c.Outcome], Unknown), capitalized(c.Outcome))}, cell{text(model.CallerName(c.Who)), detail(text(c.From))},
 			v.operation(c), cell{text(c.Node)})
 	}
 	out := card("audit-card", "", form, t.block("audit"))

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // recentCount is the number of events beside an object.
@@ -56,7 +56,7 @@ func (v *view) recentEvents(q timeline.Query) section {
 	for _, e := range timeline.List(v.s, q) {
 		at := cell{ago(e.GetTime().AsTime())}
 		if e.GetWho() != "" {
-			at = append(at, text(" · "+planfmt.Caller(e.GetWho())))
+			at = append(at, text(" · "+model.CallerName(e.GetWho())))
 		}
 		list = append(list, event{State: eventState(e), Level: e.GetLevel(), At: detail(at...), Text: v.eventText(e)})
 		fmt.Fprintln(&order, e.GetId())
@@ -90,7 +90,7 @@ func eventsPage(v *view) []section {
 	for _, e := range list {
 		var who cell
 		if e.GetWho() != "" {
-			who = cell{text(planfmt.Caller(e.GetWho()))}
+			who = cell{text(model.CallerName(e.GetWho()))}
 		}
 		level := badge(eventState(e), capitalized(e.GetLevel()))
 		t.add(e.GetText(), cell{whenStamp(e.GetTime())}, cell{level}, v.eventText(e), who)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // page is one view of the web UI. Its ID is the last part of its address.
@@ -104,7 +103,7 @@ type navLink struct {
 func (u *UI) frame(caller authz.Caller, title string) frame {
 	version, _, _ := strings.Cut(u.cfg.Version, "+")
 	f := frame{
-		Title: title, Build: u.cfg.Version, Version: version, User: cmp.Or(caller.User, planfmt.Caller(caller.Who)),
+		Title: title, Build: u.cfg.Version, Version: version, User: cmp.Or(caller.User, model.CallerName(caller.Who)),
 		Role: caller.Role.String(), Now: time.Now(),
 	}
 	group := ""

@@ -135,7 +135,7 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 	if c != nil {
 		l := cell{text("Likely cause: revision " + strconv.FormatUint(c.GetRevision(), 10) + " of "), v.serviceLink(c.GetService())}
 		if c.GetWho() != "" {
-			l = append(l, text(", by "+planfmt.Caller(c.GetWho())))
+			l = append(l, text(", by "+model.CallerName(c.GetWho())))
 		}
 		l = append(l, text(", "), ago(c.GetTime().AsTime()), text(": "+planfmt.ShortDigests(strings.Join(c.GetChanges(), "; "))))
 		if out.Lines = append(out.Lines, l); c.GetRollbackTo() != 0 {

@@ -58,7 +58,7 @@ func author(at span, who string) cell {
 	if who == "" {
 		return cell{at}
 	}
-	return cell{at, detail(text(planfmt.Caller(who)))}
+	return cell{at, detail(text(model.CallerName(who)))}
 }
 
 func (v *view) revisionsCard(s *api.Service) section {

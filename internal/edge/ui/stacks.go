@@ -11,11 +11,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/core/volumes"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // stack is the services of a stack.
@@ -146,7 +146,7 @@ func (v *view) deploymentNotice(name string) []notice {
 	if len(d.Remaining) > 0 {
 		n.Lines = append(n.Lines, cell{text("Not deployed yet: " + strings.Join(d.Remaining, ", "))})
 	}
-	n.Lines = append(n.Lines, cell{text("Started "), ago(d.Started), text(" by " + planfmt.Caller(d.Who) + ".")})
+	n.Lines = append(n.Lines, cell{text("Started "), ago(d.Started), text(" by " + model.CallerName(d.Who) + ".")})
 	return []notice{n}
 }
 

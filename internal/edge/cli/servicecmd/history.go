@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -113,7 +114,7 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		if r.GetAt() != nil {
 			when = cmdutil.Ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, cmdutil.OrDash(planfmt.Caller(r.GetWho())), planfmt.ShortDigests(changes)})
+		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), planfmt.ShortDigests(changes)})
 	}
 	return a.Table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func runsCommand(a *cmdutil.App) *cobra.Command {
@@ -52,7 +52,7 @@ func startedTasks(run *skepv1.JobRun) []string {
 func printRuns(a *cmdutil.App, resp *skepv1.ListRunsResponse) error {
 	var rows [][]string
 	for _, run := range resp.GetRuns() {
-		by, took, logs := cmdutil.OrDash(planfmt.Caller(run.GetRequestedBy())), "-", "-"
+		by, took, logs := cmdutil.OrDash(model.CallerName(run.GetRequestedBy())), "-", "-"
 		if run.GetDue() != nil {
 			by = "schedule"
 		}

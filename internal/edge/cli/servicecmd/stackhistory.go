@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -52,7 +53,7 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			if r.GetIncomplete() && !r.GetCurrent() {
 				what += " (did not complete)"
 			}
-			rows = append(rows, []string{number, when, cmdutil.OrDash(planfmt.Caller(r.GetWho())), what})
+			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), what})
 		}
 		return a.Table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
 	})

@@ -13,9 +13,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // eventsInterval is how often `skep events --follow` asks for new events. The leader writes them no more often.
@@ -110,7 +110,7 @@ func printEvent(a *cmdutil.App, e *skepv1.Event) error {
 	}
 	text := e.GetText()
 	if e.GetWho() != "" {
-		text += ", by " + planfmt.Caller(e.GetWho())
+		text += ", by " + model.CallerName(e.GetWho())
 	}
 	if e.GetCount() > 1 {
 		text += fmt.Sprintf(" (%d times)", e.GetCount())

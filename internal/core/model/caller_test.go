@@ -1,8 +1,8 @@
-package planfmt
+package model
 
 import "testing"
 
-func TestCaller(t *testing.T) {
+func TestCallerName(t *testing.T) {
 	for who, want := range map[string]string{
 		"uid=0 gid=0 pid=7 (docker)":     "root (docker)",
 		"uid=1000 gid=1000 pid=7 (curl)": "uid 1000 (curl)",
@@ -11,7 +11,7 @@ func TestCaller(t *testing.T) {
 		"cn=ci":                          "cn=ci",
 		"":                               "",
 	} {
-		if got := Caller(who); got != want {
+		if got := CallerName(who); got != want {
 			t.Errorf("%q is called %q, want %q", who, got, want)
 		}
 	}

@@ -1,0 +1,19 @@
+package model
+
+import "strings"
+
+// CallerName shortens a caller from the audit log: "uid=0 gid=0 pid=7 (docker)" becomes "root (docker)".
+func CallerName(who string) string {
+	uid, rest, local := strings.Cut(strings.TrimPrefix(who, "uid="), " gid=")
+	if !local {
+		return who
+	}
+	name := "uid " + uid
+	if uid == "0" {
+		name = "root"
+	}
+	if _, program, ok := strings.Cut(rest, " ("); ok {
+		name += " (" + program
+	}
+	return name
+}
