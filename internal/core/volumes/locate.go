@@ -173,7 +173,11 @@ func (q *query) choose(r *record, m mount) choice {
 	case q.further(m):
 		return choice{}
 	case own != nil && hasData(own) && !written(r, own):
-		return q.take(r, m, u)
+		taken := q.take(r, m, u)
+		if q.protected && !m.readOnly { // its first write makes this copy the current one
+			taken.undecided = cmp.Or(taken.undecided, q.rivals(r, m, own))
+		}
+		return taken
 	default:
 		return q.adopt(r, m)
 	}
@@ -352,7 +356,7 @@ func (q *query) adopt(r *record, m mount) choice {
 
 // rivals says why a found copy may have the data instead of a current one, or returns "".
 func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
-	list := slices.DeleteFunc(q.candidates(r), q.ofFurtherReplicas)
+	list := slices.DeleteFunc(q.candidates(r), func(c *nodeCopy) bool { return c == current || q.ofFurtherReplicas(c) })
 	if len(list) == 0 || q.onEveryNode(m) {
 		return q.awaitReports(r)
 	}

@@ -146,6 +146,8 @@ func (p *report) compare(r *record, c *nodeCopy) {
 			c.MeasuredAt, c.Bytes, c.WrittenAt = nil, 0, nil
 		}
 		c.Id, c.Empty, c.Found, c.Lost = have.GetId(), have.GetEmpty(), c.GetFound() || !same, false
+	case !written(r, c) && c.GetId() != "": // only readers had it, and it is gone
+		c.Empty = true
 	}
 	for _, u := range users {
 		running := runningOn(p.s, u) == p.s.Node(c.GetNodeId())

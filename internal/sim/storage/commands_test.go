@@ -61,6 +61,8 @@ func TestRandomVolumes(t *testing.T) {
 func TestFoundSequences(t *testing.T) {
 	// A restored state held a task that had started, and an update replaced its successor again and again.
 	playSequence(t, 202612350001, 5, map[string]int{})
+	// In a restored state, a reader that had become a writer kept a copy that had been moved since.
+	playSequence(t, 202612351022, 812, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
@@ -139,7 +141,15 @@ func (u *user) pass(d time.Duration) {
 	synctest.Wait()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.oracle.checkStatus()
+	if u.oracle.omission() != "" { // after its node returns, a slot keeps two tasks for five seconds
+		u.mu.Unlock()
+		time.Sleep(6 * time.Second)
+		synctest.Wait()
+		u.mu.Lock()
+		if text := u.oracle.omission(); text != "" {
+			u.oracle.fail("%s", text)
+		}
+	}
 	u.must(u.stepBackups())
 	u.oracle.checkBackups()
 	if len(u.oracle.failures) > 0 {

@@ -204,8 +204,9 @@ func (o *oracle) status() string {
 	return strings.Join(texts, "\n")
 }
 
-// checkStatus checks that status names each volume of which running tasks use different copies, one of them to write.
-func (o *oracle) checkStatus() {
+// omission describes a volume that status does not name although running tasks use different copies of it, one of them to
+// write. It returns "" if there is none.
+func (o *oracle) omission() string {
 	s := o.state.View()
 	used, written := map[string]map[*host]bool{}, map[string]bool{}
 	for _, h := range o.hosts {
@@ -226,8 +227,9 @@ func (o *oracle) checkStatus() {
 	for name, hosts := range used {
 		if len(hosts) > 1 && written[name] && !o.accepted[name] {
 			if status := o.status(); !strings.Contains(status, "volume "+name) {
-				o.fail("tasks use %d copies of %s, and status says:\n%s", len(hosts), name, status)
+				return fmt.Sprintf("tasks use %d copies of %s, and status says:\n%s", len(hosts), name, status)
 			}
 		}
 	}
+	return ""
 }
