@@ -1053,6 +1053,8 @@ type HTTPSKeys struct {
 	// The key that replaces account_key once the authority has accepted it, and how it does; empty if there is none.
 	NextAccountKey []byte           `protobuf:"bytes,6,opt,name=next_account_key,json=nextAccountKey,proto3" json:"next_account_key,omitempty"`
 	Change         HTTPSKeys_Change `protobuf:"varint,7,opt,name=change,proto3,enum=skep.v1.HTTPSKeys_Change" json:"change,omitempty"`
+	// The key ID of the external account that the account is bound to, while a change of that setting is not complete.
+	FormerEabKeyId string `protobuf:"bytes,8,opt,name=former_eab_key_id,json=formerEabKeyId,proto3" json:"former_eab_key_id,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1134,6 +1136,13 @@ func (x *HTTPSKeys) GetChange() HTTPSKeys_Change {
 		return x.Change
 	}
 	return HTTPSKeys_CHANGE_UNSPECIFIED
+}
+
+func (x *HTTPSKeys) GetFormerEabKeyId() string {
+	if x != nil {
+		return x.FormerEabKeyId
+	}
+	return ""
 }
 
 // ACMEAccount is the payload of the resource of kind skep.https-account.
@@ -2118,7 +2127,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x127\n" +
 	"\tnot_after\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bnotAfter\x12\x14\n" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x14\n" +
-	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xf8\x02\n" +
+	"\x05notes\x18\x05 \x03(\tR\x05notes\"\xa3\x03\n" +
 	"\tHTTPSKeys\x12\x1d\n" +
 	"\n" +
 	"local_root\x18\x01 \x01(\fR\tlocalRoot\x12 \n" +
@@ -2129,7 +2138,8 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\vtsig_secret\x18\x05 \x01(\fB\x03\x80\x01\x01R\n" +
 	"tsigSecret\x12-\n" +
 	"\x10next_account_key\x18\x06 \x01(\fB\x03\x80\x01\x01R\x0enextAccountKey\x121\n" +
-	"\x06change\x18\a \x01(\x0e2\x19.skep.v1.HTTPSKeys.ChangeR\x06change\"^\n" +
+	"\x06change\x18\a \x01(\x0e2\x19.skep.v1.HTTPSKeys.ChangeR\x06change\x12)\n" +
+	"\x11former_eab_key_id\x18\b \x01(\tR\x0eformerEabKeyId\"^\n" +
 	"\x06Change\x12\x16\n" +
 	"\x12CHANGE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCHANGE_ROLLOVER\x10\x01\x12\x13\n" +

@@ -141,9 +141,11 @@ type RouteInfo struct {
 	// The ports of the tasks. There are several while an update changes the exposed port, and none if it is unknown.
 	Ports []uint32 `protobuf:"varint,5,rep,packed,name=ports,proto3" json:"ports,omitempty"`
 	// The number of tasks that get requests and listen for them, and the number that the service is meant to have.
-	Ready         uint64             `protobuf:"varint,6,opt,name=ready,proto3" json:"ready,omitempty"`
-	Desired       uint64             `protobuf:"varint,7,opt,name=desired,proto3" json:"desired,omitempty"`
-	Certificate   *CertificateStatus `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Ready       uint64             `protobuf:"varint,6,opt,name=ready,proto3" json:"ready,omitempty"`
+	Desired     uint64             `protobuf:"varint,7,opt,name=desired,proto3" json:"desired,omitempty"`
+	Certificate *CertificateStatus `protobuf:"bytes,8,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	// Set if most of its last responses had a status 5xx.
+	Failing       bool `protobuf:"varint,9,opt,name=failing,proto3" json:"failing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +234,13 @@ func (x *RouteInfo) GetCertificate() *CertificateStatus {
 		return x.Certificate
 	}
 	return nil
+}
+
+func (x *RouteInfo) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
 }
 
 type ExplainRouteRequest struct {
@@ -369,7 +378,7 @@ const file_skep_v1_routes_proto_rawDesc = "" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.skep.v1.RouteInfoR\x06routes\x12*\n" +
 	"\x06grants\x18\x03 \x03(\v2\x12.skep.v1.HostGrantR\x06grants\x12\x16\n" +
-	"\x06faults\x18\x04 \x03(\tR\x06faults\"\xed\x01\n" +
+	"\x06faults\x18\x04 \x03(\tR\x06faults\"\x87\x02\n" +
 	"\tRouteInfo\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
@@ -378,7 +387,8 @@ const file_skep_v1_routes_proto_rawDesc = "" +
 	"\x05ports\x18\x05 \x03(\rR\x05ports\x12\x14\n" +
 	"\x05ready\x18\x06 \x01(\x04R\x05ready\x12\x18\n" +
 	"\adesired\x18\a \x01(\x04R\adesired\x12<\n" +
-	"\vcertificate\x18\b \x01(\v2\x1a.skep.v1.CertificateStatusR\vcertificate\"'\n" +
+	"\vcertificate\x18\b \x01(\v2\x1a.skep.v1.CertificateStatusR\vcertificate\x12\x18\n" +
+	"\afailing\x18\t \x01(\bR\afailing\"'\n" +
 	"\x13ExplainRouteRequest\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\"\xba\x01\n" +
 	"\x14ExplainRouteResponse\x12(\n" +

@@ -162,6 +162,24 @@ func TestRestoredKeyOfRolledAccount(t *testing.T) {
 	})
 }
 
+func TestRejectedExternalAccount(t *testing.T) {
+	withAccount(t, func(w *world) {
+		former := certs.Keys().Get(w.state.View())
+		w.ca.set(func() { w.ca.singleUse = true })
+		w.enable(&skepv1.EnableHTTPSRequest{Eab: new("second:c2VjcmV0")})
+		w.pass(time.Minute)
+		w.enable(&skepv1.EnableHTTPSRequest{Eab: new("first:c2VjcmV0")})
+		w.pass(time.Minute)
+		if _, err := w.admin.RenewAccount(w.t.Context(), new(skepv1.RenewAccountRequest)); err == nil {
+			w.t.Error("a rollover has cancelled the change of the external account")
+		}
+		w.wantProblem("certificate-account", "the external account is used")
+		w.enable(&skepv1.EnableHTTPSRequest{Eab: new("second:c2VjcmV0")})
+		w.pass(5 * time.Minute)
+		w.wantAccounts("first second", former)
+	})
+}
+
 func TestExternalAccountThatIsUsedUp(t *testing.T) {
 	withAccount(t, func(w *world) {
 		former := certs.Keys().Get(w.state.View())

@@ -22,8 +22,12 @@ func NewAccountKey(random io.Reader) ([]byte, error) {
 }
 
 // ChangeKey asks the leader for a change of the account's key. It keeps a next key that the authority may already know.
+// A rollover does not cancel the registration of a new account.
 func ChangeKey(random io.Reader, keys *skepv1.HTTPSKeys, change skepv1.HTTPSKeys_Change) (err error) {
-	if keys.Change = change; len(keys.GetNextAccountKey()) == 0 {
+	if change != skepv1.HTTPSKeys_CHANGE_ROLLOVER || keys.GetChange() != skepv1.HTTPSKeys_CHANGE_REGISTER {
+		keys.Change = change
+	}
+	if len(keys.GetNextAccountKey()) == 0 {
 		keys.NextAccountKey, err = NewAccountKey(random)
 	}
 	return err
@@ -37,6 +41,7 @@ func KeyChanged(tx *store.Tx, random io.Reader) error {
 		return nil
 	}
 	keys.AccountKey, keys.NextAccountKey, keys.Change = keys.GetNextAccountKey(), nil, skepv1.HTTPSKeys_CHANGE_UNSPECIFIED
+	keys.FormerEabKeyId = ""
 	errs := []error{Keys().Put(tx, random, keys)}
 	for _, r := range Records().List(tx.Snapshot(), "") {
 		if r.GetOrder() != nil || r.GetFailure() != nil {

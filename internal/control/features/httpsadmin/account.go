@@ -1,6 +1,7 @@
 package httpsadmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -65,10 +66,16 @@ func (h *Server) changeKey(tx *store.Tx, change skepv1.HTTPSKeys_Change) error {
 }
 
 // followExternalAccount asks for a new account if the external one has changed, since an account is bound only once.
+// Changing it back cancels a request that has not succeeded.
 func (h *Server) followExternalAccount(s *store.Snapshot, before, after *skepv1.ACMESettings, keys *skepv1.HTTPSKeys) error {
 	if after.GetEabKeyId() == "" || after.GetEabKeyId() == before.GetEabKeyId() ||
 		certs.Account().Get(s).GetDirectory() != after.GetDirectory() || keys.GetChange() == skepv1.HTTPSKeys_CHANGE_REPLACE {
 		return nil
 	}
+	if after.GetEabKeyId() == keys.GetFormerEabKeyId() {
+		keys.Change, keys.FormerEabKeyId = skepv1.HTTPSKeys_CHANGE_ROLLOVER, ""
+		return nil
+	}
+	keys.FormerEabKeyId = cmp.Or(keys.GetFormerEabKeyId(), before.GetEabKeyId())
 	return certs.ChangeKey(h.random, keys, skepv1.HTTPSKeys_CHANGE_REGISTER)
 }

@@ -31,7 +31,9 @@ reports a failure.`,
 				case r.GetPending():
 					a.Infof("The authority has not answered yet. The leader keeps trying, and skep status reports a failure.")
 				case r.GetAccount() == "":
-					a.Infof("The key was replaced. The swarm has no account yet.")
+					a.Infof("The swarm has no account yet. It will register one with a new key.")
+				case req.GetReplace():
+					a.Infof("The swarm uses the new account %s, and has deactivated the former one.", r.GetAccount())
 				default:
 					a.Infof("The swarm uses the account %s, with a new key.", r.GetAccount())
 				}
