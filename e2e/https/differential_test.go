@@ -42,14 +42,20 @@ var deliberate = []difference{
 		"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Proto", "X-Real-Ip", "Proxy")},
 	{listed: "hop-by-hop headers", aspects: slices.Concat(prefixed("request ", hopByHop...), prefixed("response ", hopByHop...))},
 	{listed: "`Date`", aspects: []string{"response Date"}, applies: added},
-	{listed: "`Content-Length: 0`", aspects: []string{"request Content-Length", "response Content-Length"},
-		applies: func(_ request, port, router string) bool { return port+router == "[0]" }},
-	{listed: "Status 304", aspects: []string{"response Content-Type"},
-		applies: func(r request, _, _ string) bool { return strings.HasPrefix(r.response, "HTTP/1.1 304") }},
-	{listed: "`Pragma: no-cache`", aspects: []string{"request Cache-Control", "response Cache-Control"},
+	{
+		listed: "`Content-Length: 0`", aspects: []string{"request Content-Length", "response Content-Length"},
+		applies: func(_ request, port, router string) bool { return port+router == "[0]" },
+	},
+	{
+		listed: "Status 304", aspects: []string{"response Content-Type"},
+		applies: func(r request, _, _ string) bool { return strings.HasPrefix(r.response, "HTTP/1.1 304") },
+	},
+	{
+		listed: "`Pragma: no-cache`", aspects: []string{"request Cache-Control", "response Cache-Control"},
 		applies: func(r request, port, _ string) bool {
 			return port == "" && strings.Contains(r.head("")+r.response, "Pragma: no-cache")
-		}},
+		},
+	},
 	{listed: "a `.` or `..` segment", aspects: []string{"status"}, applies: func(r request, _, router string) bool {
 		target, _, _ := strings.Cut(strings.Fields(r.head(""))[1], "?")
 		segments := strings.FieldsFunc(strings.NewReplacer("%2e", ".", "%2F", "/", `\`, "/").Replace(target), func(r rune) bool { return r == '/' || r == ';' })
@@ -62,10 +68,12 @@ var deliberate = []difference{
 	}},
 	{listed: "HTTP/1.0", aspects: []string{"request line"}, applies: lineHas("HTTP/1.0"), asNginx: true},
 	{listed: "closes its sending side", aspects: []string{"status"}, applies: func(r request, _, _ string) bool { return r.halfClose }, asNginx: true},
-	{listed: "sends no valid response", aspects: []string{"status"}, asNginx: true,
+	{
+		listed: "sends no valid response", aspects: []string{"status"}, asNginx: true,
 		applies: func(r request, _, _ string) bool {
 			return r.response != "" && !strings.HasPrefix(r.response, "HTTP/1.1 ")
-		}},
+		},
+	},
 }
 
 // TestRouterDifferential sends the same requests to the same tasks through a published port and through the router.

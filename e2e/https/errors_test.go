@@ -71,6 +71,11 @@ func TestFailingRoute(t *testing.T) {
 	w.Must(t, "", "explain shop_web", "mostly fails")
 	fails("status --check", "mostly fails")
 	fails("explain https://shop.test", "mostly fails")
+	w.Must(t, "", "https ls", "(failing)")
+	if _, err := w.Skep(t, "", "resume", "shop_web"); err != nil {
+		t.Logf("resume: %v", err) // it may see the next pause
+	}
+	w.WantProblem(t, "m1", time.Minute, "shop_web", "is paused", "fails on the new tasks")
 	for stack, sees := range map[string]bool{"shop": true, "blog": false} {
 		if out := w.statusOfViewer(t, stack); strings.Contains(out, "shop.test") != sees {
 			t.Errorf("a viewer of the stack %s reads:\n%s", stack, out)
@@ -84,6 +89,7 @@ func TestFailingRoute(t *testing.T) {
 	write("3", "rollback", ", skep.https.on-errors: report")
 	w.Must(t, "", harness.DeployAndWait)
 	w.WantProblem(t, "m1", time.Minute, "https://shop.test mostly fails")
+	w.Must(t, "", "status", "skep rollback shop_web")
 	w.label(t, "shop_web", "--label-add", "skep.https.on-errors=ignore")
 	w.WantProblem(t, "m1", time.Minute)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/responses"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -352,6 +353,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			}
 			if c.responses != nil && routes.OnErrors(routes.Settings().Get(s), service) == routes.FailOnErrors {
 				v.Responses = func() []*skepv1.RouteResponses { return c.responses(id) }
+				v.SiblingRestarts = func() bool { return responses.SiblingRestarts(s, service, c.responses, v.Clock) }
 			}
 		}
 		v.Most = limits.MaxTasks(s, service)

@@ -75,7 +75,8 @@ func (r *Responses) Run(ctx context.Context) error {
 	for asked := (time.Time{}); ; {
 		s := r.sampler.cfg.State.View()
 		q := r.query(s)
-		if len(q.GetUrlServices()) > 0 || len(q.GetResponseServices()) == 0 || time.Since(asked) >= autoscale.Every {
+		updating := slices.ContainsFunc(q.GetUrlServices(), func(id string) bool { return rollout.ShowsUpdate(s.Service(id)) })
+		if updating || len(q.GetResponseServices()) == 0 || time.Since(asked) >= autoscale.Every {
 			r.read(ctx, s, q)
 			asked = time.Now()
 		}
@@ -94,7 +95,8 @@ func (r *Responses) Run(ctx context.Context) error {
 	}
 }
 
-// query selects the services that routers have reported, and adds the URLs of those that are being updated.
+// query selects the services that routers have reported, and adds the URLs of those whose update is in progress or
+// may be resumed.
 func (r *Responses) query(s *store.Snapshot) *skepv1.UsageQuery {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,7 +111,7 @@ func (r *Responses) query(s *store.Snapshot) *skepv1.UsageQuery {
 		return !routes.Labeled(s.Service(id))
 	})
 	for _, id := range q.GetResponseServices() {
-		if rollout.ShowsUpdate(s.Service(id)) {
+		if service := s.Service(id); rollout.ShowsUpdate(service) || rollout.ShowsPause(service) {
 			q.UrlServices = append(q.UrlServices, id)
 		}
 	}

@@ -103,6 +103,12 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 		}
 	case code == "update-paused" && v.failedUpdate():
 		tasks = append(tasks, e.culprit(v))
+	case code == "route-failing":
+		for _, s := range v.slots {
+			if s.state == serving && e.current(v.record, s.task) {
+				tasks = append(tasks, s.task)
+			}
+		}
 	case code == "update-blocked":
 		for _, s := range v.slots {
 			if next := e.incoming(v.record, s); s.state == serving && next != s.task && wanted(next) && !ended(next) {

@@ -53,6 +53,7 @@ func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []route
 		Host: r.GetHost(), Path: r.GetPath(), Service: site.Name(), Desired: e.service(site.Service).GetDesired(),
 		Ports: []uint32{r.GetPort()}, Certificate: e.certificateOf(r.GetHost(), claims),
 	}
+	info.Failing = len(e.failingNotes(site.Service, routes.Address(r))) > 0
 	closed := map[string]bool{}
 	for t, f := range e.taskFaults() {
 		closed[t.GetId()] = closed[t.GetId()] || f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING

@@ -244,10 +244,12 @@ func (v *service) notes() []string {
 	}
 	var list []string
 	message := rollout.Status(v.rollout).GetMessage()
-	if message != "" {
+	if v.rollout.GetPaused() {
+		list = append(list, message)
+	} else if message != "" {
 		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), message))
 	}
-	if cause := strings.TrimPrefix(v.update.text, rolledBackText); !strings.Contains(message, cause) {
+	if cause := strings.TrimPrefix(strings.TrimPrefix(v.update.text, rolledBackText), "the update is paused: "); !strings.Contains(message, cause) {
 		list = append(list, v.update.text)
 	}
 	switch {

@@ -82,7 +82,7 @@ func Failure(r *skepv1.NotifyRecord) string {
 		return "the heartbeat is not delivered: " + r.GetHeartbeatError()
 	case r.GetRejection() != "":
 		return "a message was dropped at " + r.GetRejectedAt().AsTime().Format("15:04 MST") + ", because " + r.GetRejection() +
-			", also after it was shortened: check the format; a successful test clears this"
+			": check the format; a successful test clears this"
 	default:
 		return ""
 	}

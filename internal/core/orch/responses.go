@@ -16,16 +16,19 @@ import (
 // back.
 func (w *work) judgeRoutes(slots []*slot) (rolledBack bool) {
 	config := w.config()
-	// A rollout that was resumed must not replace another task while its route still fails.
-	watched := w.rollout.GetCause().GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED || w.monitors(slots)
-	if !watched || config.GetFailureAction() == api.UpdateConfig_CONTINUE || config.GetMaxFailureRatio() >= 1 {
+	// A rollout that was resumed, or whose verdict was deferred, must not replace another task while its route still fails.
+	again := w.rollout.GetCause().GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED
+	if !again && !w.monitors(slots) || config.GetFailureAction() == api.UpdateConfig_CONTINUE || config.GetMaxFailureRatio() >= 1 {
 		return false
 	}
-	why := w.failedRoute()
+	why := w.failedRoute(again)
 	if why == "" {
 		return false
 	}
 	rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_ROUTE_FAILED, nil, why))
+	if w.verdictDeferred = w.SiblingRestarts != nil && w.SiblingRestarts(); w.verdictDeferred {
+		return false
+	}
 	if config.GetFailureAction() == api.UpdateConfig_ROLLBACK && w.canRollBack() {
 		w.rollBack()
 		return true
@@ -46,7 +49,7 @@ func (w *work) monitors(slots []*slot) bool {
 
 // failedRoute describes a route that worked before the rollout and mostly fails on its tasks, or returns "". A return to
 // an earlier revision is never judged.
-func (w *work) failedRoute() string {
+func (w *work) failedRoute(again bool) string {
 	r := w.rollout
 	if w.Responses == nil || !w.updating() || r.GetKind() != rollout.Update || r.GetForced() {
 		return ""
@@ -63,7 +66,7 @@ func (w *work) failedRoute() string {
 			before = append(before, one)
 		}
 	}
-	failed := responses.Regression(before, after)
+	failed := responses.Regression(before, after, again)
 	if failed == nil {
 		return ""
 	}

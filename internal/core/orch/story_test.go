@@ -118,6 +118,8 @@ func (s *story) run(words []string) {
 		s.traffic[args[0]] = Traffic{Requests: s.number(args[1]), Errors: s.number(args[2])}
 	case "responses":
 		s.respond(args[0], uint32(s.number(args[1])), uint32(s.number(args[2])))
+	case "sibling":
+		s.siblingRestarts = args[0] == "restarts"
 	case "promote":
 		s.command(rollout.Promote)
 		s.logEvent("service updating: %s", rollout.Message(s.rollout()))

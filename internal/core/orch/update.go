@@ -27,6 +27,9 @@ func (w *work) update(slots []*slot) (rolledBack bool) {
 	if rollout.Replacing(w.rollout) && (w.judge(slots, len(dirty)) || w.judgeRoutes(slots)) {
 		return true
 	}
+	if w.verdictDeferred {
+		return false
+	}
 	if w.paused() {
 		w.note(w.ServiceID, "%s", rollout.Message(w.rollout))
 		w.halt(slots)

@@ -48,6 +48,8 @@ type View struct {
 	Traffic func(taskID string) Traffic
 	// Responses returns the recent responses of the service's routes. It is nil unless they can fail a rollout.
 	Responses func() []*skepv1.RouteResponses
+	// SiblingRestarts reports whether an update of another service in the stack may be why the routes fail. It may be nil.
+	SiblingRestarts func() bool
 	// Clock is the timestamp for new records; zero means the time passed to the decider.
 	Clock time.Time
 	// NewID generates IDs for new tasks. The same sequence of IDs gives the same plan.

@@ -82,7 +82,9 @@ type work struct {
 	canary  *model.Canary // set in the canary phase of an update
 	ahead   time.Duration // skew of the clock that wrote the stored timestamps
 	wake    time.Time
-	notes   []model.Note
+	// verdictDeferred is set while a route fails, and another service may be the cause.
+	verdictDeferred bool
+	notes           []model.Note
 	// rollouts is the edited record of the service, and rollout its current one. Both are nil if it has none.
 	rollouts *rollout.Record
 	rollout  *skepv1.Rollout

@@ -58,6 +58,8 @@ type world struct {
 	deaf    map[string]bool      // nodes whose agent does nothing
 	crashed map[string]bool      // tasks whose containers died with their node
 	silence bool                 // some node was silent, so that slots may hold several tasks
+	// siblingRestarts is set while another service of the stack is updated.
+	siblingRestarts bool
 	// containers is what really runs: task id to its place, also on lost nodes.
 	containers map[string]string
 	// mixed is set once an update has started tasks first, so that slots may hold two.
@@ -165,6 +167,7 @@ func (w *world) view() View {
 	}
 	if w.responses != nil {
 		v.Responses = func() []*skepv1.RouteResponses { return slices.Collect(maps.Values(w.responses)) }
+		v.SiblingRestarts = func() bool { return w.siblingRestarts }
 	}
 	if w.most != nil {
 		v.Headroom = w.turn

@@ -3,6 +3,7 @@ package responses
 import (
 	"maps"
 	"math"
+	"math/bits"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
@@ -10,13 +11,17 @@ import (
 // Regression returns a route that worked on the old tasks of a service and mostly fails on the new ones, or nil. Its
 // counts are those of the new tasks, for the paths that worked.
 //
-// Each path has one vote, however often it is requested, so that no client decides by repeating a request.
-func Regression(before, after []*skepv1.RouteResponses) *skepv1.FailingRoute {
-	old := newBaseline(before)
+// Each path has one vote, however often it is requested, so that no client decides by repeating a request. If again is
+// set, the route has failed before, and its responses count for as long as they do in Failing.
+func Regression(before, after []*skepv1.RouteResponses, again bool) *skepv1.FailingRoute {
+	old, maxAge := newBaseline(before), float64(together)
+	if again {
+		maxAge = recent
+	}
 	for _, route := range byRoute(after) {
 		var paths, responses tally
 		var evidence uint32
-		for _, p := range old.compare(route) {
+		for _, p := range old.compare(route, maxAge) {
 			if paths, responses = paths.plus(p.urls.vote()), responses.plus(p.responses); p.urls.fails() {
 				evidence += p.evidence
 			}
@@ -65,6 +70,14 @@ func newBaseline(list []*skepv1.RouteResponses) baseline {
 	return b
 }
 
+// sinceRecovery counts the responses of a URL. If the last three have succeeded, it omits the failures before them.
+func sinceRecovery(o *skepv1.Outcomes) tally {
+	if successes := min(o.GetCount(), uint32(bits.TrailingZeros32(o.GetFailures()))); successes >= 3 {
+		return tally{all: successes}
+	}
+	return tallyOf(o)
+}
+
 // comparison is how a path that worked does on the new tasks.
 type comparison struct {
 	urls, responses tally
@@ -74,13 +87,13 @@ type comparison struct {
 
 // compare returns the comparisons for a route, by path. A path is judged by the URLs that worked. Only if the new tasks
 // have had none of them, it is judged by those with other queries, of which each counts once.
-func (b baseline) compare(route []*skepv1.RouteResponses) map[uint64]comparison {
+func (b baseline) compare(route []*skepv1.RouteResponses, maxAge float64) map[uint64]comparison {
 	type key struct{ path, url uint64 }
 	urls := map[key]tally{}
 	for _, r := range route {
 		for _, u := range r.GetUrls() {
-			if k := (key{u.GetPath(), u.GetUrl()}); u.GetOutcomes().GetAge() <= together {
-				urls[k] = urls[k].plus(tallyOf(u.GetOutcomes()))
+			if k := (key{u.GetPath(), u.GetUrl()}); u.GetOutcomes().GetAge() <= maxAge {
+				urls[k] = urls[k].plus(sinceRecovery(u.GetOutcomes()))
 			}
 		}
 	}

@@ -21,6 +21,8 @@ const (
 	// recent is for how many seconds responses count without a further one, and together by how many seconds those of one
 	// router may be older than another's.
 	recent, together = 300, 60
+	// handover is for how many seconds the failures of replaced tasks count while their successors have had no request.
+	handover = 5
 )
 
 // tally counts things of which some have failed.
@@ -45,10 +47,9 @@ func (t tally) vote() tally {
 // Failing returns the routes of one service that mostly fail, by address. serves reports whether tasks of a spec version
 // still get requests.
 func Failing(list []*skepv1.RouteResponses, serves func(specVersion uint64) bool) (failing []*skepv1.FailingRoute) {
-	list = slices.DeleteFunc(slices.Clone(list), func(r *skepv1.RouteResponses) bool {
-		return !serves(r.GetSpecVersion()) || r.GetOutcomes().GetAge() > recent
-	})
+	list = slices.DeleteFunc(slices.Clone(list), func(r *skepv1.RouteResponses) bool { return r.GetOutcomes().GetAge() > recent })
 	for _, route := range byRoute(list) {
+		route = relevant(route, serves)
 		newest, sum := float64(recent), tally{}
 		for _, r := range route {
 			newest = min(newest, r.GetOutcomes().GetAge())
@@ -65,6 +66,21 @@ func Failing(list []*skepv1.RouteResponses, serves func(specVersion uint64) bool
 		}
 	}
 	return failing
+}
+
+// relevant drops the responses of tasks that have been replaced, unless the outage may continue: their successors have
+// only failed, or have not had the time to respond.
+func relevant(route []*skepv1.RouteResponses, serves func(specVersion uint64) bool) []*skepv1.RouteResponses {
+	var serving tally
+	for _, r := range route {
+		if serves(r.GetSpecVersion()) {
+			serving = serving.plus(tallyOf(r.GetOutcomes()))
+		}
+	}
+	return slices.DeleteFunc(route, func(r *skepv1.RouteResponses) bool {
+		continues := serving.all < enough && serving.failed == serving.all && (serving.all > 0 || r.GetOutcomes().GetAge() <= handover)
+		return !serves(r.GetSpecVersion()) && (!continues || !tallyOf(r.GetOutcomes()).fails())
+	})
 }
 
 // byRoute groups responses by route, in the order of the addresses.

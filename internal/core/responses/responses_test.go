@@ -48,6 +48,7 @@ func TestRegression(t *testing.T) {
 		{"each request has another query", "/?a=. /?b=.", queries, true},
 		{"a URL that never worked hides nothing", "/=.@9 /broken=" + flood, "/=xxxxxxxxxx /broken=" + flood, true},
 		{"an outage that has ended hides nothing", "/=.xx...@1 /a=.x@60", "/=xxxxxxxxxx", true},
+		{"the new tasks have recovered", "/=...", "/=xxxxxxxxxxxx...", false},
 		{"too few", "/=...", "/=xxxxxxxxx", false},
 		{"half fail", "/=...", "/=" + strings.Repeat(".x", 16), false},
 		{"the failures are old", "/=...@200", "/=xxxxxxxxxx@100", false},
@@ -61,7 +62,7 @@ func TestRegression(t *testing.T) {
 		{"an earlier outage that another path has shown", "/=....@60 /a=..x@5", "/=" + flood, false},
 		{"an earlier outage that another router has seen", "/=....@60 /=x@5", "/=" + flood, false},
 	} {
-		if got := Regression(urls(c.before), urls(c.after)); (got != nil) != c.fails {
+		if got := Regression(urls(c.before), urls(c.after), false); (got != nil) != c.fails {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
@@ -81,6 +82,9 @@ func TestFailing(t *testing.T) {
 		{"half", []*skepv1.RouteResponses{at(2, "xxxxx.....", 0)}, false},
 		{"long ago", []*skepv1.RouteResponses{at(2, "xxxxxxxxxx", 301)}, false},
 		{"on tasks that are gone", []*skepv1.RouteResponses{at(1, "xxxxxxxxxx", 0), at(2, ".", 0)}, false},
+		{"across a release", []*skepv1.RouteResponses{at(1, "xxxxxxxxxx", 20), at(2, "x", 0)}, true},
+		{"just before a release", []*skepv1.RouteResponses{at(1, "xxxxxxxxxx", 1)}, true},
+		{"before a release", []*skepv1.RouteResponses{at(1, "xxxxxxxxxx", 6)}, false},
 		{"on a router that is no longer used", []*skepv1.RouteResponses{at(2, "xxxxxxxxxx", 100), at(2, ".", 0)}, false},
 	} {
 		if got := Failing(c.list, func(version uint64) bool { return version == 2 }); (len(got) > 0) != c.fails {

@@ -59,6 +59,11 @@ func ShowsUpdate(service *api.Service) bool {
 	return service.GetUpdateStatus().GetState() == api.UpdateStatus_UPDATING
 }
 
+// ShowsPause reports whether the update of a service is paused, and reads it as InProgress does.
+func ShowsPause(service *api.Service) bool {
+	return service.GetUpdateStatus().GetState() == api.UpdateStatus_PAUSED
+}
+
 // ShowsRollback is RolledBack for the current rollout of a service, and reads it as InProgress does.
 func ShowsRollback(service *api.Service) bool {
 	return service.GetUpdateStatus().GetState() >= api.UpdateStatus_ROLLBACK_STARTED

@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -83,11 +85,22 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 			c.Args, c.RunE, c.DisableFlagsInUseLine = cobra.ArbitraryArgs, cmdutil.RequireSubcommand, true
 		}
 	}
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return fmt.Errorf("%w: see `%s --help`", err, c.CommandPath())
-	})
+	root.SetFlagErrorFunc(flagError)
 	root.PersistentPreRunE = checkExclusiveFlags
 	return root
+}
+
+// flagError says where to read about a flag that could not be parsed.
+func flagError(c *cobra.Command, err error) error {
+	invalid, isInvalid := errors.AsType[*pflag.InvalidValueError](err)
+	if number, ok := errors.AsType[*strconv.NumError](err); ok && isInvalid {
+		want := "a number within its range"
+		if number.Func == "ParseBool" {
+			want = "true or false"
+		}
+		err = fmt.Errorf("invalid argument %q for --%s, which takes %s", number.Num, invalid.GetFlag().Name, want)
+	}
+	return fmt.Errorf("%w: see `%s --help`", err, c.CommandPath())
 }
 
 // checkExclusiveFlags does cobra's check of mutually exclusive flags ahead of it, with an error that users understand.

@@ -175,8 +175,12 @@ func (w *watch) observeRollback(name string, r *skepv1.Rollout) error {
 
 func pausedError(name string, r *skepv1.Rollout) error {
 	text := rollout.Message(r)
-	if c := r.GetCause(); rollout.PausedByFailure(r) && !rollout.IsRollback(r) && c.GetCode() == skepv1.RolloutCause_CODE_TASK_FAILED {
+	switch c := r.GetCause(); {
+	case !rollout.PausedByFailure(r) || rollout.IsRollback(r):
+	case c.GetCode() == skepv1.RolloutCause_CODE_TASK_FAILED:
 		text = "failure or early termination of task " + c.GetTaskId()
+	case c.GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED:
+		text = c.GetDetail()
 	}
 	return fmt.Errorf("service %s: the %s is paused: %s", name, rollout.Noun(r), withCause(text, r.GetCause()))
 }

@@ -39,6 +39,8 @@ func printRoutes(a *cmdutil.App, r *skepv1.ListRoutesResponse) error {
 		target, ready := cmdutil.RouteTarget(route), fmt.Sprintf("%d/%d", route.GetReady(), route.GetDesired())
 		if route.GetRedirect() != "" {
 			ready = "-"
+		} else if route.GetFailing() {
+			ready += " (failing)"
 		}
 		c, expires := route.GetCertificate(), "-"
 		if c.GetNotAfter() != nil {

@@ -209,6 +209,9 @@ func printRoutes(ctx context.Context, a *cmdutil.App, api *skepclient.Client, st
 		if routed[r.GetService()] {
 			a.Infof("route https://%s%s: %s, certificate %s", r.GetHost(), r.GetPath(), cmdutil.RouteTarget(r), r.GetCertificate().GetState())
 		}
+		if routed[r.GetService()] && r.GetFailing() {
+			a.Infof("warning: most responses of https://%s%s have a status 5xx: see `skep status`", r.GetHost(), r.GetPath())
+		}
 	}
 }
 
