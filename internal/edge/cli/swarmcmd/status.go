@@ -86,7 +86,7 @@ has no problem itself.
 The exit code is 0 whenever the daemon answers. With --check, it is 1 if there is a problem; notes do
 not count.`,
 		Example: `  skep status
-  skep status --check >/dev/null || echo "the swarm has a problem"
+  skep status --check
   skep --json status | jq .problems`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
