@@ -157,11 +157,11 @@ interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docke
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
-	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes soak
+	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
-full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes and soak, with a new seed; takes hours (root)
+full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)
@@ -290,6 +290,9 @@ sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random
 
 sim-volumes: ## check the rules of volumes on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/storage -sequences $(or $(SEQUENCES),50000)
+
+sim-teams: ## check that one team cannot affect another, on SEQUENCES (default 5000) random sequences of commands, from SEED (default: the clock)
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/teams -sequences $(or $(SEQUENCES),5000)
 
 .PHONY: mutants
 mutants: ## revert each safety fix in turn, and check that the simulation detects it; 20 minutes

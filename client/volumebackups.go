@@ -33,6 +33,11 @@ func (c *Client) RequestBackup(ctx context.Context, req *skepv1.RequestBackupReq
 	return call[skepv1.BackupStatus](ctx, c, post("/volumes/backup", nil, req))
 }
 
+// CancelBackup ends the backup or restore test of a volume that is in progress or was requested.
+func (c *Client) CancelBackup(ctx context.Context, req *skepv1.CancelBackupRequest) (*skepv1.CancelBackupResponse, error) {
+	return call[skepv1.CancelBackupResponse](ctx, c, post("/volumes/backup/cancel", nil, req))
+}
+
 // ListVolumeBackups returns the backups of the slot and the target that a selector names.
 func (c *Client) ListVolumeBackups(ctx context.Context, of *skepv1.BackupSelector) (*skepv1.ListVolumeBackupsResponse, error) {
 	query := params(map[string]any{"name": of.GetName(), "target": of.GetTarget()})

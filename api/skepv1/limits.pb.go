@@ -95,9 +95,12 @@ type Amounts struct {
 	Tasks       *int64 `protobuf:"varint,3,opt,name=tasks,proto3,oneof" json:"tasks,omitempty"`
 	Ports       *int64 `protobuf:"varint,4,opt,name=ports,proto3,oneof" json:"ports,omitempty"`
 	// The volumes that services mount.
-	Volumes       *int64 `protobuf:"varint,5,opt,name=volumes,proto3,oneof" json:"volumes,omitempty"`
-	Networks      *int64 `protobuf:"varint,6,opt,name=networks,proto3,oneof" json:"networks,omitempty"`
-	Secrets       *int64 `protobuf:"varint,7,opt,name=secrets,proto3,oneof" json:"secrets,omitempty"`
+	Volumes  *int64 `protobuf:"varint,5,opt,name=volumes,proto3,oneof" json:"volumes,omitempty"`
+	Networks *int64 `protobuf:"varint,6,opt,name=networks,proto3,oneof" json:"networks,omitempty"`
+	Secrets  *int64 `protobuf:"varint,7,opt,name=secrets,proto3,oneof" json:"secrets,omitempty"`
+	// Services, with or without tasks.
+	Services      *int64 `protobuf:"varint,8,opt,name=services,proto3,oneof" json:"services,omitempty"`
+	Configs       *int64 `protobuf:"varint,9,opt,name=configs,proto3,oneof" json:"configs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,6 +180,20 @@ func (x *Amounts) GetNetworks() int64 {
 func (x *Amounts) GetSecrets() int64 {
 	if x != nil && x.Secrets != nil {
 		return *x.Secrets
+	}
+	return 0
+}
+
+func (x *Amounts) GetServices() int64 {
+	if x != nil && x.Services != nil {
+		return *x.Services
+	}
+	return 0
+}
+
+func (x *Amounts) GetConfigs() int64 {
+	if x != nil && x.Configs != nil {
+		return *x.Configs
 	}
 	return 0
 }
@@ -536,7 +553,7 @@ const file_skep_v1_limits_proto_rawDesc = "" +
 	"StackLimit\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12$\n" +
 	"\x04most\x18\x02 \x01(\v2\x10.skep.v1.AmountsR\x04most\x12\x12\n" +
-	"\x04warn\x18\x03 \x01(\bR\x04warn\"\xc0\x02\n" +
+	"\x04warn\x18\x03 \x01(\bR\x04warn\"\x99\x03\n" +
 	"\aAmounts\x12 \n" +
 	"\tnano_cpus\x18\x01 \x01(\x03H\x00R\bnanoCpus\x88\x01\x01\x12&\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x03H\x01R\vmemoryBytes\x88\x01\x01\x12\x19\n" +
@@ -544,7 +561,9 @@ const file_skep_v1_limits_proto_rawDesc = "" +
 	"\x05ports\x18\x04 \x01(\x03H\x03R\x05ports\x88\x01\x01\x12\x1d\n" +
 	"\avolumes\x18\x05 \x01(\x03H\x04R\avolumes\x88\x01\x01\x12\x1f\n" +
 	"\bnetworks\x18\x06 \x01(\x03H\x05R\bnetworks\x88\x01\x01\x12\x1d\n" +
-	"\asecrets\x18\a \x01(\x03H\x06R\asecrets\x88\x01\x01B\f\n" +
+	"\asecrets\x18\a \x01(\x03H\x06R\asecrets\x88\x01\x01\x12\x1f\n" +
+	"\bservices\x18\b \x01(\x03H\aR\bservices\x88\x01\x01\x12\x1d\n" +
+	"\aconfigs\x18\t \x01(\x03H\bR\aconfigs\x88\x01\x01B\f\n" +
 	"\n" +
 	"_nano_cpusB\x0f\n" +
 	"\r_memory_bytesB\b\n" +
@@ -554,7 +573,10 @@ const file_skep_v1_limits_proto_rawDesc = "" +
 	"\b_volumesB\v\n" +
 	"\t_networksB\n" +
 	"\n" +
-	"\b_secrets\"\x13\n" +
+	"\b_secretsB\v\n" +
+	"\t_servicesB\n" +
+	"\n" +
+	"\b_configs\"\x13\n" +
 	"\x11ListLimitsRequest\"@\n" +
 	"\x12ListLimitsResponse\x12*\n" +
 	"\x06limits\x18\x01 \x03(\v2\x12.skep.v1.LimitInfoR\x06limits\"\xb1\x01\n" +

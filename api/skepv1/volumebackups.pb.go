@@ -356,7 +356,11 @@ type BackupStatus struct {
 	// A backup that was in good, and that the repository no longer holds. It is kept until a later backup passes a test.
 	Missing *BackupResult `protobuf:"bytes,15,opt,name=missing,proto3" json:"missing,omitempty"`
 	// True from a failed restore test until a backup has checked and repaired the repository.
-	Suspect       bool `protobuf:"varint,16,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	Suspect bool `protobuf:"varint,16,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	// When the restore test that is in progress began.
+	TestingSince *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=testing_since,json=testingSince,proto3" json:"testing_since,omitempty"`
+	// What the next backup or test waits for. It is not stored.
+	Waiting       string `protobuf:"bytes,18,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -501,6 +505,20 @@ func (x *BackupStatus) GetSuspect() bool {
 		return x.Suspect
 	}
 	return false
+}
+
+func (x *BackupStatus) GetTestingSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.TestingSince
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
 }
 
 type BackupResult struct {
@@ -846,6 +864,104 @@ func (x *RequestBackupRequest) GetAcceptSize() bool {
 	return false
 }
 
+type CancelBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in VolumeSelector.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelBackupRequest) Reset() {
+	*x = CancelBackupRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelBackupRequest) ProtoMessage() {}
+
+func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelBackupRequest.ProtoReflect.Descriptor instead.
+func (*CancelBackupRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CancelBackupRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type CancelBackupResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Slot  *Slot                  `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// True if it was a restore test.
+	Test          bool `protobuf:"varint,2,opt,name=test,proto3" json:"test,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelBackupResponse) Reset() {
+	*x = CancelBackupResponse{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelBackupResponse) ProtoMessage() {}
+
+func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelBackupResponse.ProtoReflect.Descriptor instead.
+func (*CancelBackupResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *CancelBackupResponse) GetSlot() *Slot {
+	if x != nil {
+		return x.Slot
+	}
+	return nil
+}
+
+func (x *CancelBackupResponse) GetTest() bool {
+	if x != nil {
+		return x.Test
+	}
+	return false
+}
+
 type ListBackupStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -854,7 +970,7 @@ type ListBackupStatusRequest struct {
 
 func (x *ListBackupStatusRequest) Reset() {
 	*x = ListBackupStatusRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +982,7 @@ func (x *ListBackupStatusRequest) String() string {
 func (*ListBackupStatusRequest) ProtoMessage() {}
 
 func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +995,7 @@ func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
 }
 
 type ListBackupStatusResponse struct {
@@ -891,7 +1007,7 @@ type ListBackupStatusResponse struct {
 
 func (x *ListBackupStatusResponse) Reset() {
 	*x = ListBackupStatusResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1019,7 @@ func (x *ListBackupStatusResponse) String() string {
 func (*ListBackupStatusResponse) ProtoMessage() {}
 
 func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1032,7 @@ func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListBackupStatusResponse) GetSlots() []*BackupStatus {
@@ -941,7 +1057,7 @@ type BackupSelector struct {
 
 func (x *BackupSelector) Reset() {
 	*x = BackupSelector{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -953,7 +1069,7 @@ func (x *BackupSelector) String() string {
 func (*BackupSelector) ProtoMessage() {}
 
 func (x *BackupSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -966,7 +1082,7 @@ func (x *BackupSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSelector.ProtoReflect.Descriptor instead.
 func (*BackupSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BackupSelector) GetName() string {
@@ -1009,7 +1125,7 @@ type ListVolumeBackupsResponse struct {
 
 func (x *ListVolumeBackupsResponse) Reset() {
 	*x = ListVolumeBackupsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1137,7 @@ func (x *ListVolumeBackupsResponse) String() string {
 func (*ListVolumeBackupsResponse) ProtoMessage() {}
 
 func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1150,7 @@ func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVolumeBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListVolumeBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListVolumeBackupsResponse) GetSlot() *Slot {
@@ -1072,7 +1188,7 @@ type RestoreVolumeRequest struct {
 
 func (x *RestoreVolumeRequest) Reset() {
 	*x = RestoreVolumeRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1200,7 @@ func (x *RestoreVolumeRequest) String() string {
 func (*RestoreVolumeRequest) ProtoMessage() {}
 
 func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1213,7 @@ func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RestoreVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RestoreVolumeRequest) GetBackup() *BackupSelector {
@@ -1137,7 +1253,7 @@ type DumpPart struct {
 
 func (x *DumpPart) Reset() {
 	*x = DumpPart{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1265,7 @@ func (x *DumpPart) String() string {
 func (*DumpPart) ProtoMessage() {}
 
 func (x *DumpPart) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1278,7 @@ func (x *DumpPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpPart.ProtoReflect.Descriptor instead.
 func (*DumpPart) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DumpPart) GetData() []byte {
@@ -1187,7 +1303,7 @@ type VolumeOverview struct {
 
 func (x *VolumeOverview) Reset() {
 	*x = VolumeOverview{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1315,7 @@ func (x *VolumeOverview) String() string {
 func (*VolumeOverview) ProtoMessage() {}
 
 func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1328,7 @@ func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeOverview.ProtoReflect.Descriptor instead.
 func (*VolumeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *VolumeOverview) GetSlots() []*SlotVolumes {
@@ -1271,7 +1387,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x19ListBackupTargetsResponse\x12/\n" +
 	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"/\n" +
 	"\x19RemoveBackupTargetRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xd1\x05\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xac\x06\n" +
 	"\fBackupStatus\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
@@ -1291,7 +1407,9 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
 	"last_check\x18\x0e \x01(\v2\x15.skep.v1.BackupResultR\tlastCheck\x12/\n" +
 	"\amissing\x18\x0f \x01(\v2\x15.skep.v1.BackupResultR\amissing\x12\x18\n" +
-	"\asuspect\x18\x10 \x01(\bR\asuspect\"\x9f\x03\n" +
+	"\asuspect\x18\x10 \x01(\bR\asuspect\x12?\n" +
+	"\rtesting_since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\ftestingSince\x12\x18\n" +
+	"\awaiting\x18\x12 \x01(\tR\awaiting\"\x9f\x03\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1326,7 +1444,12 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +
 	"\vaccept_size\x18\x03 \x01(\bR\n" +
-	"acceptSize\"\x19\n" +
+	"acceptSize\")\n" +
+	"\x13CancelBackupRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
+	"\x14CancelBackupResponse\x12!\n" +
+	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x12\n" +
+	"\x04test\x18\x02 \x01(\bR\x04test\"\x19\n" +
 	"\x17ListBackupStatusRequest\"G\n" +
 	"\x18ListBackupStatusResponse\x12+\n" +
 	"\x05slots\x18\x01 \x03(\v2\x15.skep.v1.BackupStatusR\x05slots\"\x84\x01\n" +
@@ -1351,7 +1474,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\avolumes\x18\x02 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x125\n" +
 	"\ttransfers\x18\x03 \x03(\v2\x17.skep.v1.VolumeTransferR\ttransfers\x12/\n" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings2\xdb\x06\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings2\xc3\a\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
@@ -1360,6 +1483,8 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x12RemoveBackupTarget\x12\".skep.v1.RemoveBackupTargetRequest\x1a\x15.skep.v1.BackupTarget\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12`\n" +
 	"\rRequestBackup\x12\x1d.skep.v1.RequestBackupRequest\x1a\x15.skep.v1.BackupStatus\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12f\n" +
+	"\fCancelBackup\x12\x1c.skep.v1.CancelBackupRequest\x1a\x1d.skep.v1.CancelBackupResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12r\n" +
 	"\x10ListBackupStatus\x12 .skep.v1.ListBackupStatusRequest\x1a!.skep.v1.ListBackupStatusResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12k\n" +
@@ -1382,7 +1507,7 @@ func file_skep_v1_volumebackups_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumebackups_proto_rawDescData
 }
 
-var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupTarget)(nil),              // 0: skep.v1.BackupTarget
 	(*AddBackupTargetRequest)(nil),    // 1: skep.v1.AddBackupTargetRequest
@@ -1394,66 +1519,72 @@ var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupResult)(nil),              // 7: skep.v1.BackupResult
 	(*VolumeBackup)(nil),              // 8: skep.v1.VolumeBackup
 	(*RequestBackupRequest)(nil),      // 9: skep.v1.RequestBackupRequest
-	(*ListBackupStatusRequest)(nil),   // 10: skep.v1.ListBackupStatusRequest
-	(*ListBackupStatusResponse)(nil),  // 11: skep.v1.ListBackupStatusResponse
-	(*BackupSelector)(nil),            // 12: skep.v1.BackupSelector
-	(*ListVolumeBackupsResponse)(nil), // 13: skep.v1.ListVolumeBackupsResponse
-	(*RestoreVolumeRequest)(nil),      // 14: skep.v1.RestoreVolumeRequest
-	(*DumpPart)(nil),                  // 15: skep.v1.DumpPart
-	(*VolumeOverview)(nil),            // 16: skep.v1.VolumeOverview
-	(*Slot)(nil),                      // 17: skep.v1.Slot
-	(*timestamppb.Timestamp)(nil),     // 18: google.protobuf.Timestamp
-	(*SlotVolumes)(nil),               // 19: skep.v1.SlotVolumes
-	(*NodeVolume)(nil),                // 20: skep.v1.NodeVolume
-	(*VolumeTransfer)(nil),            // 21: skep.v1.VolumeTransfer
+	(*CancelBackupRequest)(nil),       // 10: skep.v1.CancelBackupRequest
+	(*CancelBackupResponse)(nil),      // 11: skep.v1.CancelBackupResponse
+	(*ListBackupStatusRequest)(nil),   // 12: skep.v1.ListBackupStatusRequest
+	(*ListBackupStatusResponse)(nil),  // 13: skep.v1.ListBackupStatusResponse
+	(*BackupSelector)(nil),            // 14: skep.v1.BackupSelector
+	(*ListVolumeBackupsResponse)(nil), // 15: skep.v1.ListVolumeBackupsResponse
+	(*RestoreVolumeRequest)(nil),      // 16: skep.v1.RestoreVolumeRequest
+	(*DumpPart)(nil),                  // 17: skep.v1.DumpPart
+	(*VolumeOverview)(nil),            // 18: skep.v1.VolumeOverview
+	(*Slot)(nil),                      // 19: skep.v1.Slot
+	(*timestamppb.Timestamp)(nil),     // 20: google.protobuf.Timestamp
+	(*SlotVolumes)(nil),               // 21: skep.v1.SlotVolumes
+	(*NodeVolume)(nil),                // 22: skep.v1.NodeVolume
+	(*VolumeTransfer)(nil),            // 23: skep.v1.VolumeTransfer
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	7,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
 	0,  // 1: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
 	0,  // 2: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
-	17, // 3: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
-	18, // 4: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
+	19, // 3: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
+	20, // 4: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
 	7,  // 5: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
 	7,  // 6: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
 	7,  // 7: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
 	7,  // 8: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
-	18, // 9: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
-	18, // 10: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
+	20, // 9: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
+	20, // 10: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
 	7,  // 11: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
 	7,  // 12: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
-	18, // 13: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	18, // 14: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	18, // 15: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	6,  // 16: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	18, // 17: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	17, // 18: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	8,  // 19: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	12, // 20: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	19, // 21: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	20, // 22: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	21, // 23: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	6,  // 24: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	1,  // 25: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 26: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	5,  // 27: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	9,  // 28: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	10, // 29: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	12, // 30: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	14, // 31: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	12, // 32: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 33: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 34: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 35: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	6,  // 36: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	11, // 37: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	13, // 38: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	21, // 39: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	15, // 40: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	33, // [33:41] is the sub-list for method output_type
-	25, // [25:33] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	20, // 13: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
+	20, // 14: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	20, // 15: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	20, // 16: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	19, // 17: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
+	6,  // 18: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	20, // 19: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	19, // 20: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	8,  // 21: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	14, // 22: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	21, // 23: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	22, // 24: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	23, // 25: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	6,  // 26: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	1,  // 27: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 28: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	5,  // 29: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	9,  // 30: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	10, // 31: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	12, // 32: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	14, // 33: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	16, // 34: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	14, // 35: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 36: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 37: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 38: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	6,  // 39: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	11, // 40: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	13, // 41: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	15, // 42: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	23, // 43: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	17, // 44: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	36, // [36:45] is the sub-list for method output_type
+	27, // [27:36] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }
@@ -1470,7 +1601,7 @@ func file_skep_v1_volumebackups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumebackups_proto_rawDesc), len(file_skep_v1_volumebackups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	VolumeBackups_ListBackupTargets_FullMethodName  = "/skep.v1.VolumeBackups/ListBackupTargets"
 	VolumeBackups_RemoveBackupTarget_FullMethodName = "/skep.v1.VolumeBackups/RemoveBackupTarget"
 	VolumeBackups_RequestBackup_FullMethodName      = "/skep.v1.VolumeBackups/RequestBackup"
+	VolumeBackups_CancelBackup_FullMethodName       = "/skep.v1.VolumeBackups/CancelBackup"
 	VolumeBackups_ListBackupStatus_FullMethodName   = "/skep.v1.VolumeBackups/ListBackupStatus"
 	VolumeBackups_ListVolumeBackups_FullMethodName  = "/skep.v1.VolumeBackups/ListVolumeBackups"
 	VolumeBackups_RestoreVolume_FullMethodName      = "/skep.v1.VolumeBackups/RestoreVolume"
@@ -43,6 +44,8 @@ type VolumeBackupsClient interface {
 	RemoveBackupTarget(ctx context.Context, in *RemoveBackupTargetRequest, opts ...grpc.CallOption) (*BackupTarget, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(ctx context.Context, in *RequestBackupRequest, opts ...grpc.CallOption) (*BackupStatus, error)
+	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
+	CancelBackup(ctx context.Context, in *CancelBackupRequest, opts ...grpc.CallOption) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
 	ListBackupStatus(ctx context.Context, in *ListBackupStatusRequest, opts ...grpc.CallOption) (*ListBackupStatusResponse, error)
 	// ListVolumeBackups reads the list of a slot's backups from its repository.
@@ -95,6 +98,16 @@ func (c *volumeBackupsClient) RequestBackup(ctx context.Context, in *RequestBack
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupStatus)
 	err := c.cc.Invoke(ctx, VolumeBackups_RequestBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) CancelBackup(ctx context.Context, in *CancelBackupRequest, opts ...grpc.CallOption) (*CancelBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelBackupResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_CancelBackup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -162,6 +175,8 @@ type VolumeBackupsServer interface {
 	RemoveBackupTarget(context.Context, *RemoveBackupTargetRequest) (*BackupTarget, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error)
+	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
+	CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
 	ListBackupStatus(context.Context, *ListBackupStatusRequest) (*ListBackupStatusResponse, error)
 	// ListVolumeBackups reads the list of a slot's backups from its repository.
@@ -191,6 +206,9 @@ func (UnimplementedVolumeBackupsServer) RemoveBackupTarget(context.Context, *Rem
 }
 func (UnimplementedVolumeBackupsServer) RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method RequestBackup not implemented")
+}
+func (UnimplementedVolumeBackupsServer) CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelBackup not implemented")
 }
 func (UnimplementedVolumeBackupsServer) ListBackupStatus(context.Context, *ListBackupStatusRequest) (*ListBackupStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListBackupStatus not implemented")
@@ -297,6 +315,24 @@ func _VolumeBackups_RequestBackup_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _VolumeBackups_CancelBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).CancelBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_CancelBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).CancelBackup(ctx, req.(*CancelBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _VolumeBackups_ListBackupStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListBackupStatusRequest)
 	if err := dec(in); err != nil {
@@ -384,6 +420,10 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RequestBackup",
 			Handler:    _VolumeBackups_RequestBackup_Handler,
+		},
+		{
+			MethodName: "CancelBackup",
+			Handler:    _VolumeBackups_CancelBackup_Handler,
 		},
 		{
 			MethodName: "ListBackupStatus",

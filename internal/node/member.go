@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/discovery"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -451,7 +452,8 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	if m.saved.DataPathAddr != "" {
 		labels[netmap.DataAddrLabel] = m.saved.DataPathAddr
 	}
-	announceManagerPorts(labels, m.saved.ListenAddr, m.saved.AdvertiseAddr)
+	announcePorts(labels, ports.ManagerLabel, m.saved.ListenAddr, m.saved.AdvertiseAddr)
+	announcePorts(labels, ports.DaemonLabel, m.cfg.UIAddr, m.cfg.MetricsAddr)
 	m.peers.announce(labels)
 	labels[model.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, model.LevelNewest)), 10)
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil

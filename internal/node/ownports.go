@@ -52,8 +52,8 @@ func (c *Config) setManagerPort(port uint16) {
 	}
 }
 
-// announceManagerPorts adds the node's ports for cluster management to its engine labels, unless they are the default.
-func announceManagerPorts(labels map[string]string, addrs ...string) {
+// announcePorts lists the ports of some addresses in an engine label, except the default one for cluster management.
+func announcePorts(labels map[string]string, key string, addrs ...string) {
 	var list []string
 	for _, addr := range addrs {
 		if number := address.Port(addr); number != 0 && number != ports.Manager {
@@ -61,7 +61,7 @@ func announceManagerPorts(labels map[string]string, addrs ...string) {
 		}
 	}
 	if len(list) > 0 {
-		labels[ports.ManagerLabel] = strings.Join(slices.Compact(list), ",")
+		labels[key] = strings.Join(slices.Compact(list), ",")
 	}
 }
 

@@ -57,6 +57,15 @@ var volumeMutants = []mutant{
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 
+// teamMutants remove one guard between teams each. TestRandomTeams in the package teams detects them.
+var teamMutants = []mutant{
+	{"ports", "answers at the port", []edit{{"control/admission/claims.go", "if !c.Scope.Holds(model.NameOf(rival.Holder)) {", "if false {"}}},
+	{"addresses", "shop sees", []edit{{"control/admission/claims.go", "if missing == 0 {", "if true {"}}},
+	{"images", "has the task", []edit{{"core/claims/claims.go", `if !strings.Contains(image, "@") {`, "if false {"}}},
+	{"inputs", "has changed the secret", []edit{{"control/admission/chain.go", "eachEvent(checkInputs),", ""}}},
+	{"former values", "shop_key is blog", []edit{{"control/admission/chain.go", "eachEvent(checkFormerLabel),", ""}}},
+}
+
 // unitMutants remove the rules of rollouts that the model lacks: those of nodes, clients and scheduled jobs. The tests
 // of the edited package detect them.
 var unitMutants = []mutant{
@@ -133,6 +142,18 @@ func TestVolumeMutants(t *testing.T) {
 		t.Run(m.name, func(t *testing.T) {
 			overlay := writeOverlay(t, m.edits)
 			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./storage"), "-test.run", "Random", "-sequences", "3000", "-failures", "5") {
+				t.Errorf("the oracle did not report %q", m.want)
+			}
+		})
+	}
+}
+
+// TestTeamMutants is like TestMutants for the property test of teams.
+func TestTeamMutants(t *testing.T) {
+	for _, m := range teamMutants {
+		t.Run(m.name, func(t *testing.T) {
+			overlay := writeOverlay(t, m.edits)
+			if *mutantsFlag && !m.reportedBy(t, buildMutant(t, overlay, "./teams"), "-sequences", "300") {
 				t.Errorf("the oracle did not report %q", m.want)
 			}
 		})

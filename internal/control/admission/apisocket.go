@@ -4,12 +4,11 @@ import (
 	"context"
 	"path"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -24,7 +23,7 @@ func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Se
 	switch {
 	case err != nil && !restores(ctx) && (wasErr == nil || wasErr.Error() != err.Error()):
 		return model.Invalidf("service %s: %v", name, err)
-	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && sameProgram(old.GetSpec(), spec):
+	case was.Level == apigrant.None && is.Level == apigrant.None, old != nil && policy.SameProgram(old.GetSpec(), spec):
 		return nil
 	}
 	if err := checkSocketSupport(s, was, is, spec); err != nil {
@@ -64,19 +63,4 @@ func checkSocketSupport(s *store.Snapshot, was, is apigrant.Grant, spec *api.Ser
 		return nil
 	}
 	return featurelevel.Require(s, model.LevelTeams, "API sockets for tasks (label "+apigrant.Label+")")
-}
-
-// sameProgram reports whether two specs differ at most in the number of replicas, a forced restart and registry
-// credentials. Another value of a secret counts as a change, because a secret can be a script or a configuration file.
-func sameProgram(old, spec *api.ServiceSpec) bool {
-	old, spec = model.Normal(old), model.Normal(spec)
-	for _, s := range []*api.ServiceSpec{old, spec} {
-		if r := s.GetReplicated(); r != nil {
-			r.Replicas = 0
-		}
-		if c := s.GetTask().GetContainer(); c != nil {
-			s.Task.ForceUpdate, c.PullOptions = 0, nil
-		}
-	}
-	return proto.Equal(old, spec)
 }

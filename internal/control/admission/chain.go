@@ -16,6 +16,8 @@ type check func(ctx context.Context, tx *store.Tx) error
 func chain() []check {
 	return []check{
 		checkScope,
+		checkClaims,
+		eachEvent(checkFormerLabel),
 		eachEvent(checkStackLabel),
 		eachEvent(checkSecretDriver),
 		checkLevel,
@@ -38,7 +40,9 @@ func chain() []check {
 		eachService(checkPlugin),
 		eachEvent(checkPluginRemoval),
 		eachService(checkAPISocket),
+		eachEvent(checkInputs),
 		eachEvent(checkNetworkPrivileges),
+		eachEvent(checkUnclassified),
 		eachService(checkTrust),
 		eachService(checkNoDefault),
 		checkRules,

@@ -46,3 +46,26 @@ func checkNetworkPrivileges(ctx context.Context, s *store.Snapshot, e model.Even
 	}
 	return users.NeedsAdmin(who.GetWho(), access.Role, "a network with "+by)
 }
+
+// checkUnclassified rejects a network, secret or config with a field that has no class, unless the user is an admin.
+// CheckPrivileges does that for services.
+func checkUnclassified(ctx context.Context, s *store.Snapshot, e model.Event) error {
+	var fields []string
+	switch o := e.New.(type) {
+	case *api.Network:
+		fields = policy.UnclassifiedFields(o.GetSpec())
+	case *api.Secret:
+		fields = policy.UnclassifiedFields(o.GetSpec())
+	case *api.Config:
+		fields = policy.UnclassifiedFields(o.GetSpec())
+	}
+	if len(fields) == 0 {
+		return nil
+	}
+	who := wire.PrincipalOf(ctx)
+	access, err := users.AccessOf(s, who)
+	if err != nil || access.Role >= users.Admin {
+		return err
+	}
+	return users.NeedsAdmin(who.GetWho(), access.Role, "a "+e.Table.String()+" with the setting "+fields[0])
+}

@@ -48,10 +48,7 @@ func TestOperatorsDoNotReachMachines(t *testing.T) {
 	fixture.WantStatus(t, update(bind, key, fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "busybox:2" })),
 		codes.PermissionDenied, refusal)
 	fixture.WantStatus(t, update(key), codes.PermissionDenied, refusal)
-	rotated, err := releases.NewRotation(state, new(fixture.Zeros)).Rotate(ctx,
+	_, err = releases.NewRotation(state, new(fixture.Zeros)).Rotate(ctx,
 		&skepv1.RotateSecretRequest{SecretId: "x1", Data: []byte("new")})
-	fixture.WantStatus(t, err, codes.OK, "")
-	if len(rotated.GetServices()) != 1 {
-		t.Errorf("rotated in %v", rotated.GetServices())
-	}
+	fixture.WantStatus(t, err, codes.PermissionDenied, refusal)
 }

@@ -2,15 +2,12 @@ package admission
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // finder resolves the references in a service's spec: objects in the user's scope, and objects that the service
@@ -63,65 +60,14 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 		if err := checkImages(ctx, v, s.Whole(), old, spec); err != nil {
 			return err
 		}
-		if err := checkHostname(v, s.Whole(), old.GetSpec(), spec); err != nil {
-			return err
-		}
-		if err := checkVolumes(v, old.GetSpec(), spec, users.Stacks(s.Whole())); err != nil {
-			return err
-		}
 	}
 	return nil
 }
 
-// checkVolumes rejects volumes whose names are outside the scope, unless the service already mounts them. all lists the
-// stacks of all scopes.
-func checkVolumes(v *scope.Visibility, old, spec *api.ServiceSpec, all []string) error {
-	name := spec.GetAnnotations().GetName()
-	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		if m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || m.GetSource() == "" || model.MountedImage(m) != "" {
-			continue
-		}
-		if !v.HoldsName(model.VolumeOrGroup(m), name, all) && !keepsMount(old, spec, m) {
-			return v.OutsideError("service "+name+": volume", m.GetSource())
-		}
-	}
-	return nil
-}
-
-// keepsMount reports whether m, a mount of spec, gives access to no more data than one that the service already has.
-func keepsMount(old, spec *api.ServiceSpec, m *api.Mount) bool {
-	return sameExpansion(old, spec, m.GetSource()) && slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(had *api.Mount) bool {
-		subpath := had.GetVolumeOptions().GetSubpath()
-		return had.GetType() == m.GetType() && model.MountedImage(had) == "" && had.GetSource() == m.GetSource() &&
-			(m.GetReadonly() || !had.GetReadonly()) && (subpath == "" || subpath == m.GetVolumeOptions().GetSubpath())
-	})
-}
-
-// sameExpansion reports whether a change leaves the meaning of a name alone. A template can read the service's labels.
-func sameExpansion(old, spec *api.ServiceSpec, name string) bool {
-	return !strings.Contains(name, "{{") || maps.Equal(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels())
-}
-
-// checkHostname rejects a hostname outside the scope on a network of other stacks, where it would be a DNS name, unless
-// the service already has it on that network.
-func checkHostname(v *scope.Visibility, s *store.Snapshot, old, spec *api.ServiceSpec) error {
-	name, host := spec.GetAnnotations().GetName(), spec.GetTask().GetContainer().GetHostname()
-	if host == "" || v.HoldsName(host, name, users.Stacks(s)) {
-		return nil
-	}
-	unchanged := host == old.GetTask().GetContainer().GetHostname() && sameExpansion(old, spec, host)
-	for _, a := range model.NetworksOf(spec) {
-		if network, foreign := foreignNetwork(v, s, a); foreign && (!unchanged || !refersTo(old, a.GetTarget())) {
-			return v.OutsideError("service "+name+": hostname", host+" on network "+network)
-		}
-	}
-	return nil
-}
-
-// foreignNetwork returns the name of an attached network, and whether other stacks resolve names in it.
-func foreignNetwork(v *scope.Visibility, s *store.Snapshot, a *api.NetworkAttachmentConfig) (name string, foreign bool) {
-	name = s.Network(a.GetTarget()).GetSpec().GetAnnotations().GetName()
-	return name, !v.Scope.Holds(name) && !model.PredefinedNetwork(name)
+// foreignNetwork reports whether other stacks resolve names in an attached network.
+func foreignNetwork(v *scope.Visibility, s *store.Snapshot, a *api.NetworkAttachmentConfig) bool {
+	name := model.NameOf(s.Network(a.GetTarget()))
+	return !v.Scope.Holds(name) && !model.PredefinedNetwork(name)
 }
 
 // restrictNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the
@@ -134,7 +80,7 @@ func restrictNames(ctx context.Context, s *store.Snapshot, old, spec *api.Servic
 		return err
 	}
 	for _, a := range model.NetworksOf(spec) {
-		if _, foreign := foreignNetwork(v, s, a); !foreign {
+		if !foreignNetwork(v, s, a) {
 			continue
 		}
 		a.Aliases = slices.DeleteFunc(a.GetAliases(), func(alias string) bool {

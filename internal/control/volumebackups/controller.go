@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -32,7 +33,7 @@ import (
 const (
 	// interval is how often the wall clock is compared with the schedules.
 	interval = 5 * time.Second
-	// maxJobs bounds the backups and tests in progress. A node has at most one.
+	// maxJobs bounds the backups of one tenant that are in progress, and its tests. Each backups.Queue has at most one.
 	maxJobs = 8
 )
 
@@ -63,9 +64,17 @@ func New(cfg Config) *Controller { return &Controller{cfg: cfg, users: txn.New(c
 
 // job is a backup, a test or a write in progress.
 type job struct {
-	slot   *skepv1.Slot // nil for the swarm's own backup
-	nodeID string
+	slot   backups.Slot // as it was at the start; zero for the swarm's own backup and for a write
+	queue  backups.Queue
 	cancel context.CancelFunc
+}
+
+// obsolete reports whether a user has canceled the job, or changed the command that it may hang in.
+func (j job) obsolete(s *store.Snapshot) bool {
+	service := volumes.Service(s, j.slot.Record)
+	label := map[bool]string{false: model.BackupDumpLabel, true: model.BackupTestLabel}[j.queue.Tests]
+	return !backups.Labeled(service) || attempts(backups.Status(s, j.slot.Record)) != attempts(j.slot.Status) ||
+		service.GetSpec().GetAnnotations().GetLabels()[label] != j.slot.Service.GetSpec().GetAnnotations().GetLabels()[label]
 }
 
 // term is the state of one term of leadership.
@@ -144,19 +153,19 @@ func (t *term) running(slot volumes.Slot) bool {
 	return ok
 }
 
-// pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that their service no
-// longer asks for. It reports whether the swarm has anything to back up.
+// pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that are obsolete.
+// It reports whether the swarm has anything to back up.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 	if !s.Allows(model.LevelStorage) {
 		return false
 	}
-	all, busy, clock := transfers.List(s), map[string]bool{}, t.cfg.Clock()
+	all, owners, clock := transfers.List(s), teams.Of(s), t.cfg.Clock()
 	blocked := func(slot volumes.Slot, nodeID string) bool {
 		last := transfers.Last(all, slot)
 		return last != nil && !transfers.Ended(last) || s.Node(nodeID).GetStatus().GetState() != api.NodeStatus_READY
 	}
 	for _, j := range t.jobs {
-		if busy[j.nodeID] = true; j.slot != nil && (blocked(j.slot, j.nodeID) || !backups.Labeled(volumes.Service(s, j.slot))) {
+		if j.slot.Record != nil && (blocked(j.slot.Record, j.queue.NodeID) || j.obsolete(s)) {
 			j.cancel()
 		}
 	}
@@ -170,14 +179,13 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
 	})
 	for _, slot := range due {
-		key, nodeID := jobKey(slot.Record), slot.Record.GetCurrent().GetNodeId()
+		key, queue := jobKey(slot.Record), slot.Queue(owners, slot.Due(clock))
 		switch {
 		case t.running(slot.Record):
 		case slot.Due(clock) == backups.Enroll:
 			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
-		case !busy[nodeID] && len(busy) < maxJobs && !blocked(slot.Record, nodeID):
-			busy[nodeID] = true
-			t.start(ctx, key, job{slot: volumes.SlotOf(slot.Record), nodeID: nodeID}, func(ctx context.Context) error {
+		case t.hasRoom(queue) && !blocked(slot.Record, queue.NodeID):
+			t.start(ctx, key, job{slot: slot, queue: queue}, func(ctx context.Context) error {
 				if slot.Due(clock) == backups.Check {
 					return t.check(ctx, slot)
 				}
@@ -193,6 +201,20 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		used = used || target.GetSwarm()
 	}
 	return used
+}
+
+// hasRoom reports whether a job of a queue may start.
+func (t *term) hasRoom(queue backups.Queue) bool {
+	running := 0
+	for _, j := range t.jobs {
+		if j.slot.Record == nil || j.queue.Tenant != queue.Tenant || j.queue.Tests != queue.Tests {
+			continue
+		}
+		if running++; j.queue == queue {
+			return false
+		}
+	}
+	return running < maxJobs
 }
 
 // start runs a job. One that returns an error has recorded no result, and is due again after a pause.

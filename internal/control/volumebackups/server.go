@@ -48,6 +48,28 @@ func (c *Controller) RequestBackup(ctx context.Context, req *skepv1.RequestBacku
 	return status, nil
 }
 
+// CancelBackup implements skepv1.VolumeBackupsServer. The leader ends a job when its attempt has a result.
+func (c *Controller) CancelBackup(ctx context.Context, req *skepv1.CancelBackupRequest) (*skepv1.CancelBackupResponse, error) {
+	var resp *skepv1.CancelBackupResponse
+	err := c.users.Update(ctx, func(tx *store.Tx) error {
+		record, err := volumes.Resolve(tx.Snapshot(), req.GetName())
+		if err != nil {
+			return err
+		}
+		status := backups.Status(tx.Snapshot(), record)
+		work := backups.Cancel(status, model.CallerName(cmp.Or(wire.PrincipalOf(ctx).GetWho(), "a user")), c.cfg.Clock())
+		if work == backups.Nothing {
+			return model.Errorf(model.NotFound, "no backup or restore test of %s is in progress", volumes.SlotName(record))
+		}
+		resp = &skepv1.CancelBackupResponse{Slot: volumes.SlotOf(record), Test: work == backups.Test}
+		return backups.Put(tx, c.cfg.Random, status)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return resp, nil
+}
+
 // backedUp returns the slot that a user has named, if it can be backed up now.
 func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
 	record, err := volumes.Resolve(s, name)
@@ -78,7 +100,17 @@ func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupS
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return &skepv1.ListBackupStatusResponse{Slots: backups.List(s)}, nil
+	list := backups.List(s)
+	if slices.ContainsFunc(list, func(status *skepv1.BackupStatus) bool { _, since := backups.Running(status); return since != nil }) {
+		for _, status := range list {
+			for _, slot := range backups.Slots(s, volumes.Service(s, status.GetSlot())) {
+				if slot.Record.GetSlot() == status.GetSlot().GetSlot() {
+					status.Waiting, _ = slot.Waiting(s, c.cfg.Clock())
+				}
+			}
+		}
+	}
+	return &skepv1.ListBackupStatusResponse{Slots: list}, nil
 }
 
 // listing is the content of one slot's repository.

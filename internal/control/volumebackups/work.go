@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -45,16 +46,21 @@ func (c *Controller) finish(tx *store.Tx, slot volumes.Slot, change func(*skepv1
 
 // work makes a backup or a test, and records its result unless it was interrupted.
 func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work) error {
-	result, what := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}, "restore test"
-	var err error
+	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}
+	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+		return c.edit(tx, slot.Record, func(status *skepv1.BackupStatus) {
+			if work == backups.Backup {
+				status.RunningSince = result.GetStartedAt()
+			} else {
+				status.TestingSince = result.GetStartedAt()
+			}
+		})
+	})
+	if err != nil {
+		return err
+	}
 	suspect := slot.Status.GetSuspect()
 	if work == backups.Backup {
-		what = "backup"
-		if _, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-			return c.edit(tx, slot.Record, func(status *skepv1.BackupStatus) { status.RunningSince = result.GetStartedAt() })
-		}); err != nil {
-			return err
-		}
 		var reply *skepv1.VolumeReply
 		if reply, err = c.backUp(ctx, slot); err == nil {
 			suspect = suspect && !reply.GetRepaired()
@@ -67,24 +73,29 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	if ctx.Err() != nil || volumecall.Transient(err) {
 		return cmp.Or(err, ctx.Err())
 	}
-	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", what))
+	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", work.Noun()))
 	if result.EndedAt = timestamppb.New(c.cfg.Clock()); err != nil {
 		result.Error = "node " + slot.Record.GetCurrent().GetHostname() + ": " + err.Error()
 	}
 	if result.GetError() != "" {
-		log.Warn("backup or restore test failed", slog.String("reason", backups.WithoutOutput(result.GetError())))
+		log.Warn("backup or restore test failed", slog.String("reason", lifecycle.WithoutOutput(result.GetError())))
 	} else {
 		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
 	}
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		return c.finish(tx, slot.Record, func(status *skepv1.BackupStatus) {
-			if status.GetTarget() == slot.Target.GetName() {
+			if status.GetTarget() == slot.Target.GetName() && attempts(status) == attempts(slot.Status) {
 				status.Suspect = suspect
 				backups.Finish(status, slot.Status, work, result)
 			}
 		})
 	})
 	return err
+}
+
+// attempts counts the backups and tests that have a result. If it changes during one, a user has canceled that.
+func attempts(status *skepv1.BackupStatus) uint64 {
+	return status.GetLast().GetNumber() + status.GetLastTest().GetNumber()
 }
 
 // order returns the call for a backup or a test.

@@ -32,9 +32,12 @@ type node struct {
 	mu      sync.Mutex
 	list    []*skepv1.VolumeBackup
 	damaged bool
+	// hangs is set while restore tests do not end.
+	hangs      bool
+	controller *volumebackups.Controller
 }
 
-func (n *node) dial(context.Context, string) (io.ReadWriteCloser, error) {
+func (n *node) dial(ctx context.Context, _ string) (io.ReadWriteCloser, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.damaged {
@@ -42,10 +45,15 @@ func (n *node) dial(context.Context, string) (io.ReadWriteCloser, error) {
 		return nil, errors.New("restic restore: ciphertext verification failed")
 	}
 	near, far := net.Pipe()
+	context.AfterFunc(ctx, func() { _ = near.Close() })
 	go func() {
 		conn, call := volumecall.New(far), new(skepv1.VolumeCall)
 		if conn.Receive(call) == nil {
-			_ = conn.Send(n.answer(call))
+			if reply := n.answer(call); reply != nil {
+				_ = conn.Send(reply)
+			} else {
+				_ = conn.Receive(call) // until the leader gives up
+			}
 		}
 		_ = conn.Close()
 	}()
@@ -55,6 +63,9 @@ func (n *node) dial(context.Context, string) (io.ReadWriteCloser, error) {
 func (n *node) answer(call *skepv1.VolumeCall) *skepv1.VolumeReply {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if call.GetAction() == skepv1.VolumeCall_TEST && n.hangs {
+		return nil
+	}
 	if call.GetAction() != skepv1.VolumeCall_BACKUP {
 		return &skepv1.VolumeReply{Backups: n.list}
 	}
@@ -97,6 +108,7 @@ func lead(t *testing.T, labels map[string]string, sources ...string) *node {
 	c := volumebackups.New(volumebackups.Config{
 		State: n.state, Dial: n.dial, Random: rand.Reader, Clock: time.Now, Log: slog.New(slog.DiscardHandler),
 	})
+	n.controller = c
 	go func() {
 		if err := c.Run(t.Context()); err != nil {
 			t.Error(err)

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
@@ -37,7 +38,7 @@ const (
 	cleanupDelay = 30 * time.Second
 	// callTimeout bounds the calls that neither copy nor delete data.
 	callTimeout = time.Minute
-	// maxCopies is how many moves copy data at once while their tasks run.
+	// maxCopies is how many moves copy data at once while their tasks run. Each team can always have one.
 	maxCopies = 2
 )
 
@@ -59,7 +60,7 @@ type Mover struct {
 
 	cfg    Config
 	users  txn.State
-	copies chan struct{} // a semaphore
+	copies *keyed.Fair // by tenant
 
 	mu       sync.Mutex
 	progress map[string]progress // by transfer ID
@@ -77,7 +78,7 @@ type progress struct {
 
 // New returns a Mover.
 func New(cfg Config) *Mover {
-	return &Mover{cfg: cfg, users: txn.New(cfg.State), copies: make(chan struct{}, maxCopies), progress: map[string]progress{}}
+	return &Mover{cfg: cfg, users: txn.New(cfg.State), copies: keyed.NewFair(maxCopies), progress: map[string]progress{}}
 }
 
 // note changes the progress of a transfer, and returns it.

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -142,12 +143,15 @@ func (r *run) fill(ctx context.Context) error {
 // copyLive copies until little changes between rounds.
 func (r *run) copyLive(ctx context.Context) error {
 	r.say("waiting for other moves")
-	select {
-	case r.copies <- struct{}{}:
-		defer func() { <-r.copies }()
-	case <-ctx.Done():
-		return ctx.Err()
+	tenant := ""
+	if slots := r.t.GetSlots(); len(slots) > 0 {
+		tenant = teams.Of(r.cfg.State.View()).Tenant(slots[0].GetService())
 	}
+	release, err := r.copies.Acquire(ctx, tenant)
+	if err != nil {
+		return err
+	}
+	defer release()
 	limiter := rate.NewLimiter(rate.Limit(r.t.GetRate()), max(volumecall.BlockSize, int(r.t.GetRate()/10)))
 	for round := 1; ; round++ {
 		r.say(fmt.Sprintf("copying while the tasks run, round %d", round))

@@ -60,7 +60,7 @@ const (
 	firstVNI, lastVNI         = 4096, 1<<24 - 1
 	firstDynamic, lastDynamic = 30000, 32767
 	// vniOption is the driver option that lists a network's identifiers, by IPv4 subnet.
-	vniOption = "com.docker.network.driver.overlay.vxlanid_list"
+	vniOption = model.VNIOption
 )
 
 // owner identifies the stored record that holds a claim.

@@ -227,8 +227,9 @@ func Follow(previous, r *skepv1.BackupResult) *skepv1.BackupResult {
 // Finish records the result of a backup or a test in a status. began is the status that it began with.
 func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResult) {
 	last, good := &status.LastTest, &status.GoodTest
+	status.RunningSince, status.TestingSince = nil, nil
 	if r.Requests = began.GetTestsRequested(); work == Backup {
-		last, good, status.RunningSince, r.Requests = &status.Last, &status.Good, nil, began.GetBackupsRequested()
+		last, good, r.Requests = &status.Last, &status.Good, began.GetBackupsRequested()
 		status.AcceptSize = status.GetAcceptSize() && !began.GetAcceptSize()
 	}
 	requested := r.GetRequests() > (*last).GetRequests()
@@ -272,8 +273,8 @@ func Checked(status, began *skepv1.BackupStatus, list []*skepv1.VolumeBackup, r 
 // Idle ends what a status has in progress, for a slot without a job. It withdraws the requests of a slot that is no longer
 // backed up, and reports whether it has changed anything.
 func Idle(status *skepv1.BackupStatus, labeled bool) bool {
-	changed := status.GetRunningSince() != nil
-	status.RunningSince = nil
+	changed := status.GetRunningSince() != nil || status.GetTestingSince() != nil
+	status.RunningSince, status.TestingSince = nil, nil
 	backups, tests := status.GetLast().GetRequests(), status.GetLastTest().GetRequests()
 	if !labeled && (status.GetBackupsRequested() > backups || status.GetTestsRequested() > tests) {
 		status.BackupsRequested, status.TestsRequested, status.AcceptSize, changed = backups, tests, false, true

@@ -67,14 +67,3 @@ func Resume(tx *store.Tx, random io.Reader, of volumes.Slot) error {
 	}
 	return nil
 }
-
-// WithoutOutput cuts an error before it quotes the output of a command.
-func WithoutOutput(text string) string {
-	const mark = " exited with status "
-	before, after, found := strings.Cut(text, mark)
-	if !found {
-		return text
-	}
-	code, _, _ := strings.Cut(after, ":")
-	return before + mark + code
-}

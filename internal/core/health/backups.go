@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -44,6 +45,18 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	return list
 }
 
+// backupWaitNotes names the backups and tests that wait for one which has run for a while.
+func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
+	for _, v := range e.services {
+		for _, slot := range backups.Slots(e.State, v.record) {
+			if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) && len(notes) < maxGroups {
+				notes = append(notes, slotProblem(slot, "backup-waiting", since, "ls", text)...)
+			}
+		}
+	}
+	return notes
+}
+
 func serviceBackupProblems(s *store.Snapshot, service *api.Service, now time.Time) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	gaps := backups.Gaps(s, service.GetSpec())
@@ -73,7 +86,7 @@ func slotProblem(slot backups.Slot, code string, since time.Time, command, text 
 // failure returns the error of a result. The output of a command may be private, so it says where that is shown
 // instead.
 func failure(slot backups.Slot, r *skepv1.BackupResult) string {
-	text := backups.WithoutOutput(r.GetError())
+	text := lifecycle.WithoutOutput(r.GetError())
 	if text != r.GetError() {
 		text += "; `skep volume ls " + slot.Record.GetService() + "` shows its output"
 	}
@@ -198,6 +211,8 @@ func backupNotes(s *store.Snapshot, service *api.Service, now time.Time) []strin
 		next := "next " + slot.NextBackup(now).UTC().Format(time.RFC3339)
 		if slot.Status.GetRunningSince() != nil {
 			next = "one is in progress"
+		} else if text, _ := slot.Waiting(s, now); text != "" {
+			next = text
 		}
 		notes = append(notes, fmt.Sprintf("backups of %s to target %s, mode %s: last %s, last restore test %s, %s", volumes.SlotName(slot.Record),
 			slot.Target.GetName(), slot.Config.Mode, when(slot.Status.GetGood()), when(slot.Status.GetGoodTest()), next))

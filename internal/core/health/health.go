@@ -55,13 +55,15 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
-		deploymentProblems,
+		deploymentProblems, claimProblems,
 	}
 }
 
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []func(*evaluation) []*skepv1.Problem {
-	return []func(*evaluation) []*skepv1.Problem{deploymentNotes, volumeFindingNotes, protectionNotes, anonymousNotes, backupRemarks}
+	return []func(*evaluation) []*skepv1.Problem{
+		deploymentNotes, volumeFindingNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
+	}
 }
 
 // evaluation is one run of the model.

@@ -176,7 +176,7 @@ func internal() []Label {
 	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.IsolatesLabel,
 		model.LacksLabel, model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel,
 		model.OptionsLabel, "skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel,
-		model.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel)
+		model.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, "skep.trust")

@@ -37,6 +37,8 @@ const (
 	minSecret  = 4
 	logMark    = "; last log lines: "
 	healthMark = ": last health check: "
+	// commandMark is followed by the status, a colon and the output.
+	commandMark = " exited with status "
 )
 
 // Exit is what a node knows about a container that has ended.
@@ -113,9 +115,14 @@ func WithoutLog(err string) string {
 	return cause
 }
 
-// WithoutOutput returns a text up to the first quotation of a container's log or of the output of its health check.
+// WithoutOutput returns a text up to the first quotation of a container's log, or of the output of a health check, a hook
+// or another command.
 func WithoutOutput(text string) string {
 	cause, _, _ := strings.Cut(WithoutLog(text), healthMark)
+	if before, after, found := strings.Cut(cause, commandMark); found {
+		code, _, _ := strings.Cut(after, ":")
+		return before + commandMark + code
+	}
 	return cause
 }
 

@@ -23,15 +23,19 @@ const (
 	Volumes
 	Networks
 	Secrets
+	Services
+	Configs
 	amountCount
 )
 
 // Amounts returns all amounts, in the order in which they are shown.
-func Amounts() []Amount { return []Amount{CPUs, Memory, Tasks, Ports, Volumes, Networks, Secrets} }
+func Amounts() []Amount {
+	return []Amount{CPUs, Memory, Tasks, Ports, Volumes, Networks, Secrets, Services, Configs}
+}
 
 // String returns the amount's name on the command line.
 func (a Amount) String() string {
-	return [...]string{"cpus", "memory", "tasks", "ports", "volumes", "networks", "secrets"}[a]
+	return [...]string{"cpus", "memory", "tasks", "ports", "volumes", "networks", "secrets", "services", "configs"}[a]
 }
 
 // AmountNamed returns the amount that String names so.
@@ -68,12 +72,12 @@ func (a Amount) enough(n int64) string {
 
 // what returns the words that follow a quantity in messages.
 func (a Amount) what() string {
-	return [...]string{"CPUs", "of memory", "tasks", "published ports", "volumes", "networks", "secrets"}[a]
+	return [...]string{"CPUs", "of memory", "tasks", "published ports", "volumes", "networks", "secrets", "services", "configs"}[a]
 }
 
 // verb returns the words before a quantity in messages. would is "would " or "".
 func (a Amount) verb(would string) string {
-	if a == Networks || a == Secrets {
+	if a >= Networks {
 		return "its stacks " + would + "have"
 	}
 	return "its services " + would + "use"
@@ -95,7 +99,7 @@ func (a Amount) field(m *skepv1.Amounts) **int64 {
 	if m == nil {
 		return nil
 	}
-	return [...]**int64{&m.NanoCpus, &m.MemoryBytes, &m.Tasks, &m.Ports, &m.Volumes, &m.Networks, &m.Secrets}[a]
+	return [...]**int64{&m.NanoCpus, &m.MemoryBytes, &m.Tasks, &m.Ports, &m.Volumes, &m.Networks, &m.Secrets, &m.Services, &m.Configs}[a]
 }
 
 // Parse reads a quantity in the command line's notation.

@@ -13,7 +13,7 @@ import (
 // cannot exceed a limit together. Usage that was already over a limit may stay the same or decrease.
 func Check(s *store.Snapshot, events []model.Event) error {
 	events = slices.DeleteFunc(slices.Clone(events), func(e model.Event) bool {
-		return e.Table != model.Services && e.Table != model.Networks && e.Table != model.Secrets
+		return !slices.Contains(counted(), e.Table)
 	})
 	if !slices.ContainsFunc(events, func(e model.Event) bool { return e.New != nil }) {
 		return nil
@@ -42,7 +42,7 @@ func check(s *store.Snapshot, events []model.Event, q Quota) error {
 		}
 		old, _ := e.Old.(*api.Service)
 		missing := missingLimits(q, service.GetSpec())
-		if len(missing) > 0 && (old == nil || tasksOf(s, service.GetSpec()) > tasksOf(s, old.GetSpec()) ||
+		if len(missing) > 0 && (old == nil || TasksOf(s, service.GetSpec()) > TasksOf(s, old.GetSpec()) ||
 			slices.ContainsFunc(missing, func(a Amount) bool { return !slices.Contains(missingLimits(q, old.GetSpec()), a) })) {
 			return missingLimitError(changed, q, missing[0])
 		}

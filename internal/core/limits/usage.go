@@ -30,7 +30,7 @@ func (u use) message() *skepv1.Amounts {
 
 // useOf returns a service's usage when all its tasks are running. An update starts additional tasks only if MaxTasks
 // allows them.
-func useOf(s *store.Snapshot, spec *api.ServiceSpec) use { return useOfTasks(spec, tasksOf(s, spec)) }
+func useOf(s *store.Snapshot, spec *api.ServiceSpec) use { return useOfTasks(spec, TasksOf(s, spec)) }
 
 // useOfTasks returns the usage of n tasks of a service. Each task counts with the greater of its limit and its
 // reservation, or with zero if it has no limit.
@@ -89,9 +89,9 @@ func cpuLimit(spec *api.ServiceSpec) int64 {
 	return o.CPUQuota * 1e9 / period
 }
 
-// tasksOf returns how many tasks a service has at once. A global one has a task on each node that its constraints
+// TasksOf returns how many tasks a service has at once. A global one has a task on each node that its constraints
 // allow, also on one that is down.
-func tasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
+func TasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 	const most = 1 << 30
 	switch {
 	case spec.GetReplicated() != nil:
@@ -123,10 +123,15 @@ type tally struct {
 	mounts map[string]int64
 }
 
+// counted returns the tables whose objects count toward quotas.
+func counted() []model.Table {
+	return []model.Table{model.Services, model.Networks, model.Secrets, model.Configs}
+}
+
 // tallyOf returns the usage of the objects in a snapshot.
 func tallyOf(s *store.Snapshot, q Quota) *tally {
 	t := &tally{s: s.Whole(), quota: q, mounts: map[string]int64{}}
-	for _, table := range []model.Table{model.Services, model.Networks, model.Secrets} {
+	for _, table := range counted() {
 		for o := range t.s.All(table) {
 			t.add(o, 1)
 		}
@@ -146,8 +151,13 @@ func (t *tally) add(o model.Object, sign int64) {
 		if model.FormerValueOf(o) == "" {
 			t.sum[Secrets] += sign
 		}
+	case *api.Config:
+		if o.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] == "" {
+			t.sum[Configs] += sign
+		}
 	case *api.Service:
 		u, run := useOf(t.s, o.GetSpec()), useOfRun(t.s, o)
+		u[Services] = 1
 		u[CPUs], u[Memory] = max(u[CPUs], run[CPUs]), max(u[Memory], run[Memory])
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
 			switch source := m.GetSource(); {

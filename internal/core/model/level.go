@@ -42,7 +42,8 @@ const (
 	LevelEvents Level = 11
 	// LevelVolumes replaces the volume records of slots by one record for each volume.
 	LevelVolumes Level = 12
-	// LevelRoutes adds guards for paths, the judgment of routes by their responses, and changes of the ACME account.
+	// LevelRoutes adds guards for paths, the judgment of routes by their responses, changes of the ACME account, and
+	// budgets for services and configs.
 	LevelRoutes Level = 13
 
 	// LevelNewest is the newest level that this version supports.
@@ -115,6 +116,7 @@ func Levels() []LevelSpec {
 		{Level: LevelRoutes, Since: "0.20.0", Settings: []protoreflect.FullName{
 			"skep.v1.HTTPSSettings.public_port", "skep.v1.HTTPSSettings.trusted_headers", "skep.v1.HTTPSSettings.on_errors",
 			"skep.v1.EnableHTTPSRequest.public_port", "skep.v1.EnableHTTPSRequest.trusted_headers", "skep.v1.EnableHTTPSRequest.on_errors",
+			"skep.v1.Amounts.services", "skep.v1.Amounts.configs",
 		}},
 	}
 }

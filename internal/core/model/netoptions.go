@@ -12,7 +12,18 @@ const (
 	ICCOption         = "com.docker.network.bridge.enable_icc"
 	HostBindingOption = "com.docker.network.bridge.host_binding_ipv4"
 	MasqueradeOption  = "com.docker.network.bridge.enable_ip_masquerade"
+	BridgeNameOption  = "com.docker.network.bridge.name"
+	// VNIOption lists a network's VXLAN network identifiers, by IPv4 subnet.
+	VNIOption = "com.docker.network.driver.overlay.vxlanid_list"
 )
+
+// NetworkOptions returns the driver options that Skep interprets for overlay and bridge networks.
+func NetworkOptions() []string {
+	return []string{
+		MTUOption, ICCOption, HostBindingOption, MasqueradeOption, BridgeNameOption, VNIOption,
+		EncryptedOption, EncryptionOption, EncryptionPortOption,
+	}
+}
 
 // MinMTU is the smallest MTU that IPv4 allows.
 const MinMTU = 68

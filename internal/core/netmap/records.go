@@ -30,7 +30,7 @@ func meshSource(labels map[string]string) skepv1.MeshSource {
 }
 
 // vniOption is the driver option that lists a network's VXLAN identifiers.
-const vniOption = "com.docker.network.driver.overlay.vxlanid_list"
+const vniOption = model.VNIOption
 
 // networkRecord builds the record of a network that is sent to nodes. The VXLAN identifiers
 // in the driver state are assigned to its IPv4 subnets in order.

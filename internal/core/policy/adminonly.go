@@ -10,19 +10,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-const logOption = "the log option "
-
-// operatorLogOptions returns the log options that an operator may set to any value. The others make a node's daemon
-// connect to an address or read a file, or are not known.
-func operatorLogOptions() []string {
-	return []string{
-		"max-size", "max-file", "compress", "cache-max-size", "cache-max-file", "cache-compress", "mode", "max-buffer-size",
-		"labels", "labels-regex", "env", "env-regex", "tag", "syslog-facility", "syslog-format",
-		"fluentd-async", "fluentd-async-connect", "fluentd-async-reconnect-interval", "fluentd-buffer-limit", "fluentd-retry-wait",
-		"fluentd-max-retries", "fluentd-sub-second-precision", "fluentd-request-ack", "fluentd-write-timeout", "fluentd-read-timeout",
-		"gelf-compression-type", "gelf-compression-level", "gelf-tcp-max-reconnect", "gelf-tcp-reconnect-delay",
-	}
-}
+const (
+	logOption = "the log option "
+	// defaultNice is the value of RLIMIT_NICE that allows the default priority, and no higher one.
+	defaultNice = 20
+)
 
 // adminOnly lists the settings of a service, with their values, that only an admin may add or change. Unlike those of
 // HostAccess, they give the service's programs nothing, so an operator may keep them while changing the rest.
@@ -31,8 +23,14 @@ func adminOnly(spec *api.ServiceSpec) []string {
 	options := spec.GetTask().GetLogDriver().GetOptions()
 	for _, key := range slices.Sorted(maps.Keys(options)) {
 		unlimited := strings.HasSuffix(key, "max-size") && options[key] == "-1"
-		if unlimited || !slices.Contains(operatorLogOptions(), key) {
+		if unlimited || !logOptionClasses().allows(key) {
 			list = append(list, logOption+key+"="+options[key])
+		}
+	}
+	for _, u := range spec.GetTask().GetContainer().GetUlimits() {
+		usual := u.GetHard() == 0 || u.GetName() == "nice" && u.GetHard() > 0 && u.GetHard() <= defaultNice
+		if !usual && !ulimitClasses().allows(strings.ToLower(u.GetName())) {
+			list = append(list, fmt.Sprintf("the ulimit %s=%d", u.GetName(), u.GetHard()))
 		}
 	}
 	// A lower score makes the kernel kill the processes of other services, or of the node, first.
@@ -53,15 +51,17 @@ func adminOnly(spec *api.ServiceSpec) []string {
 // their host's networks, or "" if an operator may create the network. configured is set for a network that takes its
 // configuration from another, or provides one.
 func NetworkNeedsAdmin(driver string, options map[string]string, configured bool) string {
-	const bridgeName = "com.docker.network.bridge.name"
 	switch {
 	case configured:
 		return "--config-from or --config-only"
 	case driver != "" && driver != "overlay" && driver != "bridge":
 		return "the driver " + driver
-	case options[bridgeName] != "":
-		return "the option " + bridgeName
-	default:
-		return ""
 	}
+	for _, key := range slices.Sorted(maps.Keys(options)) {
+		interpreted := strings.HasPrefix(key, "com.docker.network.") || strings.HasPrefix(key, "skep.") // drivers ignore the others
+		if interpreted && options[key] != "" && !networkOptionClasses().allows(key) {
+			return "the option " + key
+		}
+	}
+	return ""
 }

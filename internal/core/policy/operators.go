@@ -11,86 +11,24 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// serviceFields lists every field of a service spec, by message. When you add a field, record here whether a service
-// can use it to gain access to the host:
-//
-//   - A field marked ? can, depending on its value. HostAccess inspects it and everything nested in it.
-//   - An operator may set the other fields, except to the values that adminOnly lists. Message-typed
-//     fields have a line of their own.
-//
-// A field that is missing here is restricted to administrators, and TestServiceFields reports it.
-const serviceFields = `
-	ServiceSpec: annotations task replicated global replicated_job global_job update rollback networks endpoint
-	Annotations: name labels indices
-	IndexEntry: key val
-	ReplicatedService: replicas
-	ReplicatedJob: max_concurrent total_completions
-	UpdateConfig: parallelism delay failure_action monitor max_failure_ratio order
-	NetworkAttachmentConfig: target? aliases addresses driver_attachment_opts
-	EndpointSpec: mode ports
-	PortConfig: name protocol target_port published_port publish_mode
-
-	TaskSpec: container attachment? generic? resources restart placement log_driver networks force_update resource_references
-	ResourceRequirements: limits reservations swap_bytes memory_swappiness
-	Resources: nano_cpus memory_bytes generic
-	GenericResource: named_resource_spec discrete_resource_spec
-	NamedGenericResource: kind value
-	DiscreteGenericResource: kind value
-	RestartPolicy: condition delay max_attempts window
-	Placement: constraints preferences platforms max_replicas
-	PlacementPreference: spread
-	SpreadOver: spread_descriptor
-	Platform: architecture os
-	Driver: name options
-	ResourceReference: resource_id resource_type
-
-	ContainerSpec: image labels command args hostname env dir user groups privileges? init tty open_stdin read_only
-	ContainerSpec: stop_signal stop_grace_period pull_options secrets configs hosts dns_config healthcheck isolation
-	ContainerSpec: pidsLimit sysctls capability_add? capability_drop ulimits oom_score_adj mounts
-	ContainerSpec.PullOptions: registry_auth
-	ContainerSpec.DNSConfig: nameservers search options
-	ContainerSpec.Ulimit: name soft hard
-	SecretReference: secret_id secret_name file
-	ConfigReference: config_id config_name file runtime
-	FileTarget: name uid gid mode
-	HealthConfig: test interval timeout retries start_period start_interval
-	Mount: type? source target readonly consistency bind_options? volume_options tmpfs_options
-	Mount.VolumeOptions: nocopy labels driver_config? subpath
-	Mount.TmpfsOptions: size_bytes mode options
-`
-
-// fieldDecisions is the parsed form of serviceFields, keyed by full field name. The value reports whether HostAccess
-// inspects the field.
-type fieldDecisions map[protoreflect.FullName]bool
-
-func newFieldDecisions() fieldDecisions {
-	decisions := fieldDecisions{}
-	for line := range strings.Lines(serviceFields) {
-		message, fields, _ := strings.Cut(line, ":")
-		parent := new(api.ServiceSpec).ProtoReflect().Descriptor().FullName().Parent()
-		for field := range strings.FieldsSeq(fields) {
-			name, examined := strings.CutSuffix(field, "?")
-			decisions[parent+"."+protoreflect.FullName(strings.TrimSpace(message)+"."+name)] = examined
-		}
-	}
-	return decisions
+// UnclassifiedFields returns the fields that are set in a spec and have no class. They require an admin.
+func UnclassifiedFields(spec proto.Message) []string {
+	return fieldClasses().unclassified(spec.ProtoReflect())
 }
 
-// undecided returns the fields that are set in m or its nested messages and are missing from serviceFields.
-func (d fieldDecisions) undecided(m protoreflect.Message) []string {
+func (c classes) unclassified(m protoreflect.Message) []string {
 	var fields []string
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		examined, decided := d[f.FullName()]
-		switch {
-		case !decided:
+		switch class := c[string(f.FullName())]; {
+		case class == Unclassified:
 			fields = append(fields, string(f.Name()))
-		case examined || !hasFields(f):
+		case class == AdminOnly || !hasFields(f):
 		case f.IsList():
 			for i := range v.List().Len() {
-				fields = append(fields, d.undecided(v.List().Get(i).Message())...)
+				fields = append(fields, c.unclassified(v.List().Get(i).Message())...)
 			}
 		default:
-			fields = append(fields, d.undecided(v.Message())...)
+			fields = append(fields, c.unclassified(v.Message())...)
 		}
 		return true
 	})
@@ -139,7 +77,7 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 	if spec.GetTask().GetContainer() == nil && spec.GetTask().GetRuntime() != nil {
 		by = append(by, "a runtime other than containers")
 	}
-	for _, field := range newFieldDecisions().undecided(spec.ProtoReflect()) {
+	for _, field := range UnclassifiedFields(spec) {
 		by = append(by, "the setting "+field)
 	}
 	return by
@@ -156,6 +94,11 @@ func reachingLabels(spec *api.ServiceSpec) []string {
 	for _, p := range o.Privileges() {
 		by = append(by, "the label "+p.Label)
 	}
+	for _, label := range model.OptionLabels(labels) {
+		if labelClasses()[label] == Unclassified {
+			by = append(by, "the label "+label)
+		}
+	}
 	return by
 }
 
@@ -171,10 +114,10 @@ func restrictions(p *api.Privileges) *api.Privileges {
 // An operator may still scale such a service and force its tasks to be recreated. old is nil for a new service, and
 // shared is as for HostAccess.
 func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
-	if old != nil && onlyScaled(old, spec) {
+	by := HostAccess(spec, shared)
+	if old != nil && SameProgram(old, spec) && slices.Equal(by, HostAccess(old, shared)) {
 		return ""
 	}
-	by := HostAccess(spec, shared)
 	if old != nil {
 		by = append(by, HostAccess(old, shared)...)
 	}
@@ -189,22 +132,16 @@ func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
 	return by[0]
 }
 
-// onlyScaled reports whether two specs differ at most in the replica count, the force-update counter, registry
-// credentials for the same image, and secret IDs. A rotation moves a secret's name to a new ID.
-func onlyScaled(old, spec *api.ServiceSpec) bool {
-	old, spec = model.Clone(old), model.Clone(spec)
+// SameProgram reports whether two specs differ at most in the number of replicas, a forced restart and registry
+// credentials. Another value of a secret counts as a change, because a secret can be a script or a configuration file.
+func SameProgram(old, spec *api.ServiceSpec) bool {
+	old, spec = model.Normal(old), model.Normal(spec)
 	for _, s := range []*api.ServiceSpec{old, spec} {
 		if r := s.GetReplicated(); r != nil {
 			r.Replicas = 0
 		}
-		if s.GetTask() != nil {
-			s.Task.ForceUpdate = 0
-		}
 		if c := s.GetTask().GetContainer(); c != nil {
-			c.PullOptions = nil
-			for _, ref := range c.GetSecrets() {
-				ref.SecretId = ""
-			}
+			s.Task.ForceUpdate, c.PullOptions = 0, nil
 		}
 	}
 	return proto.Equal(old, spec)

@@ -5,41 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 )
-
-// TestServiceFields wants a decision about every field of a service's specification: may an
-// operator set it?
-func TestServiceFields(t *testing.T) {
-	decisions := newFieldDecisions()
-	seen := map[protoreflect.FullName]bool{}
-	var walk func(protoreflect.MessageDescriptor)
-	walk = func(m protoreflect.MessageDescriptor) {
-		for i := range m.Fields().Len() {
-			f := m.Fields().Get(i)
-			examined, decided := decisions[f.FullName()]
-			if seen[f.FullName()] {
-				continue
-			}
-			seen[f.FullName()] = true
-			if !decided {
-				t.Errorf("%s is not in serviceFields: decide whether an operator may set it", f.FullName())
-			}
-			if hasFields(f) && !examined {
-				walk(f.Message())
-			}
-		}
-	}
-	walk(new(api.ServiceSpec).ProtoReflect().Descriptor())
-	for field := range decisions {
-		if !seen[field] {
-			t.Errorf("serviceFields has %s, which no service has", field)
-		}
-	}
-}
 
 func TestHostAccess(t *testing.T) {
 	spec := func(edit func(*api.ContainerSpec)) *api.ServiceSpec {
@@ -84,7 +52,7 @@ func TestHostAccess(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got := (fieldDecisions{}).undecided(onHost.ProtoReflect()); !slices.Equal(got, []string{"task"}) {
+	if got := (classes{}).unclassified(onHost.ProtoReflect()); !slices.Equal(got, []string{"task"}) {
 		t.Errorf("without decisions an operator may set all but %v", got)
 	}
 	old := spec(func(c *api.ContainerSpec) { c.CapabilityAdd = []string{"ALL"} })
@@ -92,11 +60,11 @@ func TestHostAccess(t *testing.T) {
 	scaled := model.Clone(old)
 	scaled.GetReplicated().Replicas = 9
 	scaled.Task.ForceUpdate++
-	if !onlyScaled(old, scaled) {
+	if !SameProgram(old, scaled) {
 		t.Error("scaling changes more")
 	}
 	scaled.GetTask().GetContainer().Image = "other"
-	if onlyScaled(old, scaled) {
+	if SameProgram(old, scaled) {
 		t.Error("another image changes nothing")
 	}
 }

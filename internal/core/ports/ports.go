@@ -28,6 +28,9 @@ const (
 // absent if the node uses the default port.
 const ManagerLabel = "skep.manager-port"
 
+// DaemonLabel is the engine label that lists the ports of a node's web UI and metrics, separated by commas.
+const DaemonLabel = "skep.daemon-ports"
+
 // Router is the purpose of the ports that `skep https enable` reserves.
 const Router = "the HTTPS router"
 
@@ -42,6 +45,12 @@ func TCP(number uint32) Port { return Port{api.PortConfig_TCP, number} }
 
 // UDP returns a UDP port.
 func UDP(number uint32) Port { return Port{api.PortConfig_UDP, number} }
+
+// Parse returns the port with a number in decimal, and whether that is valid.
+func Parse(number string, protocol api.PortConfig_Protocol) (_ Port, ok bool) {
+	n, err := strconv.ParseUint(number, 10, 16)
+	return Port{protocol, uint32(n)}, err == nil && n > 0
+}
 
 // String returns the port as in "2377/tcp".
 func (p Port) String() string {
@@ -71,8 +80,8 @@ func Reserved(s *store.Snapshot) Set {
 			continue // a worker is not trusted to block ports for the whole swarm
 		}
 		for text := range strings.SplitSeq(n.GetDescription().GetEngine().GetLabels()[ManagerLabel], ",") {
-			if number, err := strconv.ParseUint(text, 10, 16); err == nil {
-				r[TCP(uint32(number))] = management
+			if port, ok := Parse(text, api.PortConfig_TCP); ok {
+				r[port] = management
 			}
 		}
 	}

@@ -56,6 +56,14 @@ func Candidates(name string) []string {
 	return keys
 }
 
+// Shortest returns the first of the Candidates, or "". It groups objects where the known stacks are not at hand.
+func Shortest(name string) string {
+	if keys := Candidates(name); len(keys) > 0 {
+		return keys[0]
+	}
+	return ""
+}
+
 // Owner returns the key of the longest of stacks that contains a name, or "" if none does.
 func Owner(name string, stacks []string) string { return longest(name, stacks, "_") }
 

@@ -63,7 +63,7 @@ func TaskGrant(s *store.Snapshot, taskID string) (apigrant.Grant, error) {
 	case g.Level == apigrant.None || !now.Covers(g):
 		return apigrant.Grant{}, model.Errorf(model.Denied, "permission denied: service %s no longer has the API access of task %s",
 			model.NameOf(service), model.TaskName(t))
-	case !approved(s, service.GetId(), now):
+	case !approved(s, service.GetId(), now) && !approved(s, service.GetId(), g): // a write that widens it is not admitted yet
 		return apigrant.Grant{}, model.Errorf(model.Denied,
 			"permission denied: the label %s of service %s was set before the swarm supported it: remove it and set it again",
 			apigrant.Label, model.NameOf(service))

@@ -27,6 +27,29 @@ func WithSession(ctx context.Context, u User) context.Context {
 	return context.WithValue(ctx, sessionKey{}, u)
 }
 
+type revokedKey struct{}
+
+// LostError says that a caller no longer has the permissions that a request was authorized by.
+type LostError struct {
+	// Left is what the caller may still do.
+	Left users.Access
+}
+
+// Error implements error.
+func (*LostError) Error() string { return "the permissions of its user have changed" }
+
+// WithRevoked attaches a context that ends when a request is no longer authorized. Its cause is a *LostError, unless the
+// manager cannot tell at the moment.
+func WithRevoked(ctx, revoked context.Context) context.Context {
+	return context.WithValue(ctx, revokedKey{}, revoked)
+}
+
+// Revoked returns the context of WithRevoked, or nil if the caller's permissions cannot change.
+func Revoked(ctx context.Context) context.Context {
+	revoked, _ := ctx.Value(revokedKey{}).(context.Context)
+	return revoked
+}
+
 func callerOfUser(u User, from string) Caller {
 	return Caller{
 		Who: "user " + u.Name, From: from, Role: u.Access.Role, Scope: u.Access.Scope, refusal: u.Err,

@@ -40,9 +40,11 @@ type API struct {
 	local   Local
 	log     *slog.Logger
 	config  Config
-	execs   execs
-	history swarmHistory
-	logs    *swarmlogs.Reader
+	// execs are the locations of those on other nodes. attached has the authz.Revoked of those that users are attached to.
+	execs    execs[place]
+	attached execs[context.Context]
+	history  swarmHistory
+	logs     *swarmlogs.Reader
 }
 
 // New returns an API.
@@ -63,6 +65,7 @@ func (a *API) Routes() []httpapi.Route {
 		route.Handler = a.withClusterVolumes(route)
 		ofNode[i].Handler, ofNode[i].Annotate = a.elsewhere(route), a.annotateElsewhere(route)
 	}
+	a.guardExecs(ofNode)
 	return slices.Concat(
 		a.systemRoutes(), a.swarmRoutes(), a.nodeRoutes(), a.serviceRoutes(), a.taskRoutes(), a.payloadRoutes(), a.networkRoutes(),
 		a.clusterVolumeRoutes(), ofNode, unsupportedRoutes())

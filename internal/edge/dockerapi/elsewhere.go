@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -201,35 +200,4 @@ func (b *repeated) again() bool {
 	}{io.MultiReader(bytes.NewReader(bytes.Clone(b.had.Bytes())), b.ReadCloser), b.ReadCloser}
 	b.over = true
 	return true
-}
-
-// maxExecs bounds the remote execs that a manager tracks; the oldest are evicted.
-const maxExecs = 4096
-
-// execs tracks the location of execs that this manager's clients created on other nodes.
-type execs struct {
-	mu     sync.Mutex
-	places map[string]place // by exec id
-	order  []string         // the oldest first
-}
-
-func (e *execs) add(id string, at place) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.places == nil {
-		e.places = map[string]place{}
-	}
-	if len(e.order) >= maxExecs {
-		delete(e.places, e.order[0])
-		e.order = e.order[1:]
-	}
-	e.places[id] = at
-	e.order = append(e.order, id)
-}
-
-func (e *execs) find(id string) (place, bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	at, ok := e.places[id]
-	return at, ok
 }

@@ -234,16 +234,6 @@ func (b *browsers) open(ctx context.Context, u *skepv1.User, code, session strin
 	return resp.GetUsed(), nil
 }
 
-// visit is an in-flight browser request. It is canceled when the user's permissions change or the link
-// expires, because requests can last for days.
-type visit struct {
-	rights func() string
-	was    string
-	end    context.CancelFunc
-}
-
-func (v *visit) outdated() bool { return v.rights() != v.was }
-
 // Session implements uigate.Door.
 func (b *browsers) Session(r *http.Request, session string) (authorized *http.Request, done func(), refusal string) {
 	u, link := b.find(session, (*skepv1.UserCertificate).GetDigest)
@@ -252,36 +242,17 @@ func (b *browsers) Session(r *http.Request, session string) (authorized *http.Re
 	}
 	who := authz.User{Name: u.GetName(), Certificate: link.GetDigest(), Ends: link.GetEnds().AsTime()}
 	person := &skepv1.Person{User: who.Name, Certificate: who.Certificate}
-	access := func() (users.Access, error) {
-		k := b.users.known.Load()
-		if k == nil {
-			return users.Access{}, model.ErrNoLeader
-		}
-		return users.AccessOf(k.view(), person)
-	}
-	if who.Access, who.Err = access(); who.Err != nil {
+	s := &stream{rights: func() (rights, error) { return b.users.rights(person) }}
+	had, err := s.rights()
+	if err != nil {
 		return nil, nil, noSession
 	}
+	who.Access = had.Access
 	ctx, cancel := context.WithCancel(authz.WithSession(r.Context(), who))
-	v := &visit{was: fmt.Sprint(who.Access), end: cancel, rights: func() string {
-		now, err := access()
-		if err != nil {
-			return err.Error()
-		}
-		return fmt.Sprint(now)
-	}}
-	ends := time.AfterFunc(who.Ends.Sub(b.users.cfg.Now()), cancel)
-	b.users.mu.Lock()
-	b.users.visits[v] = struct{}{}
-	b.users.mu.Unlock()
-	if v.outdated() { // changed before the request was registered
-		cancel()
-	}
+	revoked, unwatch := b.users.streams.watch(s, had, who.Ends.Sub(b.users.cfg.Now()))
+	context.AfterFunc(revoked, cancel)
 	return r.WithContext(ctx), func() {
-		ends.Stop()
+		unwatch()
 		cancel()
-		b.users.mu.Lock()
-		delete(b.users.visits, v)
-		b.users.mu.Unlock()
 	}, ""
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/http"
 	"time"
@@ -18,7 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// recheckEvery is how often the permissions of a task with an open request are compared with those at its start.
+// recheckEvery is how often a manager with an open request of a task checks that it still leads.
 const recheckEvery = time.Second
 
 // taskAPI serves the API to the sockets of tasks, on the leader.
@@ -36,8 +35,8 @@ func (s *Server) TaskAPI(state replica.State, leading func() bool) skepv1.TaskAP
 }
 
 // Connect serves one request of a task.
-func (t *taskAPI) Connect(stream skepv1.TaskAPI_ConnectServer) error {
-	first, err := stream.Recv()
+func (t *taskAPI) Connect(call skepv1.TaskAPI_ConnectServer) error {
+	first, err := call.Recv()
 	if err != nil {
 		return err
 	}
@@ -45,23 +44,25 @@ func (t *taskAPI) Connect(stream skepv1.TaskAPI_ConnectServer) error {
 	if api == nil {
 		return model.Errorf(model.Unavailable, "the leader is starting")
 	}
-	task, err := t.identify(stream.Context(), first.GetId())
+	task, err := t.identify(call.Context(), first.GetId())
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, cancel := context.WithCancelCause(call.Context())
 	defer cancel(nil)
-	access := t.accessOf(task.ID)
-	go func() { cancel(t.watch(ctx, task.ID, access)) }()
+	s := &stream{ofTask: true, rights: func() (rights, error) { return t.rightsOf(task.ID), nil }}
+	revoked, done := t.server.users.streams.watch(s, t.rightsOf(task.ID), 0)
+	defer done()
+	go func() { cancel(t.watch(ctx, revoked)) }()
 	server := &http.Server{
 		Handler: *api, ReadHeaderTimeout: 10 * time.Second,
 		BaseContext: func(net.Listener) context.Context {
 			// The stream's context has the node's identity and metadata, which the task's calls must not inherit.
-			return authz.WithTask(context.Background(), task) //nolint:forbidigo // requests end with their connection
+			return authz.WithRevoked(authz.WithTask(context.Background(), task), revoked) //nolint:forbidigo // requests end with their connection
 		},
 	}
 	server.SetKeepAlivesEnabled(false)
-	return tunnel.ServeTask(ctx, stream, func(c *tunnel.Conn) {
+	return tunnel.ServeTask(ctx, call, func(c *tunnel.Conn) {
 		_ = server.Serve(httpapi.Single(c)) // it ends with the connection
 	})
 }
@@ -88,25 +89,24 @@ func (t *taskAPI) identify(ctx context.Context, id string) (authz.Task, error) {
 	return authz.Task{}, err
 }
 
-// accessOf returns a text that changes with a task's permissions.
-func (t *taskAPI) accessOf(id string) string {
+// rightsOf returns a task's permissions. A task without any keeps its stream, on which it is told why.
+func (t *taskAPI) rightsOf(id string) rights {
 	s := t.state.View()
 	access, _ := users.AccessOf(s, &skepv1.Person{Task: id}) // an error leaves no role
-	return fmt.Sprint(access)
+	return rightsOf(s, access)
 }
 
-// watch returns when a request of a task must end, because requests such as the event stream last for days.
-func (t *taskAPI) watch(ctx context.Context, id, access string) error {
+// watch returns when a request of a task must end.
+func (t *taskAPI) watch(ctx, revoked context.Context) error {
 	tick := time.NewTicker(recheckEvery)
 	defer tick.Stop()
-	for {
+	for t.leading() && revoked.Err() == nil {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-revoked.Done():
 		case <-tick.C:
 		}
-		if !t.leading() || t.accessOf(id) != access {
-			return model.Errorf(model.Unavailable, "the leader or the task's permissions changed")
-		}
 	}
+	return model.Errorf(model.Unavailable, "the leader or the task's permissions changed")
 }

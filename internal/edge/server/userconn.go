@@ -6,31 +6,33 @@ import (
 	"crypto/x509"
 	"net"
 	"net/http"
-	"sync/atomic"
-	"time"
+	"sync"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/edge/authz"
 )
 
-// userConn is a connection, below TLS, that may belong to a swarm user. It is closed when the user's
-// permissions change or the certificate expires, because requests can last for days.
+// userConn is a connection, below TLS, that may belong to a swarm user. It is closed when the user's permissions change
+// or the certificate expires, even if it was hijacked from the HTTP server.
 type userConn struct {
 	net.Conn
 
 	users *userServer
-	// cert and rights are the user's certificate and permissions at the first request; unset before, and for non-users.
-	cert   atomic.Pointer[x509.Certificate]
-	rights string
-	ends   *time.Timer
+
+	mu sync.Mutex
+	// revoked and done are from streams.watch; nil before a user's first request.
+	revoked context.Context //nolint:containedctx // it belongs to the connection
+	done    func()
+	closed  bool
 }
 
-// Close closes the connection, even if it was hijacked from the HTTP server.
+// Close closes the connection.
 func (c *userConn) Close() error {
-	c.users.mu.Lock()
-	delete(c.users.conns, c)
-	ends := c.ends
-	c.users.mu.Unlock()
-	if ends != nil {
-		ends.Stop()
+	c.mu.Lock()
+	if c.closed = true; c.done != nil {
+		c.done()
 	}
+	c.mu.Unlock()
 	return c.Conn.Close()
 }
 
@@ -47,11 +49,7 @@ func (l userListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &userConn{Conn: conn, users: l.users}
-	l.users.mu.Lock()
-	defer l.users.mu.Unlock()
-	l.users.conns[c] = struct{}{}
-	return c, nil
+	return &userConn{Conn: conn, users: l.users}, nil
 }
 
 // protect returns a function that wraps a listener in user connection tracking and TLS.
@@ -75,29 +73,34 @@ func withUserConn(ctx context.Context, conn net.Conn) context.Context {
 func (u *userServer) watched(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := r.Context().Value(userConnKey{}).(*userConn)
-		if ok && c.cert.Load() == nil && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-			c.note(r.TLS.PeerCertificates[0])
+		if ok && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+			if revoked := c.watch(r.TLS.PeerCertificates[0]); revoked != nil {
+				r = r.WithContext(authz.WithRevoked(r.Context(), revoked))
+			}
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-func (c *userConn) note(cert *x509.Certificate) {
+// watch returns the context that ends when the connection is revoked, or nil if it is not that of a valid user.
+func (c *userConn) watch(cert *x509.Certificate) context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.revoked != nil || c.closed {
+		return c.revoked
+	}
 	user, ok := c.users.Identify(cert)
 	if !ok || user.Err != nil {
-		return
+		return nil
 	}
-	c.rights = c.users.rights(cert)
-	left := cert.NotAfter.Sub(c.users.cfg.Now())
-	ends := time.AfterFunc(left, func() { _ = c.Close() })
-	c.users.mu.Lock()
-	c.ends = ends
-	if _, open := c.users.conns[c]; !open {
-		ends.Stop()
-	}
-	c.users.mu.Unlock()
-	c.cert.Store(cert)
-	if c.users.rights(cert) != c.rights { // changed before the connection was tracked
-		_ = c.Close()
-	}
+	s := &stream{rights: func() (rights, error) {
+		if now, _ := c.users.Identify(cert); now.Err != nil { // which also checks the issuer
+			return rights{}, now.Err
+		}
+		return c.users.rights(&skepv1.Person{User: user.Name, Certificate: user.Certificate})
+	}}
+	had, _ := s.rights() // watch evaluates them again
+	c.revoked, c.done = c.users.streams.watch(s, had, cert.NotAfter.Sub(c.users.cfg.Now()))
+	context.AfterFunc(c.revoked, func() { _ = c.Close() })
+	return c.revoked
 }

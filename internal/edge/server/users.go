@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"crypto/x509"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -18,7 +17,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -43,8 +41,8 @@ type userServer struct {
 
 	mu     sync.Mutex
 	served map[string]error // the result of listening on each address that was tried; nil means served
-	conns  map[*userConn]struct{}
-	visits map[*visit]struct{}
+
+	streams streams
 }
 
 // knownUsers describes where users are served, according to one snapshot of the state.
@@ -65,9 +63,7 @@ func (k *knownUsers) address(port uint32) string {
 }
 
 func newUserServer(cfg *Config) *userServer {
-	return &userServer{
-		cfg: cfg, changed: make(chan struct{}, 1), served: map[string]error{}, conns: map[*userConn]struct{}{}, visits: map[*visit]struct{}{},
-	}
+	return &userServer{cfg: cfg, changed: make(chan struct{}, 1), served: map[string]error{}}
 }
 
 // follow keeps up with the users in a manager's state until ctx ends.
@@ -84,22 +80,15 @@ func (u *userServer) follow(ctx context.Context, state replica.State, advertiseH
 				k.view = state.View
 			}
 			u.setKnown(k)
+		} else {
+			u.streams.check(true)
 		}
 		events, reset, err := at.Next(ctx)
 		if err != nil {
 			return
 		}
-		relevant = reset || slices.ContainsFunc(events, aboutUsers)
+		relevant = reset || slices.ContainsFunc(events, changesRights)
 	}
-}
-
-func aboutUsers(e model.Event) bool {
-	for _, o := range []model.Object{e.Old, e.New} {
-		if r, ok := o.(*api.Resource); ok && (r.GetKind() == model.UserKind || r.GetKind() == model.UserAuthorityKind) {
-			return true
-		}
-	}
-	return false
 }
 
 // knowUsers extracts the user data from a snapshot; nil if there are no users.
@@ -128,39 +117,25 @@ func knowUsers(s *store.Snapshot, advertiseHost, listenHost string) (*knownUsers
 	return k, nil
 }
 
-// setKnown applies new user data and closes the connections of users whose permissions changed: requests
-// running on them, such as log streams, were authorized under the old permissions.
+// setKnown applies new user data, also to the open streams.
 func (u *userServer) setKnown(k *knownUsers) {
 	u.known.Store(k)
 	select {
 	case u.changed <- struct{}{}:
 	default:
 	}
-	u.mu.Lock()
-	conns, visits := slices.Collect(maps.Keys(u.conns)), slices.Collect(maps.Keys(u.visits))
-	u.mu.Unlock()
-	for _, v := range visits {
-		if v.outdated() {
-			v.end()
-		}
-	}
-	for _, c := range conns {
-		if cert := c.cert.Load(); cert != nil && u.rights(cert) != c.rights {
-			_ = c.Close()
-		}
-	}
+	u.streams.check(false)
 }
 
-// rights returns the permissions of a certificate's user as a comparable string.
-func (u *userServer) rights(cert *x509.Certificate) string {
-	caller, ok := u.Identify(cert)
-	if !ok {
-		return ""
+// rights returns the current permissions of a user.
+func (u *userServer) rights(p *skepv1.Person) (rights, error) {
+	k := u.known.Load()
+	if k == nil {
+		return rights{}, model.ErrNoLeader
 	}
-	if caller.Err != nil {
-		return caller.Err.Error()
-	}
-	return fmt.Sprint(caller.Access)
+	s := k.view()
+	access, err := users.AccessOf(s, p)
+	return rightsOf(s, access), err
 }
 
 // Identify implements Users.

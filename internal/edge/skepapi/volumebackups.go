@@ -55,6 +55,12 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			authz.SetObject(r, req.GetName())
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/backup/cancel", Role: users.Operator, Scope: httpapi.Filtered,
+			Summary: "canceled a backup or test of volume", Doc: "Ends a backup or a restore test that is in progress or was requested.",
+		}, client, skepv1.VolumeBackupsClient.CancelBackup, func(r *http.Request, req *skepv1.CancelBackupRequest) {
+			authz.SetObject(r, req.GetName())
+		}),
+		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/volumes/backups", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Timeout: nodeTimeout,
 			Doc: "Reads the list of a slot's backups from its repository.",
 			Query: []Param{

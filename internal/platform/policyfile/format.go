@@ -39,6 +39,8 @@ type amounts struct {
 	Volumes  count `yaml:"volumes,omitempty" doc:"The number of volumes that services mount."`
 	Networks count `yaml:"networks,omitempty" doc:"The number of networks."`
 	Secrets  count `yaml:"secrets,omitempty" doc:"The number of secrets."`
+	Services count `yaml:"services,omitempty" doc:"The number of services, with or without tasks."`
+	Configs  count `yaml:"configs,omitempty" doc:"The number of configs."`
 	Warn     bool  `yaml:"warn,omitempty" doc:"Warn instead of refusing."`
 }
 

@@ -30,6 +30,6 @@ func plain(text string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Va
 func (a *amounts) fields() []*string {
 	return []*string{
 		(*string)(&a.CPUs), (*string)(&a.Memory), (*string)(&a.Tasks), (*string)(&a.Ports), (*string)(&a.Volumes), (*string)(&a.Networks),
-		(*string)(&a.Secrets),
+		(*string)(&a.Secrets), (*string)(&a.Services), (*string)(&a.Configs),
 	}
 }

@@ -36,7 +36,7 @@ const maxConcurrentPulls = 8
 // pulls fetches the images of a node's tasks. It tracks failures, because the slot's next task requests the same
 // image a few seconds later.
 type pulls struct {
-	slots chan struct{} // semaphore that limits concurrent pulls
+	slots *keyed.Fair // limits concurrent pulls
 	// swarm copies an image from other nodes, as Agent.TakeImage does. It may be nil.
 	swarm func(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error
 
@@ -46,14 +46,16 @@ type pulls struct {
 }
 
 func newPulls() *pulls {
-	return &pulls{slots: make(chan struct{}, maxConcurrentPulls)}
+	return &pulls{slots: keyed.NewFair(maxConcurrentPulls)}
 }
 
 // pull makes a task's image available. A reference with a digest is fetched only if missing, and once for all tasks
 // that wait for it. A tag is resolved every time, falling back to the local image if the registry does not respond;
 // without a local image, the pull error is returned. copied, which may be nil, receives the progress of a copy from
-// another node.
-func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger) error {
+// another node. queue is the task's queueKey.
+func (p *pulls) pull(
+	ctx context.Context, queue string, engine Puller, spec *api.ContainerSpec, copied func(runtime.Progress), log *slog.Logger,
+) error {
 	ref := spec.GetImage()
 	pinned := strings.Contains(ref, "@")
 	here, err := has(ctx, engine, ref)
@@ -70,12 +72,11 @@ func (p *pulls) pull(ctx context.Context, engine Puller, spec *api.ContainerSpec
 			return err
 		}
 	}
-	select {
-	case p.slots <- struct{}{}:
-		defer func() { <-p.slots }()
-	case <-ctx.Done():
-		return ctx.Err()
+	release, err := p.slots.Acquire(ctx, queue)
+	if err != nil {
+		return err
 	}
+	defer release()
 	switch {
 	case here:
 		return refresh(ctx, engine, spec, log)

@@ -59,7 +59,7 @@ func (s *fakeRegistry) Pull(ctx context.Context, _, _ string, auth *registry.Aut
 
 func (s *fakeRegistry) pull(t *testing.T, p *pulls) error {
 	t.Helper()
-	return p.pull(t.Context(), s, &api.ContainerSpec{Image: "shop:latest"}, nil, slog.New(slog.DiscardHandler))
+	return p.pull(t.Context(), "", s, &api.ContainerSpec{Image: "shop:latest"}, nil, slog.New(slog.DiscardHandler))
 }
 
 func TestExpiredCredentialsFallBack(t *testing.T) {
@@ -69,7 +69,7 @@ func TestExpiredCredentialsFallBack(t *testing.T) {
 	}}
 	for user, pulls := range map[string]int{"own": 1, "swarm": 2, "other": 2} {
 		s := &fakeRegistry{user: user}
-		if err := newPulls().pull(t.Context(), s, spec, nil, slog.New(slog.DiscardHandler)); (err != nil) != (user == "other") || s.pulls != pulls {
+		if err := newPulls().pull(t.Context(), "", s, spec, nil, slog.New(slog.DiscardHandler)); (err != nil) != (user == "other") || s.pulls != pulls {
 			t.Errorf("%s may pull: %d attempts, %v", user, s.pulls, err)
 		}
 	}
@@ -144,8 +144,12 @@ func TestPullsDoNotBlockOtherTasks(t *testing.T) {
 		time.Sleep(time.Minute)
 		begin := time.Now()
 		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
-		if err := p.pull(t.Context(), &fakeRegistry{local: true}, spec, nil, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
+		if err := p.pull(t.Context(), "", &fakeRegistry{local: true}, spec, nil, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
 			t.Errorf("%v after %v", err, time.Since(begin))
+		}
+		spec = &api.ContainerSpec{Image: "blog:1"}
+		if err := p.pull(t.Context(), "blog", new(fakeRegistry), spec, nil, slog.New(slog.DiscardHandler)); err != nil || time.Since(begin) > 0 {
+			t.Errorf("another stack: %v after %v", err, time.Since(begin))
 		}
 		time.Sleep(3 * time.Hour)
 	})
@@ -197,7 +201,7 @@ func TestPinnedImageSource(t *testing.T) {
 				p, begin := newPulls(), time.Now()
 				p.swarm = test.swarm.take
 				spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
-				err := p.pull(t.Context(), &test.source, spec, nil, slog.New(slog.DiscardHandler))
+				err := p.pull(t.Context(), "", &test.source, spec, nil, slog.New(slog.DiscardHandler))
 				if took := time.Since(begin); took != test.took || test.source.pulls != test.pulls ||
 					test.err == "" && err != nil || test.err != "" && (err == nil || !strings.Contains(err.Error(), test.err)) {
 					t.Errorf("%v after %v and %d pulls", err, took, test.source.pulls)
@@ -221,7 +225,7 @@ func TestOneCopyForAllTasks(t *testing.T) {
 		var tasks sync.WaitGroup
 		for range 3 * maxConcurrentPulls {
 			tasks.Go(func() {
-				if err := p.pull(t.Context(), s, spec, nil, slog.New(slog.DiscardHandler)); err != nil {
+				if err := p.pull(t.Context(), "", s, spec, nil, slog.New(slog.DiscardHandler)); err != nil {
 					t.Error(err)
 				}
 			})
@@ -263,7 +267,7 @@ func TestProgressOfCopy(t *testing.T) {
 			}
 		}
 		spec := &api.ContainerSpec{Image: "shop@sha256:" + strings.Repeat("0", 64)}
-		err := p.pull(t.Context(), puller, spec, puller.counter(t.Context(), "copy: "), slog.New(slog.DiscardHandler))
+		err := p.pull(t.Context(), "", puller, spec, puller.counter(t.Context(), "copy: "), slog.New(slog.DiscardHandler))
 		if want := []string{"copy: 6MB of 30MB of the image are here", "copy: 22MB of 30MB of the image are here"}; err != nil ||
 			!slices.Equal(said, want) {
 			t.Errorf("%q, %v; want %q", said, err, want)

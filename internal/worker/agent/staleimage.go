@@ -16,7 +16,9 @@ import (
 func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
 	teller := progressPuller{m.w.puller, m.reportProgress, m.w.cfg.Clock}
 	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")
-	if err := m.w.pulls.pull(ctx, engine, spec, copied, m.log); err != nil || engine.err == nil || strings.Contains(spec.GetImage(), "@") {
+	pulling, _ := m.current()
+	if err := m.w.pulls.pull(ctx, queueKey(pulling), engine, spec, copied, m.log); err != nil || engine.err == nil ||
+		strings.Contains(spec.GetImage(), "@") {
 		return err
 	}
 	if _, pulled, _ := m.w.cfg.Engine.LocalImage(ctx, spec.GetImage()); pulled {

@@ -16,8 +16,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/apisocket"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -292,15 +294,14 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	}
 }
 
-// slot acquires the semaphore slots.
-func (m *managed) slot(ctx context.Context, slots chan struct{}) (release func(), err error) {
-	select {
-	case slots <- struct{}{}:
-		return func() { <-slots }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+// slot acquires a place in one of the node's queues.
+func (m *managed) slot(ctx context.Context, slots *keyed.Fair) (release func(), err error) {
+	task, _ := m.current()
+	return slots.Acquire(ctx, queueKey(task))
 }
+
+// queueKey returns the key under which a task waits in the node's queues, which stacks share fairly.
+func queueKey(t *api.Task) string { return stackname.Shortest(t.GetServiceAnnotations().GetName()) }
 
 // find returns the task's container, nil if there is none.
 func (m *managed) find(ctx context.Context, task *api.Task) (*container.InspectResponse, error) {

@@ -31,9 +31,9 @@ const (
 type worker struct {
 	cfg      *Config
 	db       *database
-	creating chan struct{}
-	starting chan struct{}
-	removing chan struct{}
+	creating *keyed.Fair
+	starting *keyed.Fair
+	removing *keyed.Fair
 	pulls    *pulls
 	puller   Puller
 	roots    failures // images refused by the no-root policy
@@ -81,9 +81,9 @@ type worker struct {
 func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 	w := &worker{
 		cfg: cfg, db: db,
-		creating: make(chan struct{}, maxConcurrentCreates),
-		starting: make(chan struct{}, maxConcurrentStarts),
-		removing: make(chan struct{}, maxConcurrentStops),
+		creating: keyed.NewFair(maxConcurrentCreates),
+		starting: keyed.NewFair(maxConcurrentStarts),
+		removing: keyed.NewFair(maxConcurrentStops),
 		pulls:    newPulls(),
 		puller:   cfg.Engine,
 		dirty:    make(chan struct{}, 1),

@@ -13,7 +13,7 @@ type Engine interface { //nolint:interfacebloat // the union of the interfaces b
 	Connector
 	Inspector
 	Streams
-	ExecResizer
+	ExecController
 	Pauser
 	Images
 	ImageEditor

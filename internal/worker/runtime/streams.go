@@ -26,9 +26,12 @@ type Streams interface {
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
 }
 
-// ExecResizer sets the size of an exec's terminal.
-type ExecResizer interface {
+// ExecController acts on an exec that has started.
+type ExecController interface {
+	// ExecResize sets the size of its terminal.
 	ExecResize(ctx context.Context, execID string, width, height uint32) error
+	// ExecKill kills its process, unless that has ended.
+	ExecKill(ctx context.Context, execID string) error
 }
 
 // Stdio is one set of streams. Nil members are not connected.

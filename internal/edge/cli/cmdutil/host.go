@@ -54,6 +54,14 @@ func (a *App) Connect() (*client.Client, error) {
 	return a.conn, err
 }
 
+// RemoteHost returns the address of the daemon that commands talk to, or "" if that is a socket of this host.
+func (a *App) RemoteHost() string {
+	if e, err := a.resolveHost(); err == nil && !strings.HasPrefix(e.Host, "unix://") {
+		return e.Host
+	}
+	return ""
+}
+
 // disconnect closes the client that connect returned, if any.
 func (a *App) disconnect() {
 	if a.conn != nil {

@@ -153,7 +153,11 @@ rewrite of the entire log by a user with root access cannot be detected.`,
 		Example: `  skep audit verify
   skep audit verify --expect 4711:5d41402a…`,
 		Args: cmdutil.Args(0, 0),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(c *cobra.Command, _ []string) error {
+			if host := a.RemoteHost(); host != "" && !c.Flags().Changed("data-root") {
+				return fmt.Errorf("the daemon at %s is not on this host, whose files the command reads: run it there, "+
+					"or pass --data-root to verify a log on this host", host)
+			}
 			var head *audit.Head
 			if expect != "" {
 				h, err := audit.ParseHead(expect)
@@ -177,8 +181,8 @@ rewrite of the entire log by a user with root access cannot be detected.`,
 				return fmt.Errorf("there is no audit log in %s: run this on the daemon's host, and pass its --data-root",
 					filepath.Join(dataRoot, "audit"))
 			}
-			a.Infof("%s in %s are intact, from %d to %d", planfmt.Plural(report.Records, "record"), planfmt.Plural(report.Files, "file"),
-				report.First.Seq, report.Last.Seq)
+			a.Infof("%s in %s are intact, from %d to %d, in %s", planfmt.Plural(report.Records, "record"), planfmt.Plural(report.Files, "file"),
+				report.First.Seq, report.Last.Seq, filepath.Join(dataRoot, "audit"))
 			if report.Skipped > 0 {
 				a.Infof("%s counted but not written to the log", planfmt.Plural(int(report.Skipped), "call"))
 			}

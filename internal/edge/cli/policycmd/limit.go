@@ -101,6 +101,7 @@ func amountFlags(c *cobra.Command) {
 		limits.CPUs: "total CPUs of all tasks, such as 1.5", limits.Memory: "total memory of all tasks, such as 512m or 8g",
 		limits.Tasks: "number of tasks", limits.Ports: "number of published ports", limits.Volumes: "number of volumes that services mount",
 		limits.Networks: "number of networks", limits.Secrets: "number of secrets",
+		limits.Services: "number of services, with or without tasks", limits.Configs: "number of configs",
 	}
 	for _, amount := range limits.Amounts() {
 		c.Flags().String(amount.String(), "", help[amount]+"; none removes the limit")

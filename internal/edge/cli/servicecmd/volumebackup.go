@@ -81,6 +81,7 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 
 // awaitResult returns the result of the first attempt that began after a request.
 func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus, test bool) (result *skepv1.BackupResult, err error) {
+	said := ""
 	err = poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
 		i := slices.IndexFunc(list.GetSlots(), func(s *skepv1.BackupStatus) bool {
 			return volumes.SlotName(s.GetSlot()) == volumes.SlotName(asked.GetSlot()) && s.GetTarget() == asked.GetTarget()
@@ -89,6 +90,10 @@ func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus
 			!test && list.GetSlots()[i].GetBackupsRequested() < asked.GetBackupsRequested() {
 			result = &skepv1.BackupResult{Error: "its service was removed, or is no longer backed up to that target"}
 			return true
+		}
+		if waiting := list.GetSlots()[i].GetWaiting(); waiting != "" && waiting != said {
+			a.Infof("%s", waiting)
+			said = waiting
 		}
 		if result = list.GetSlots()[i].GetLastTest(); test {
 			return result.GetRequests() >= asked.GetTestsRequested()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -92,13 +93,35 @@ since is not in it. The copy in use is kept for a day in turn, so a second rever
 
 func volumeCancelCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "cancel VOLUME",
-		Short:   "Cancel a move, restore or revert",
-		Long:    `Cancel a move, restore or revert that has not completed. The tasks go on with the data that they had.`,
+		Use:   "cancel VOLUME",
+		Short: "Cancel a move, restore, revert, backup or restore test",
+		Long: `Cancel a move, restore or revert that has not completed. The tasks go on with the data that they had.
+
+If there is none, cancel the backup or restore test that is in progress or was requested. It counts as
+failed, so it is tried again after five minutes or more.`,
 		Example: `  skep volume cancel shop_data`,
 		Args:    cmdutil.Args(1, 1),
-		RunE:    func(c *cobra.Command, given []string) error { return cancelTransfer(c.Context(), a, given[0]) },
+		RunE: func(c *cobra.Command, given []string) error {
+			err := cancelTransfer(c.Context(), a, given[0])
+			if !notFound(err) {
+				return err
+			}
+			req := &skepv1.CancelBackupRequest{Name: given[0]}
+			other := cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).CancelBackup, req), func(r *skepv1.CancelBackupResponse) error {
+				a.Infof("canceled the %s of %s", map[bool]string{false: "backup", true: "restore test"}[r.GetTest()], volumes.SlotName(r.GetSlot()))
+				return nil
+			})
+			if notFound(other) {
+				return fmt.Errorf("%w; no backup or restore test is in progress either", err)
+			}
+			return other
+		},
 	}
+}
+
+func notFound(err error) bool {
+	failed, ok := errors.AsType[*skepclient.Error](err)
+	return ok && failed.StatusCode == http.StatusNotFound
 }
 
 func cancelTransfer(ctx context.Context, a *cmdutil.App, name string) error {

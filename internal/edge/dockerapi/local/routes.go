@@ -83,6 +83,7 @@ func (a *API) containerRoutes() []httpapi.Route {
 			Pattern: "POST /exec/{id}/resize", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
 			Audit: httpapi.AuditNothing, Handler: a.resizeExec,
 		},
+		{Pattern: "POST /exec/{id}/kill", Role: users.Admin, Summary: "killed exec", Remote: true, Handler: a.killExec},
 	}
 }
 

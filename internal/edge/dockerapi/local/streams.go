@@ -269,6 +269,14 @@ func (a *API) inspectExec(w http.ResponseWriter, r *http.Request) error {
 	return httpapi.WriteJSON(w, http.StatusOK, exec)
 }
 
+// killExec is not in Docker's API. A manager calls it when the user of an exec loses access.
+func (a *API) killExec(w http.ResponseWriter, r *http.Request) error {
+	if err := a.engine.ExecKill(r.Context(), r.PathValue("id")); err != nil {
+		return err
+	}
+	return httpapi.Empty(w, http.StatusNoContent)
+}
+
 func (a *API) resizeExec(w http.ResponseWriter, r *http.Request) error {
 	width, height, err := size(r)
 	if err != nil {

@@ -87,7 +87,7 @@ func (e scopedEngine) ExecInspect(ctx context.Context, id string) (*container.Ex
 	}
 }
 
-// ExecResize implements runtime.ExecResizer.
+// ExecResize implements runtime.ExecController.
 func (e scopedEngine) ExecResize(ctx context.Context, id string, width, height uint32) error {
 	if httpapi.VisibilityOf(ctx) != nil {
 		if _, err := e.ExecInspect(ctx, id); err != nil {

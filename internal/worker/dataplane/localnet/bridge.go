@@ -113,7 +113,7 @@ func EndpointMAC(o runtime.OverlayRequest) [6]byte {
 
 // nameOption names a bridge's link under Docker. It is accepted without effect: these bridges are in a namespace of
 // their own.
-const nameOption = "com.docker.network.bridge.name"
+const nameOption = model.BridgeNameOption
 
 // checkBridge rejects requests that are invalid or unsupported for a node-local network.
 func checkBridge(req *network.CreateRequest) error {

@@ -34,9 +34,14 @@ func (e *Engine) ExecInspect(_ context.Context, execID string) (*container.ExecI
 	return e.execs.Inspect(execID)
 }
 
-// ExecResize implements runtime.ExecResizer.
+// ExecResize implements runtime.ExecController.
 func (e *Engine) ExecResize(ctx context.Context, execID string, width, height uint32) error {
 	return e.execs.Resize(e.ns(ctx), execID, width, height)
+}
+
+// ExecKill implements runtime.ExecController.
+func (e *Engine) ExecKill(ctx context.Context, execID string) error {
+	return e.execs.Kill(e.ns(ctx), execID)
 }
 
 // Resize implements runtime.Streams.

@@ -338,7 +338,7 @@ func (e *Engine) ExecInspect(_ context.Context, execID string) (*container.ExecI
 	return r, nil
 }
 
-// ExecResize implements runtime.ExecResizer.
+// ExecResize implements runtime.ExecController.
 func (e *Engine) ExecResize(_ context.Context, execID string, _, _ uint32) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -351,5 +351,17 @@ func (e *Engine) ExecResize(_ context.Context, execID string, _, _ uint32) error
 	case !x.running:
 		return model.Errorf(model.Conflict, "exec process is not started")
 	}
+	return nil
+}
+
+// ExecKill implements runtime.ExecController.
+func (e *Engine) ExecKill(_ context.Context, execID string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	x := e.execs[execID]
+	if x == nil {
+		return docker.NoSuchExec(execID)
+	}
+	e.execEnd(x, 137)
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/containerd/containerd/api/services/tasks/v1"
@@ -215,6 +216,24 @@ func (m *Manager) Resize(ctx context.Context, id string, width, height uint32) e
 	}
 	if err := process.Resize(ctx, width, height); err != nil {
 		return fmt.Errorf("resize exec: %w", err)
+	}
+	return nil
+}
+
+// Kill kills the process of an exec, if it has one.
+func (m *Manager) Kill(ctx context.Context, id string) error {
+	x, err := m.find(id)
+	if err != nil {
+		return err
+	}
+	m.mu.Lock()
+	process := x.process
+	m.mu.Unlock()
+	if process == nil {
+		return nil
+	}
+	if err := process.Kill(ctx, syscall.SIGKILL); err != nil {
+		return fmt.Errorf("kill exec: %w", err)
 	}
 	return nil
 }

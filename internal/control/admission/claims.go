@@ -1,0 +1,130 @@
+package admission
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/claims"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// The shortest prefixes that a scoped user may request. Larger subnets would use up the swarm's address pool.
+const minPrefix4, minPrefix6 = 16, 48
+
+// checkClaims rejects a write by which a service or a network takes a shared resource that is not its to take. It judges the
+// resulting object, however it came about, and only the claims that it adds.
+func checkClaims(ctx context.Context, tx *store.Tx) error {
+	s, who := tx.Snapshot().Whole(), wire.PrincipalOf(ctx)
+	access, err := users.AccessOf(s, who)
+	if err != nil || access.Role == users.Admin && (who != nil || len(users.Stacks(s)) == 0) {
+		return err
+	}
+	c := claimant{Visibility: &scope.Visibility{User: who.GetUser(), Scope: access.Scope}, s: s, table: claims.Of(s), images: who.GetImages()}
+	for _, e := range tx.Events() {
+		for _, claim := range c.table.Added(e.Old, e.New) {
+			var err error
+			switch {
+			case !access.Scope.Whole():
+				err = c.check(claim)
+			case who != nil: // an operator of the whole swarm
+				err = c.checkPort(claim)
+			case teams.Of(s).Tenant(model.NameOf(e.New)) != "": // the leader, which scales services
+				err = c.checkAddresses(claim)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// claimant is the user who makes a write.
+type claimant struct {
+	*scope.Visibility
+
+	s     *store.Snapshot
+	table *claims.Table
+	// images are those that their registries let the user read.
+	images []string
+}
+
+// holder names the object of a claim.
+func holder(claim claims.Claim) string {
+	return model.TableOf(claim.Holder).String() + " " + model.NameOf(claim.Holder)
+}
+
+// check judges one claim of a scoped user.
+func (c claimant) check(claim claims.Claim) error {
+	name, network := model.NameOf(claim.Holder), model.NameOf(claim.Network)
+	switch claim.Kind {
+	case claims.Port:
+		return c.checkPort(claim)
+	case claims.Addresses:
+		return c.checkAddresses(claim)
+	case claims.FixedAddress:
+		return c.deny(claim, "choose the address "+claim.Name+" in the shared network "+network, "leave it out")
+	case claims.Ingress:
+		return c.deny(claim, "create the ingress network, which all stacks use", "ask an admin")
+	case claims.Subnet:
+		if p := claim.Prefix; p.Bits() < minPrefix4 || p.Addr().Is6() && p.Bits() < minPrefix6 {
+			return c.deny(claim, "take a subnet as large as "+claim.Name, "choose at most a /16 or, for IPv6, a /48, or leave it out")
+		}
+	case claims.DNSName:
+		if !c.Scope.Holds(network) && !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
+			return c.OutsideError(holder(claim)+": hostname", claim.Name+" on network "+network)
+		}
+	case claims.Image:
+		if stackname.ImageOwner(claim.Name, users.Stacks(c.s)) != "" && !c.Scope.HoldsImage(claim.Name) && !slices.Contains(c.images, claim.Name) {
+			return c.deny(claim, "use image "+claim.Name+" without a digest, because it has the name of a stack that is not in the user's scope",
+				"use an image of your own, or one that its registry resolves")
+		}
+	case claims.Volume:
+		if !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
+			return c.OutsideError(holder(claim)+": volume", claim.Name)
+		}
+	}
+	return nil
+}
+
+func (c claimant) deny(claim claims.Claim, what, advice string) error {
+	return model.Errorf(model.Denied, "%s: user %s may not %s: %s", holder(claim), c.User, what, advice)
+}
+
+// checkPort rejects a port that a daemon has, or an object outside the user's scope.
+func (c claimant) checkPort(claim claims.Claim) error {
+	for _, rival := range c.table.Rivals(claim) {
+		number, _, _ := strings.Cut(claim.Name, "/")
+		if rival.Holder == nil {
+			return model.Invalidf("%s: port %s is that of a node's web UI or metrics: publish another port", holder(claim), claim.Name)
+		}
+		if !c.Scope.Holds(model.NameOf(rival.Holder)) {
+			advice := "choose another port"
+			if _, ok := claim.Holder.(*api.Service); ok {
+				advice += "; in host mode, the same port can be used on other nodes"
+			}
+			return model.Invalidf("%s: port '%s' is already in use by a %s of another stack: %s",
+				holder(claim), number, model.TableOf(rival.Holder), advice)
+		}
+	}
+	return nil
+}
+
+// checkAddresses rejects more addresses than a shared network has left.
+func (c claimant) checkAddresses(claim claims.Claim) error {
+	missing := c.table.Shortage(claim)
+	if missing == 0 {
+		return nil
+	}
+	return model.Errorf(model.Denied, "%s: the shared network %s has %d addresses too few for it. A service needs one for itself, one for "+
+		"each task, and one for each task that an update replaces at a time: request fewer, remove a service from the network, "+
+		"or have an admin give it a larger subnet", holder(claim), claim.Name, missing)
+}

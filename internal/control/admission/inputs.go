@@ -1,0 +1,91 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// checkInputs rejects a new value under the name of a secret or config that a privileged service uses, unless the user may
+// change that service. The service may be outside the user's scope, and get the value only with its next deployment or
+// rollback.
+func checkInputs(ctx context.Context, s *store.Snapshot, e model.Event) error {
+	if e.Table != model.Secrets && e.Table != model.Configs || !changesValue(e) {
+		return nil
+	}
+	who := wire.PrincipalOf(ctx)
+	access, err := users.AccessOf(s, who)
+	if err != nil || access.Role >= users.Admin {
+		return err
+	}
+	name, host := model.NameOf(e.New), policy.Of(s).HostNetwork
+	for service := range s.Whole().Services() {
+		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
+			if !consumes(spec, e.New) || len(policy.HostAccess(spec, host)) == 0 && access.Covers(apigrant.Of(spec.GetAnnotations())) {
+				continue
+			}
+			user := "a service"
+			if access.Scope.Holds(model.NameOf(service)) {
+				user = "service " + model.NameOf(service)
+			}
+			return model.Errorf(model.Denied, "permission denied: %s %s is used by %s with more privileges than %s has, "+
+				"so changing it needs the role admin", e.Table, name, user, who.GetWho())
+		}
+	}
+	return nil
+}
+
+// changesValue reports whether an event gives the name of a secret or config another value. A driver selects the value by
+// the labels.
+func changesValue(e model.Event) bool {
+	if e.New == nil || e.Old == nil || model.NameOf(e.Old) != model.NameOf(e.New) {
+		return e.New != nil
+	}
+	secret, _ := e.New.(*api.Secret)
+	return secret.GetSpec().GetDriver() != nil && !maps.Equal(annotationsOf(e.Old).GetLabels(), annotationsOf(e.New).GetLabels())
+}
+
+// consumes reports whether a spec refers to a secret or config by its name.
+func consumes(spec *api.ServiceSpec, o model.Object) bool {
+	c, name := spec.GetTask().GetContainer(), model.NameOf(o)
+	if model.TableOf(o) == model.Secrets {
+		return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return strings.EqualFold(r.GetSecretName(), name) })
+	}
+	return slices.ContainsFunc(c.GetConfigs(), func(r *api.ConfigReference) bool { return strings.EqualFold(r.GetConfigName(), name) })
+}
+
+// checkFormerLabel lets a scoped user mark a secret or config as a former value only by replacing it. A rollback would
+// otherwise give its value to another team, and no budget would count it.
+func checkFormerLabel(ctx context.Context, s *store.Snapshot, e model.Event) error {
+	key := map[model.Table]string{model.Secrets: model.FormerSecretLabel, model.Configs: model.FormerConfigLabel}[e.Table]
+	of := annotationsOf(e.New).GetLabels()[key]
+	if key == "" || of == "" || of == annotationsOf(e.Old).GetLabels()[key] ||
+		e.Old != nil && of == model.NameOf(e.Old) && of != model.NameOf(e.New) {
+		return nil
+	}
+	v, err := scope.Of(ctx, s)
+	if err != nil || v == nil {
+		return err
+	}
+	return model.Errorf(model.Denied, "%s %s: user %s may not set the label %s, which Skep sets itself: leave it out",
+		e.Table, model.NameOf(e.New), v.User, key)
+}
+
+// inputWarnings warns of what a team can change for a privileged service without changing the service.
+func inputWarnings(s *store.Snapshot, spec *api.ServiceSpec) (list []string) {
+	for _, text := range policy.OpenInputs(s, spec) {
+		list = append(list, fmt.Sprintf("service %s %s", spec.GetAnnotations().GetName(), text))
+	}
+	return list
+}

@@ -1,0 +1,89 @@
+package backups
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// Queue identifies the work that runs one at a time. Each tenant has its own, so that none waits for another, and restore
+// tests do not delay backups.
+type Queue struct {
+	Tenant, NodeID string
+	Tests          bool
+}
+
+// Queue returns the queue of some work of the slot.
+func (s Slot) Queue(owners teams.Owners, work Work) Queue {
+	return Queue{owners.Tenant(s.Record.GetService()), s.Record.GetCurrent().GetNodeId(), work == Test}
+}
+
+// Running returns the backup or test that is in progress, and since when; Nothing if there is none.
+func Running(status *skepv1.BackupStatus) (Work, *timestamppb.Timestamp) {
+	switch {
+	case status.GetRunningSince() != nil:
+		return Backup, status.GetRunningSince()
+	case status.GetTestingSince() != nil:
+		return Test, status.GetTestingSince()
+	default:
+		return Nothing, nil
+	}
+}
+
+// Noun returns "backup" or "restore test".
+func (w Work) Noun() string {
+	if w == Test {
+		return "restore test"
+	}
+	return "backup"
+}
+
+// Waiting says which work in progress keeps the slot's next backup or test from starting, and since when that runs. It
+// returns "" if there is none. The text names nothing of another tenant.
+func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, since time.Time) {
+	due := s.Due(clock)
+	own, _ := Running(s.Status)
+	if own == Test && (s.Status.GetBackupsRequested() > s.Status.GetLast().GetRequests() || !s.NextBackup(clock).After(clock)) {
+		due = Backup
+	}
+	if s.Err != nil || due != Backup && due != Test || own == due || own == Backup {
+		return "", time.Time{}
+	}
+	owners := teams.Of(state)
+	for _, status := range List(state) {
+		work, began := Running(status)
+		if work == Nothing {
+			continue
+		}
+		other := Slot{Record: volumes.Find(state, status.GetSlot().GetService(), status.GetSlot().GetSlot())}
+		name := volumes.SlotName(status.GetSlot())
+		if name == volumes.SlotName(s.Record) || other.Queue(owners, work) == s.Queue(owners, due) {
+			return fmt.Sprintf("the %s of %s waits for the %s of %s on node %s, which `skep volume cancel %[4]s` ends",
+				due.Noun(), volumes.SlotName(s.Record), work.Noun(), name, s.Record.GetCurrent().GetHostname()), began.AsTime()
+		}
+	}
+	return "", time.Time{}
+}
+
+// Cancel records the backup or test that is in progress, or else that which a user has requested, as failed. It returns
+// which that is, or Nothing.
+func Cancel(status *skepv1.BackupStatus, who string, clock time.Time) Work {
+	work, since := Running(status)
+	switch {
+	case work != Nothing:
+	case status.GetBackupsRequested() > status.GetLast().GetRequests():
+		work, since = Backup, timestamppb.New(clock)
+	case status.GetTestsRequested() > status.GetLastTest().GetRequests():
+		work, since = Test, timestamppb.New(clock)
+	default:
+		return Nothing
+	}
+	Finish(status, status, work, &skepv1.BackupResult{StartedAt: since, EndedAt: timestamppb.New(clock), Error: "canceled by " + who})
+	return work
+}

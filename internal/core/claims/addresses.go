@@ -1,0 +1,97 @@
+package claims
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/limits"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// addresses returns the claims of a service in shared networks: its virtual IP, and an address for each task, including
+// those that an update starts before it stops others.
+func (t *Table) addresses(service *api.Service) (list []Claim) {
+	spec := service.GetSpec()
+	var networks []*api.Network
+	for _, a := range model.NetworksOf(spec) {
+		if n := t.s.Network(a.GetTarget()); model.Shared(n) && !slices.Contains(networks, n) {
+			networks = append(networks, n)
+			for _, address := range a.GetAddresses() {
+				list = append(list, Claim{Kind: FixedAddress, Name: address, Holder: service, Network: n})
+			}
+		}
+	}
+	if model.PublishesIngress(spec) {
+		for n := range t.s.Networks() {
+			if model.Ingress(n) {
+				networks = append(networks, n)
+			}
+		}
+	}
+	for _, n := range networks {
+		count := limits.TasksOf(t.s, spec)
+		if count += surge(spec, count); spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP {
+			count++
+		}
+		list = append(list, Claim{Kind: Addresses, Name: model.NameOf(n), Holder: service, Network: n, Count: count})
+	}
+	return list
+}
+
+// surge returns how many new tasks an update or a rollback may have beside the old ones.
+func surge(spec *api.ServiceSpec, tasks int64) (most int64) {
+	if model.IsJob(spec) {
+		return 0
+	}
+	for _, config := range []*api.UpdateConfig{spec.GetUpdate(), spec.GetRollback()} {
+		batch := int64(1)
+		if config != nil {
+			batch = cmp.Or(int64(min(config.GetParallelism(), math.MaxInt32)), tasks)
+		}
+		most = max(most, batch)
+	}
+	if canary, ok := model.CanaryOf(spec.GetAnnotations()); ok {
+		most = max(most, int64(canary.Of(int(tasks))))
+	}
+	return min(most, tasks)
+}
+
+// Shortage returns how many more addresses are claimed in the network of a claim than it has. It is 0 as long as no other
+// tenant uses the network.
+func (t *Table) Shortage(c Claim) int64 {
+	if c.Kind != Addresses {
+		return 0
+	}
+	var claimed int64
+	others := false
+	for service := range t.s.Services() {
+		for _, o := range t.addresses(service) {
+			if o.Kind == Addresses && o.Network == c.Network {
+				claimed, others = claimed+o.Count, others || t.tenant(o) != t.tenant(c)
+			}
+		}
+	}
+	for n := range t.s.Nodes() {
+		if slices.ContainsFunc(n.GetAttachments(), func(a *api.NetworkAttachment) bool { return a.GetNetwork().GetId() == c.Network.GetId() }) {
+			claimed++
+		}
+	}
+	size := capacity(c.Network)
+	if !others || size == 0 {
+		return 0
+	}
+	return max(0, claimed-size)
+}
+
+// capacity returns the number of IPv4 addresses that the leader can assign in a network, or 0 if it assigns none.
+func capacity(n *api.Network) (size int64) {
+	for _, c := range n.GetIpam().GetConfigs() {
+		if p, err := netip.ParsePrefix(cmp.Or(c.GetRange(), c.GetSubnet())); err == nil && p.Addr().Is4() {
+			size += max(0, 1<<(32-p.Bits())-3-int64(len(c.GetReserved()))) // without the first, the last and the gateway
+		}
+	}
+	return size
+}

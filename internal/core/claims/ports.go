@@ -1,0 +1,107 @@
+package claims
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// Rivals returns the claims of other tenants, and of daemons, that need the same port on a node.
+func (t *Table) Rivals(c Claim) []Claim {
+	if c.Kind != Port {
+		return nil
+	}
+	if t.ports == nil {
+		t.readPorts()
+	}
+	return slices.DeleteFunc(slices.Clone(t.ports[c.Name]), func(o Claim) bool {
+		return o.Holder != nil && t.tenant(o) == t.tenant(c) || !c.mayOverlap(o)
+	})
+}
+
+// overlaps reports whether two claims of a port have a node in common.
+func (c Claim) overlaps(o Claim) bool {
+	return !c.unplaced && !o.unplaced && c.mayOverlap(o)
+}
+
+// mayOverlap is overlaps, but assumes that a service for which there is no node yet may get any.
+func (c Claim) mayOverlap(o Claim) bool {
+	return c.nodes == nil || o.nodes == nil || slices.ContainsFunc(c.nodes, func(id string) bool { return slices.Contains(o.nodes, id) })
+}
+
+func (t *Table) readPorts() {
+	t.ports = map[string][]Claim{}
+	add := func(list ...Claim) {
+		for _, c := range list {
+			if c.Kind == Port {
+				t.ports[c.Name] = append(t.ports[c.Name], c)
+			}
+		}
+	}
+	for service := range t.s.Services() {
+		add(slices.Concat(t.specPorts(service, service.GetSpec()), t.specPorts(service, t.rollbackTarget(service)), t.usedPorts(service))...)
+	}
+	for n := range t.s.Networks() {
+		add(networkClaims(n)...)
+	}
+	for n := range t.s.Nodes() {
+		for text := range strings.SplitSeq(n.GetDescription().GetEngine().GetLabels()[ports.DaemonLabel], ",") {
+			if port, ok := ports.Parse(text, api.PortConfig_TCP); ok {
+				add(Claim{Kind: Port, Name: port.String(), nodes: []string{n.GetId()}})
+			}
+		}
+	}
+}
+
+// rollbackTarget returns the spec with ports that a service may return to without a user's request, or nil.
+func (t *Table) rollbackTarget(service *api.Service) *api.ServiceSpec {
+	if len(service.GetPreviousSpec().GetEndpoint().GetPorts()) == 0 || rollout.Finished(rollout.CurrentOf(t.s, service)) {
+		return nil
+	}
+	return service.GetPreviousSpec()
+}
+
+// specPorts returns the ports that a spec of a service requests. One in host mode is claimed on all nodes that its
+// constraints allow, whether or not they are available.
+func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []Claim) {
+	for _, p := range spec.GetEndpoint().GetPorts() {
+		if p.GetPublishedPort() == 0 {
+			continue
+		}
+		c := Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service}
+		if p.GetPublishMode() == api.PortConfig_HOST {
+			constraints, _ := teams.Constraints(t.s, spec) // they are valid
+			for n := range t.s.Nodes() {
+				if model.MatchAll(constraints, n) {
+					c.nodes = append(c.nodes, n.GetId())
+				}
+			}
+			c.unplaced = c.nodes == nil
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+// usedPorts returns the ports that were assigned to a service, and those that its tasks have on their nodes.
+func (t *Table) usedPorts(service *api.Service) (list []Claim) {
+	for _, p := range service.GetEndpoint().GetPorts() {
+		if p.GetPublishedPort() != 0 && p.GetPublishMode() == api.PortConfig_INGRESS {
+			list = append(list, Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service})
+		}
+	}
+	for task := range t.s.TasksByService(service.GetId()) {
+		for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
+			if p.GetPublishedPort() != 0 && p.GetPublishMode() == api.PortConfig_HOST && task.GetNodeId() != "" &&
+				task.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(task.GetStatus().GetState()) {
+				list = append(list, Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service, nodes: []string{task.GetNodeId()}})
+			}
+		}
+	}
+	return list
+}

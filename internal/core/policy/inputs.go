@@ -1,0 +1,37 @@
+package policy
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// OpenInputs describes the volumes and image tags through which a team can change what a service with host access runs.
+// Each text follows the name of the service.
+func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
+	owners, c := teams.Of(s), spec.GetTask().GetContainer()
+	if len(owners.Stacks()) == 0 {
+		return nil
+	}
+	for _, m := range c.GetMounts() {
+		name := strings.ReplaceAll(model.VolumeOrGroup(m), "{{.Service.Name}}", spec.GetAnnotations().GetName())
+		if stack := owners.Stack(name); stack != "" && (m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m)) {
+			texts = append(texts, fmt.Sprintf("has access to its nodes and mounts volume %s, which the operators of stack %s can write to: "+
+				"if it runs or trusts files there, they get that access. Use a volume whose name is in no stack", name, stack))
+		}
+	}
+	follows := spec.GetAnnotations().GetLabels()[model.FollowLabel] != ""
+	if image := c.GetImage(); (follows || !strings.Contains(image, "@")) && len(logins.Stacks(s, image)) > 0 {
+		texts = append(texts, fmt.Sprintf("has access to its nodes and takes new versions of %s, from a registry for which a stack has "+
+			"credentials: whoever can push there gets that access. Deploy it with a digest and without the label %s", image, model.FollowLabel))
+	}
+	if len(texts) == 0 || len(HostAccess(spec, Of(s).HostNetwork)) == 0 {
+		return nil
+	}
+	return texts
+}
