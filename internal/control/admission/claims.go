@@ -2,12 +2,12 @@ package admission
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/claims"
+	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -27,7 +27,7 @@ func checkClaims(ctx context.Context, tx *store.Tx) error {
 	if err != nil || access.Role == users.Admin && (who != nil || len(users.Stacks(s)) == 0) {
 		return err
 	}
-	c := claimant{Visibility: &scope.Visibility{User: who.GetUser(), Scope: access.Scope}, s: s, table: claims.Of(s), images: who.GetImages()}
+	c := claimant{Visibility: &scope.Visibility{User: who.GetUser(), Scope: access.Scope}, s: s, table: claims.Of(s)}
 	for _, e := range tx.Events() {
 		for _, claim := range c.table.Added(e.Old, e.New) {
 			var err error
@@ -53,8 +53,6 @@ type claimant struct {
 
 	s     *store.Snapshot
 	table *claims.Table
-	// images are those that their registries let the user read.
-	images []string
 }
 
 // holder names the object of a claim.
@@ -83,7 +81,9 @@ func (c claimant) check(claim claims.Claim) error {
 			return c.OutsideError(holder(claim)+": hostname", claim.Name+" on network "+network)
 		}
 	case claims.Image:
-		if stackname.ImageOwner(claim.Name, users.Stacks(c.s)) != "" && !c.Scope.HoldsImage(claim.Name) && !slices.Contains(c.images, claim.Name) {
+		// checkImages decides for a private registry, which says who may read an image.
+		if stackname.ImageOwner(claim.Name, users.Stacks(c.s)) != "" && !c.Scope.HoldsImage(claim.Name) &&
+			len(logins.Stacks(c.s, claim.Name)) == 0 {
 			return c.deny(claim, "use image "+claim.Name+" without a digest, because it has the name of a stack that is not in the user's scope",
 				"use an image of your own, or one that its registry resolves")
 		}

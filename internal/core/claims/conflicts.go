@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -29,7 +30,7 @@ func (t *Table) Conflicts(service *api.Service) (texts []string) {
 			}
 		case Image:
 			owner := stackname.ImageOwner(c.Name, t.owners.Stacks())
-			if own := t.tenant(c); own != "" && owner != "" && t.owners.TenantOfStack(owner) != own {
+			if own := t.tenant(c); own != "" && owner != "" && t.owners.TenantOfStack(owner) != own && len(logins.Stacks(t.s, c.Name)) == 0 {
 				texts = append(texts, fmt.Sprintf("image %s has no digest and the name of another stack, so service %s would run an image that "+
 					"is built or loaded for that stack: deploy it with a digest", c.Name, model.NameOf(service)))
 			}

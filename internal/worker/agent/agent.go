@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/worker/layers"
@@ -128,8 +130,9 @@ type Agent struct {
 	described chan struct{}
 	contact   contact
 	faults    faults
-	// backupTurn is full during a backup or a restore test.
-	backupTurn chan struct{}
+	// backupLocks are those of lockBackup. unpacking is the size of the backups that restore tests are writing to disk.
+	backupLocks keyed.Locks
+	unpacking   atomic.Uint64
 
 	mu           sync.Mutex
 	conn         grpc.ClientConnInterface // of the current session, or nil
@@ -145,7 +148,7 @@ func New(cfg Config) *Agent {
 		cfg.Clock = time.Now
 	}
 	a := &Agent{cfg: cfg, described: make(chan struct{}, 1), connected: make(chan struct{}), leaving: make(chan struct{})}
-	a.cfg.Tunnels, a.backupTurn = a.withOwn(cfg.Tunnels), make(chan struct{}, 1)
+	a.cfg.Tunnels = a.withOwn(cfg.Tunnels)
 	if cfg.Peers != nil {
 		a.layers = &layers.Client{Leader: a.imagesClient, Connect: cfg.Peers.Connect, Log: cfg.Log}
 	}

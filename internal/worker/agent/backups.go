@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/volumebackup"
@@ -26,12 +29,11 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 	}
 	if call.GetAction() == skepv1.VolumeCall_BACKUP || call.GetAction() == skepv1.VolumeCall_TEST {
 		// The call of an earlier leader may still be running its hooks, resuming containers or holding restic's locks.
-		select {
-		case a.backupTurn <- struct{}{}:
-			defer func() { <-a.backupTurn }()
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		unlock, lockErr := a.lockBackup(ctx, call)
+		if lockErr != nil {
+			return nil, lockErr
 		}
+		defer unlock()
 		defer func() {
 			if volumecall.Transient(err) && ctx.Err() == nil { // such as a registry's; the leader would retry at once, and record nothing
 				err = model.Errorf(model.Precondition, "%w", err)
@@ -94,4 +96,31 @@ func (w replyWriter) Write(p []byte) (int, error) {
 		return 0, nil
 	}
 	return len(p), w.conn.Send(&skepv1.VolumeReply{Data: p})
+}
+
+// lockBackup waits until no other call uses the slot of a call or, for a backup, one of its volumes. The leader decides how
+// many calls a node has.
+func (a *Agent) lockBackup(ctx context.Context, call *skepv1.VolumeCall) (unlock func(), _ error) {
+	keys := []string{"slot/" + strings.ToLower(volumes.SlotName(call.GetBackup().GetSlot()))}
+	for _, v := range call.GetBackup().GetVolumes() {
+		if call.GetAction() == skepv1.VolumeCall_BACKUP {
+			keys = append(keys, "volume/"+v.GetName())
+		}
+	}
+	slices.Sort(keys) // so that two calls never wait for each other
+	var held []func()
+	unlock = func() {
+		for _, release := range held {
+			release()
+		}
+	}
+	for _, key := range slices.Compact(keys) {
+		release, err := a.backupLocks.Lock(ctx, key)
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, release)
+	}
+	return unlock, nil
 }

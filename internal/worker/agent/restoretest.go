@@ -40,7 +40,8 @@ func (a *Agent) testBackup(ctx context.Context, c *volumebackup.Call, call *skep
 	if err != nil {
 		return err
 	}
-	dir, err := c.Unpack(ctx, call.GetSnapshot(), call.GetBytes())
+	dir, err := c.Unpack(ctx, call.GetSnapshot(), a.unpacking.Add(call.GetBytes()))
+	a.unpacking.Add(-call.GetBytes())
 	if err != nil || config.Test == nil {
 		return err
 	}
