@@ -19,8 +19,8 @@ import (
 // The shortest prefixes that a scoped user may request. Larger subnets would use up the swarm's address pool.
 const minPrefix4, minPrefix6 = 16, 48
 
-// checkClaims rejects a write by which a service or a network takes a shared resource that is not its to take. It judges the
-// resulting object, however it came about, and only the claims that it adds.
+// checkClaims rejects a write by which a service or a network takes a shared resource that is not its to take. It
+// judges the resulting object, however it came about, and only the claims that it adds.
 func checkClaims(ctx context.Context, tx *store.Tx) error {
 	s, who := tx.Snapshot().Whole(), wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)

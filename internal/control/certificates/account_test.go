@@ -158,7 +158,7 @@ func TestRestoredKeyOfRolledAccount(t *testing.T) {
 		w.update(func(tx *store.Tx) error { return certs.Keys().Put(tx, rand.Reader, saved) })
 		w.renew(shop)
 		w.pass(5 * time.Minute)
-		w.wantAccounts("first first", nil)
+		w.wantAccounts("first first", nil) //nolint:dupword // two accounts
 	})
 }
 

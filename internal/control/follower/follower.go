@@ -83,7 +83,8 @@ func New(cfg Config) *Follower {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
-	return &Follower{cfg: cfg, manifests: map[string]follow.Manifests{}, checks: promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
+	metrics := promauto.With(cfg.Registerer)
+	return &Follower{cfg: cfg, manifests: map[string]follow.Manifests{}, checks: metrics.NewCounterVec(prometheus.CounterOpts{
 		Name: "skep_follow_checks_total", Help: "The checks of services' image tags by this leader.",
 	}, []string{"result"})}
 }

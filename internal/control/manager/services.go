@@ -346,16 +346,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return s.Secret(r.GetSecretId()) == nil }) ||
 				slices.ContainsFunc(c.GetConfigs(), func(r *api.ConfigReference) bool { return s.Config(r.GetConfigId()) == nil })
 		}
-		if routes.Labeled(service) {
-			v.Traffic = func(taskID string) (t orch.Traffic) {
-				t.Requests, t.Errors = c.traffic(taskID)
-				return t
-			}
-			if c.responses != nil && routes.OnErrors(routes.Settings().Get(s), service) == routes.FailOnErrors {
-				v.Responses = func() []*skepv1.RouteResponses { return c.responses(id) }
-				v.SiblingRestarts = func() bool { return responses.SiblingRestarts(s, service, c.responses, v.Clock) }
-			}
-		}
+		c.addRoutes(s, service, &v)
 		v.Most = limits.MaxTasks(s, service)
 		v.MostOf = func(spec *api.ServiceSpec) *uint64 { return limits.MaxTasks(s, &api.Service{Id: id, Spec: spec}) }
 		if onEveryNode(service) {
@@ -496,5 +487,20 @@ func (c *services) decideLoose(s *store.Snapshot, id string, now time.Time, b *b
 	c.net.settle(model.Tasks, id, err)
 	if changed {
 		b.add(unit{key: id, changes: []model.Change{{Kind: model.Update, Object: t}}})
+	}
+}
+
+// addRoutes tells the orchestrator what the routers have seen of a service.
+func (c *services) addRoutes(s *store.Snapshot, service *api.Service, v *orch.View) {
+	if !routes.Labeled(service) {
+		return
+	}
+	v.Traffic = func(taskID string) (t orch.Traffic) {
+		t.Requests, t.Errors = c.traffic(taskID)
+		return t
+	}
+	if clock := v.Clock; c.responses != nil && routes.OnErrors(routes.Settings().Get(s), service) == routes.FailOnErrors {
+		v.Responses = func() []*skepv1.RouteResponses { return c.responses(service.GetId()) }
+		v.SiblingRestarts = func() bool { return responses.SiblingRestarts(s, service, c.responses, clock) }
 	}
 }

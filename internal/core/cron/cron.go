@@ -101,7 +101,8 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 	return parse(words)
 }
 
-// sundayAsZero rewrites the items in which Sunday ends the week, as 7 or sun. crontab accepts them, and the library does not.
+// sundayAsZero rewrites the items in which Sunday ends the week, as 7 or sun. crontab accepts them, and the library
+// does not.
 func sundayAsZero(field string) string {
 	const sunday = 7
 	days := []string{"sun", "mon", "tue", "wed", "thu", "fri", "sat"}

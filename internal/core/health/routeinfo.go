@@ -188,7 +188,8 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 		allowed = append(allowed, p.String())
 	}
 	if len(allowed) > 0 {
-		notes = append(notes, "only clients from "+strings.Join(allowed, ", ")+" are admitted"+forPaths(" to ", site.AllowPaths)+"; others get 403")
+		notes = append(notes,
+			"only clients from "+strings.Join(allowed, ", ")+" are admitted"+forPaths(" to ", site.AllowPaths)+"; others get 403")
 	}
 	if site.Passwords != nil {
 		notes = append(notes, fmt.Sprintf("clients need a password%s: secret %s lists %s",

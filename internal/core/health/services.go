@@ -249,7 +249,8 @@ func (v *service) notes() []string {
 	} else if message != "" {
 		list = append(list, fmt.Sprintf("update %s: %s", v.GetUpdateState(), message))
 	}
-	if cause := strings.TrimPrefix(strings.TrimPrefix(v.update.text, rolledBackText), "the update is paused: "); !strings.Contains(message, cause) {
+	cause := strings.TrimPrefix(strings.TrimPrefix(v.update.text, rolledBackText), "the update is paused: ")
+	if !strings.Contains(message, cause) {
 		list = append(list, v.update.text)
 	}
 	switch {

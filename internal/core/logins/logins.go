@@ -126,8 +126,8 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 	return t
 }
 
-// Try calls a registry with the credentials of a task as Given returns it, and with the swarm's if it denies the service's.
-// If it denies both, Try returns the first error.
+// Try calls a registry with the credentials of a task as Given returns it, and with the swarm's if it denies the
+// service's. If it denies both, Try returns the first error.
 func Try(auth string, call func(auth string) error) error {
 	err := call(auth)
 	if fallback, _ := decode(auth)[fallbackKey].(string); fallback != "" && model.KindOf(err) == model.Denied {

@@ -68,8 +68,10 @@ func TestGiven(t *testing.T) {
 		{"runs", "registry.test/app", "", "", api.TaskState_RUNNING},
 		{"another registry", "other.test/app", "", "", api.TaskState_ASSIGNED},
 		{"no registry", "app", "", "", api.TaskState_ASSIGNED},
-		{"the service's own", "registry.test/app", "eyJ1c2VybmFtZSI6Im93biJ9",
-			`{"skepFallback":"` + base64.URLEncoding.EncodeToString([]byte(swarms)) + `","username":"own"}`, api.TaskState_ASSIGNED},
+		{
+			"the service's own", "registry.test/app", "eyJ1c2VybmFtZSI6Im93biJ9",
+			`{"skepFallback":"` + base64.URLEncoding.EncodeToString([]byte(swarms)) + `","username":"own"}`, api.TaskState_ASSIGNED,
+		},
 	} {
 		stored := task(c.image, c.own, c.state)
 		got, err := base64.URLEncoding.DecodeString(Given(s, stored).GetSpec().GetContainer().GetPullOptions().GetRegistryAuth())

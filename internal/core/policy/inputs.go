@@ -20,7 +20,8 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 	}
 	for _, m := range c.GetMounts() {
 		name := strings.ReplaceAll(model.VolumeOrGroup(m), "{{.Service.Name}}", spec.GetAnnotations().GetName())
-		if stack := owners.Stack(name); stack != "" && (m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m)) {
+		volume := m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m)
+		if stack := owners.Stack(name); stack != "" && volume {
 			texts = append(texts, fmt.Sprintf("has access to its nodes and mounts volume %s, which the operators of stack %s can write to: "+
 				"if it runs or trusts files there, they get that access. Use a volume whose name is in no stack", name, stack))
 		}

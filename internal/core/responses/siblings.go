@@ -13,9 +13,9 @@ import (
 // maxRestart bounds how long the update of another service defers the verdict on a rollout.
 const maxRestart = time.Minute
 
-// SiblingRestarts reports whether another service in the stack of one has just begun an update, which may be why its routes
-// fail. One whose own routes fail does not count, so that two never wait for each other. of returns the responses of a
-// service.
+// SiblingRestarts reports whether another service in the stack of one has just begun an update, which may be why its
+// routes fail. One whose own routes fail does not count, so that two never wait for each other. of returns the
+// responses of a service.
 func SiblingRestarts(s *store.Snapshot, service *api.Service, of func(serviceID string) []*skepv1.RouteResponses, now time.Time) bool {
 	stack := stackname.FromLabel(service.GetSpec().GetAnnotations())
 	if stack == "" {

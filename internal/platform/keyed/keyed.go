@@ -1,5 +1,5 @@
-// Package keyed provides one lock per key, and a semaphore that keys share. A caller can stop waiting for either. Each owns
-// its state and keeps nothing for keys that are not held.
+// Package keyed provides one lock per key, and a semaphore that keys share. A caller can stop waiting for either. Each
+// owns its state and keeps nothing for keys that are not held.
 package keyed
 
 import (

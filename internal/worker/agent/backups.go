@@ -98,8 +98,8 @@ func (w replyWriter) Write(p []byte) (int, error) {
 	return len(p), w.conn.Send(&skepv1.VolumeReply{Data: p})
 }
 
-// lockBackup waits until no other call uses the slot of a call or, for a backup, one of its volumes. The leader decides how
-// many calls a node has.
+// lockBackup waits until no other call uses the slot of a call or, for a backup, one of its volumes. The leader decides
+// how many calls a node has.
 func (a *Agent) lockBackup(ctx context.Context, call *skepv1.VolumeCall) (unlock func(), _ error) {
 	keys := []string{"slot/" + strings.ToLower(volumes.SlotName(call.GetBackup().GetSlot()))}
 	for _, v := range call.GetBackup().GetVolumes() {

@@ -32,12 +32,17 @@ type Images interface { //nolint:interfacebloat // a method for each route that 
 
 // ImageEditor changes image names and frees space.
 type ImageEditor interface {
+	ImageResolver
 	Tag(ctx context.Context, source, target string) error
 	RemoveImage(ctx context.Context, ref string, force bool) ([]image.DeleteResponse, error)
 	PruneImages(ctx context.Context, opts PruneOptions) (deleted []image.DeleteResponse, reclaimed uint64, err error)
 	// Push sends a named image to its registry. platform is the only one of an image for several to send;
 	// empty sends all that are here.
 	Push(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(Progress)) error
+}
+
+// ImageResolver asks registries about images, without pulling them.
+type ImageResolver interface {
 	// Distribution asks the registry for a reference's descriptor and platforms.
 	Distribution(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error)
 	// Digest asks the registry which digest a reference names. It uses HEAD, which registries do not count as a pull.

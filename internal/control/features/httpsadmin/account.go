@@ -40,7 +40,7 @@ func (h *Server) RenewAccount(ctx context.Context, req *skepv1.RenewAccountReque
 			return resp, nil
 		}
 		if _, _, err := at.Next(ctx); err != nil {
-			return resp, nil //nolint:nilerr // the leader continues
+			return resp, nil // the leader continues
 		}
 	}
 }

@@ -71,7 +71,8 @@ func newTask(p *pool, spec taskSpec) *task {
 // connectError is a failure to connect to a task, which has therefore received nothing of the request.
 type connectError struct{ error }
 
-// dial connects to the task for a route's authority. A connection that is not pooled is for an upgrade, and so for HTTP/1.1.
+// dial connects to the task for a route's authority. A connection that is not pooled is for an upgrade, and so for
+// HTTP/1.1.
 func (t *task) dial(ctx context.Context, authority string, pooled bool) (net.Conn, error) {
 	name, portText, _ := net.SplitHostPort(authority) // made by addService
 	port, _ := strconv.ParseUint(portText, 10, 16)
