@@ -42,7 +42,7 @@ func TestRevokedExec(t *testing.T) {
 	for _, service := range []string{"shop_web", "pay_web", "old_web"} {
 		go func() {
 			_, err := harness.Try(t, time.Minute, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", "env", "-u", "DOCKER_HOST",
-				"NO_PROXY=*", "docker", "--config", dir, "--context", "anna", "exec", service+".1", "/testapp", "pause")
+				"NO_PROXY=*", "docker", "--config", dir, "--context", "anna", "exec", service+".1", "/bin/testapp", "pause")
 			ended <- err
 		}()
 		commands(service, 1)

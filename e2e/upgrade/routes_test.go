@@ -32,6 +32,10 @@ func TestUpgradeToRoutes(t *testing.T) {
 	u.Pipe(t, "m1", "ann:"+string(hash), "secret", "create", "users", "-")
 	u.Docker(t, "m1", "network", "create", "-d", "overlay", "web")
 	u.CreateService(t, "m1", "web", strings.Fields("--quiet --network web --label skep.https=shop.test --update-failure-action rollback"), "site")
+	for _, team := range []string{"shop", "blog"} { // which compete for a port
+		u.wantSkep("m1", "team add "+team+" --tasks 5")
+		u.CreateService(t, "m1", team+"_a", strings.Fields("--detach --constraint node.hostname==w1 -p mode=host,published=7000,target=80"), "pause")
+	}
 	get := func(node, path string) string {
 		client := &http.Client{Timeout: 15 * time.Second, Transport: harness.RouterTransport(lan.NetNS, roots, func() string { return u.Node(t, node).Addr })}
 		defer client.CloseIdleConnections()
@@ -59,8 +63,12 @@ func TestUpgradeToRoutes(t *testing.T) {
 	}
 	want("m1", "/", "192.0.2.1, 192.0.2.2, ")
 	u.wantSkep("m1", "https enable", "all", "report")
-	u.wantSkep("m1", "https rotate-account", "replaced")
+	u.wantSkep("m1", "https rotate-account", "a new key")
 	u.wantSkep("m1", "notify ls", "ops", "slack")
+	u.WantProblem(t, "m1", time.Minute, "another team or stack has port 7000/tcp")
+	u.wantSkep("m1", "team set blog --services 1")
+	u.wantSkep("m1", "team show blog", "tasks 1/5", "services 1/1")
+	u.Docker(t, "m1", "service", "rm", "blog_a")
 	u.Docker(t, "m1", guard...)
 	want("m1", "/admin", "401")
 	want("m1", "/", "200")
