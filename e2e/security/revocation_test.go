@@ -39,7 +39,8 @@ func TestRevokedExec(t *testing.T) {
 		})
 	}
 	ended := make(chan error, 3)
-	for _, service := range []string{"shop_web", "pay_web", "old_web"} {
+	attach := func(service string) {
+		t.Helper()
 		go func() {
 			_, err := harness.Try(t, time.Minute, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, "m1", "--", "env", "-u", "DOCKER_HOST",
 				"NO_PROXY=*", "docker", "--config", dir, "--context", "anna", "exec", service+".1", "/bin/testapp", "pause")
@@ -47,8 +48,8 @@ func TestRevokedExec(t *testing.T) {
 		}()
 		commands(service, 1)
 	}
-	policy("shop", "blog, pay, old")
-	for range 3 {
+	wantCut := func() {
+		t.Helper()
 		select {
 		case err := <-ended:
 			if err == nil {
@@ -58,7 +59,22 @@ func TestRevokedExec(t *testing.T) {
 			t.Fatal("docker exec is still attached")
 		}
 	}
+	attach("pay_web")
+	policy("shop, old", "blog, pay")
+	wantCut()
 	commands("pay_web", 0)
+
+	policy("shop, pay, old", "blog")
+	attach("shop_web")
+	attach("old_web")
+	policy("shop, pay", "blog, old")
+	wantCut()
+	wantCut()
 	commands("old_web", 0)
 	commands("shop_web", 1) // which anna may still start
+
+	attach("pay_web")
+	p.Must(t, "", "user rm anna")
+	wantCut()
+	commands("pay_web", 0)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/logins"
@@ -108,7 +107,7 @@ func (c claimant) checkPort(claim claims.Claim) error {
 		}
 		if !c.Scope.Holds(model.NameOf(rival.Holder)) {
 			advice := "choose another port"
-			if _, ok := claim.Holder.(*api.Service); ok {
+			if claim.HostMode && rival.HostMode {
 				advice += "; in host mode, the same port can be used on other nodes"
 			}
 			return model.Invalidf("%s: port '%s' is already in use by a %s of another stack: %s",
@@ -124,7 +123,7 @@ func (c claimant) checkAddresses(claim claims.Claim) error {
 	if missing == 0 {
 		return nil
 	}
-	return model.Errorf(model.Denied, "%s: the shared network %s has %d addresses too few for it. A service needs one for itself, one for "+
-		"each task, and one for each task that an update replaces at a time: request fewer, remove a service from the network, "+
-		"or have an admin give it a larger subnet", holder(claim), claim.Name, missing)
+	return model.Errorf(model.Denied, "%s: the shared network %s has too few addresses for it, by %d. A service needs one for itself, "+
+		"one for each task, and one for each task that an update replaces at a time: request fewer, remove a service from the network, "+
+		"or ask an admin to free addresses or to use a larger subnet", holder(claim), claim.Name, missing)
 }

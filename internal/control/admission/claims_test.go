@@ -123,6 +123,30 @@ func TestNetworkClaims(t *testing.T) {
 	}), "choose the address")
 }
 
+func TestAddressClaims(t *testing.T) {
+	t.Parallel()
+	s, anna, bert := newTeams(t)
+	s.store(func(tx *store.Tx) error {
+		n := model.Clone(tx.Snapshot().Network("w3"))
+		n.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.77.0.0/28"}}} // 13 addresses
+		return tx.Update(n)
+	})
+	shared := func(replicas uint64) func(*api.ServiceSpec) {
+		return func(spec *api.ServiceSpec) {
+			spec.Task.Networks, spec.GetReplicated().Replicas = []*api.NetworkAttachmentConfig{{Target: "w3"}}, replicas
+		}
+	}
+	s.want(s.update(anna, forward, shared(13)), "too few addresses for it, by 1")
+	s.want(s.update(anna, forward, shared(12)), "")
+	s.want(s.update(anna, forward, shared(8)), "")
+	s.want(s.create(bert, "blog_a", shared(1)), "")
+	s.want(s.create(bert, "blog_b", shared(0)), "too few addresses for it, by 1")
+	s.wantStatus("claim-conflict", false)
+	s.want(s.create(t.Context(), "admins", shared(1)), "")
+	s.wantStatus("claim-conflict", true)
+	s.want(s.update(anna, forward, shared(8), image("busybox:2")), "")
+}
+
 func TestBudgetOfIdleObjects(t *testing.T) {
 	t.Parallel()
 	s, _, bert := newTeams(t)

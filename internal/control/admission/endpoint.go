@@ -52,8 +52,11 @@ func checkPorts(s *store.Snapshot, e *api.EndpointSpec, id string) error {
 		}
 		for _, ports := range [][]*api.PortConfig{other.GetSpec().GetEndpoint().GetPorts(), other.GetEndpoint().GetPorts()} {
 			for _, p := range ports {
-				if err := portConflict(wanted, p, nameIn(s, other)); err != nil {
+				switch err := portConflict(wanted, p, nameIn(s, other)); {
+				case err != nil && s.Sees(other):
 					return err
+				case err != nil:
+					return model.Invalidf("%v: publish another port", err)
 				}
 			}
 		}

@@ -39,8 +39,11 @@ func checkInputs(ctx context.Context, s *store.Snapshot, e model.Event) error {
 			if access.Scope.Holds(model.NameOf(service)) {
 				user = "service " + model.NameOf(service)
 			}
-			return model.Errorf(model.Denied, "permission denied: %s %s is used by %s with more privileges than %s has, "+
-				"so changing it needs the role admin", e.Table, name, user, who.GetWho())
+			if spec != service.GetSpec() {
+				user = "the previous revision of " + user
+			}
+			return model.Errorf(model.Denied, "permission denied: %s %s is used by %s, which has more privileges than %s, "+
+				"so changing it needs the role admin: ask an admin, or use another name", e.Table, name, user, who.GetWho())
 		}
 	}
 	return nil
@@ -83,7 +86,10 @@ func checkFormerLabel(ctx context.Context, s *store.Snapshot, e model.Event) err
 }
 
 // inputWarnings warns of what a team can change for a privileged service without changing the service.
-func inputWarnings(s *store.Snapshot, spec *api.ServiceSpec) (list []string) {
+func inputWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
+	if old != nil && policy.SameProgram(old, spec) {
+		return nil
+	}
 	for _, text := range policy.OpenInputs(s, spec) {
 		list = append(list, fmt.Sprintf("service %s %s", spec.GetAnnotations().GetName(), text))
 	}

@@ -26,7 +26,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		ports.AbsentWarnings(s, spec),
 		policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec)),
 		swarmpolicy.Warnings(s, spec),
-		inputWarnings(s, spec),
+		inputWarnings(s, old, spec),
 		cronjobWarnings(spec),
 		WriterWarnings(spec),
 		moveWarnings(s, spec),

@@ -131,7 +131,7 @@ func TestNamesOutsideScopeRevealNothing(t *testing.T) {
 		},
 		{
 			"a port of others", create(fixture.Spec("shop_a", fixture.WithPorts(fixture.Port(api.PortConfig_INGRESS, 81, 1)))),
-			codes.InvalidArgument, "port '81' is already in use by a service of another stack as an ingress port",
+			codes.InvalidArgument, "port '81' is already in use by a service of another stack as an ingress port: publish another port",
 		},
 		{
 			"an own port", create(fixture.Spec("shop_a", fixture.WithPorts(fixture.Port(api.PortConfig_INGRESS, 80, 1)))), codes.InvalidArgument,

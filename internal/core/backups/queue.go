@@ -84,6 +84,10 @@ func Cancel(status *skepv1.BackupStatus, who string, clock time.Time) Work {
 	default:
 		return Nothing
 	}
-	Finish(status, status, work, &skepv1.BackupResult{StartedAt: since, EndedAt: timestamppb.New(clock), Error: "canceled by " + who})
+	result := &skepv1.BackupResult{StartedAt: since, EndedAt: timestamppb.New(clock), Error: "canceled by " + who}
+	if work == Test {
+		result.Snapshot = status.GetGood().GetSnapshot()
+	}
+	Finish(status, status, work, result)
 	return work
 }

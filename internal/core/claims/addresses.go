@@ -32,11 +32,12 @@ func (t *Table) addresses(service *api.Service) (list []Claim) {
 		}
 	}
 	for _, n := range networks {
-		count := limits.TasksOf(t.s, spec)
-		if count += surge(spec, count); spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP {
-			count++
+		tasks := limits.TasksOf(t.s, spec)
+		c := Claim{Kind: Addresses, Name: model.NameOf(n), Holder: service, Network: n, surge: surge(spec, tasks)}
+		if c.Count = tasks + c.surge; spec.GetEndpoint().GetMode() == api.EndpointSpec_VIP {
+			c.Count++
 		}
-		list = append(list, Claim{Kind: Addresses, Name: model.NameOf(n), Holder: service, Network: n, Count: count})
+		list = append(list, c)
 	}
 	return list
 }
@@ -59,18 +60,18 @@ func surge(spec *api.ServiceSpec, tasks int64) (most int64) {
 	return min(most, tasks)
 }
 
-// Shortage returns how many more addresses are claimed in the network of a claim than it has. It is 0 as long as no other
-// tenant uses the network.
+// Shortage returns how many more addresses are claimed in the network of a claim than it has. As long as no other
+// tenant uses the network, those for updates do not count: an update can then take the addresses of the old tasks.
 func (t *Table) Shortage(c Claim) int64 {
 	if c.Kind != Addresses {
 		return 0
 	}
-	var claimed int64
+	var claimed, forUpdates int64
 	others := false
 	for service := range t.s.Services() {
 		for _, o := range t.addresses(service) {
 			if o.Kind == Addresses && o.Network == c.Network {
-				claimed, others = claimed+o.Count, others || t.tenant(o) != t.tenant(c)
+				claimed, forUpdates, others = claimed+o.Count, forUpdates+o.surge, others || t.tenant(o) != t.tenant(c)
 			}
 		}
 	}
@@ -80,8 +81,11 @@ func (t *Table) Shortage(c Claim) int64 {
 		}
 	}
 	size := capacity(c.Network)
-	if !others || size == 0 {
+	if size == 0 {
 		return 0
+	}
+	if !others {
+		claimed -= forUpdates
 	}
 	return max(0, claimed-size)
 }

@@ -47,8 +47,10 @@ type Claim struct {
 	Holder model.Object
 	// Network is set for addresses and DNS names.
 	Network *api.Network
-	// Count is the number of Addresses.
-	Count int64
+	// Count is the number of Addresses, of which surge are for updates.
+	Count, surge int64
+	// HostMode is set for a Port that is published in host mode.
+	HostMode bool
 	// Prefix is set for a Subnet.
 	Prefix netip.Prefix
 

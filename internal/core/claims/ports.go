@@ -74,7 +74,7 @@ func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []C
 			continue
 		}
 		c := Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service}
-		if p.GetPublishMode() == api.PortConfig_HOST {
+		if c.HostMode = p.GetPublishMode() == api.PortConfig_HOST; c.HostMode {
 			constraints, _ := teams.Constraints(t.s, spec) // they are valid
 			for n := range t.s.Nodes() {
 				if model.MatchAll(constraints, n) {

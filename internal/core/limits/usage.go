@@ -157,7 +157,9 @@ func (t *tally) add(o model.Object, sign int64) {
 		}
 	case *api.Service:
 		u, run := useOf(t.s, o.GetSpec()), useOfRun(t.s, o)
-		u[Services] = 1
+		if model.OneOffOf(o.GetSpec().GetAnnotations()) == "" { // a command is removed some time after it has ended
+			u[Services] = 1
+		}
 		u[CPUs], u[Memory] = max(u[CPUs], run[CPUs]), max(u[Memory], run[Memory])
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
 			switch source := m.GetSource(); {

@@ -3,12 +3,14 @@ package authz
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -74,7 +76,10 @@ func (v *View) Image(names []string) bool {
 	if slices.ContainsFunc(names, v.Scope.HoldsImage) {
 		return true
 	}
-	asked := imageNames(names)
+	// A tag with the name of another stack may have moved to one of its images since a service was pinned.
+	asked := slices.DeleteFunc(imageNames(names), func(name string) bool {
+		return !strings.Contains(name, "@") && stackname.ImageOwner(name, users.Stacks(v.State.Whole())) != ""
+	})
 	for service := range v.State.Services() {
 		used := imageNames(model.ImagesOf(service.GetSpec().GetTask().GetContainer()))
 		if slices.ContainsFunc(used, func(name string) bool { return slices.Contains(asked, name) }) {

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // This file ends the commands of users who lose access while they are attached.
@@ -66,7 +67,7 @@ func (a *API) guardExecs(routes []httpapi.Route) {
 
 // killExec kills the command that a request has started, unless the permissions that are left allow it.
 func (a *API) killExec(started *http.Request, left users.Access, inspect, kill httpapi.Handler) {
-	ctx, cancel := context.WithTimeout(started.Context(), killTimeout)
+	ctx, cancel := context.WithTimeout(wire.WithPrincipal(started.Context(), nil), killTimeout) // the leader may no longer know the user
 	defer cancel()
 	call := func(method string, h httpapi.Handler) ([]byte, error) {
 		r, w := started.Clone(ctx), &bufferedResponse{header: http.Header{}}

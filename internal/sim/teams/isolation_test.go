@@ -105,7 +105,7 @@ func (s *swarm) claimedEarlier(err error) bool {
 			return s.id(model.Services, name) == ""
 		}
 	}
-	return strings.Contains(err.Error(), "addresses too few")
+	return strings.Contains(err.Error(), "too few addresses")
 }
 
 // checkBlog checks that blog has nothing of shop and of the nodes.

@@ -220,16 +220,19 @@ func (m *Manager) Resize(ctx context.Context, id string, width, height uint32) e
 	return nil
 }
 
-// Kill kills the process of an exec, if it has one.
+// Kill kills the process of an exec, if it has one, and the process group that it leads.
 func (m *Manager) Kill(ctx context.Context, id string) error {
 	x, err := m.find(id)
 	if err != nil {
 		return err
 	}
 	m.mu.Lock()
-	process := x.process
+	process, pid := x.process, x.pid
 	m.mu.Unlock()
 	if process == nil {
+		return nil
+	}
+	if group, err := syscall.Getpgid(pid); err == nil && pid > 1 && group == pid && syscall.Kill(-group, syscall.SIGKILL) == nil {
 		return nil
 	}
 	if err := process.Kill(ctx, syscall.SIGKILL); err != nil {
