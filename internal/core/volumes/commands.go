@@ -167,6 +167,7 @@ func Dismiss(tx *store.Tx, random io.Reader, slot Slot) error {
 // users of a copy that is guarded keep waiting, for a restore or for a user to release them.
 func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 	b := open(tx.Snapshot())
+	awaited := slices.ContainsFunc(Settings(b.s).GetUnreported(), func(id string) bool { return id != nodeID && b.s.Node(id) != nil })
 	var slots []Slot
 	for _, r := range b.all() {
 		c, users := copyOn(r, nodeID), usersOn(r, nodeID)
@@ -174,9 +175,9 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 			continue
 		}
 		c.Found = false
-		// A restored state may be behind a move, whose result another node has reported.
-		moved := slices.ContainsFunc(users, (*user).GetUnconfirmed) &&
-			slices.ContainsFunc(r.GetCopies(), func(o *nodeCopy) bool { return o.GetFound() && hasData(o) })
+		// A restored state may be behind a move, whose result another node has reported, or has yet to report.
+		unconfirmed := slices.ContainsFunc(users, (*user).GetUnconfirmed)
+		moved := unconfirmed && slices.ContainsFunc(r.GetCopies(), func(o *nodeCopy) bool { return o.GetFound() && hasData(o) })
 		if written(r, c) && !moved {
 			retireFound(r)
 		}
@@ -186,7 +187,7 @@ func ReleaseNode(tx *store.Tx, random io.Reader, nodeID string) error {
 			} else if !u.GetUnmounted() {
 				leave(u, c, tx.Now(), false)
 			}
-			u.NodeId, u.Unconfirmed, slots = "", false, append(slots, u)
+			u.NodeId, u.Unconfirmed, slots = "", unconfirmed && awaited, append(slots, u)
 		}
 	}
 	return b.redirect(tx, random, slots, func(*api.Task) bool { return false })

@@ -63,6 +63,9 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612350001, 5, map[string]int{})
 	// In a restored state, a reader that had become a writer kept a copy that had been moved since.
 	playSequence(t, 202612351022, 812, map[string]int{})
+	// The node that a restored state named was removed before the one that the volume had moved to reported.
+	playSequence(t, 202612353000, 1789, map[string]int{})
+	playSequence(t, 202612353012, 1609, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
