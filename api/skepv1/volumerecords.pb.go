@@ -108,9 +108,11 @@ type RecordedCopy struct {
 	// True if it has driver options, so that its data is not on the node's disk.
 	External bool `protobuf:"varint,8,opt,name=external,proto3" json:"external,omitempty"`
 	// Measured while a user has to choose between copies.
-	MeasuredAt    *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=measured_at,json=measuredAt,proto3" json:"measured_at,omitempty"`
-	Bytes         int64                  `protobuf:"varint,10,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	WrittenAt     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
+	MeasuredAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=measured_at,json=measuredAt,proto3" json:"measured_at,omitempty"`
+	Bytes      int64                  `protobuf:"varint,10,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	WrittenAt  *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
+	// True if it appeared when a further replica of a service started on the node, so that it had only the files of the image.
+	Seeded        bool `protobuf:"varint,12,opt,name=seeded,proto3" json:"seeded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -220,6 +222,13 @@ func (x *RecordedCopy) GetWrittenAt() *timestamppb.Timestamp {
 		return x.WrittenAt
 	}
 	return nil
+}
+
+func (x *RecordedCopy) GetSeeded() bool {
+	if x != nil {
+		return x.Seeded
+	}
+	return false
 }
 
 // VolumeUser is a slot that has used a volume. It outlives its service.
@@ -639,7 +648,7 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\fVolumeRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06copies\x18\x02 \x03(\v2\x15.skep.v1.RecordedCopyR\x06copies\x12)\n" +
-	"\x05users\x18\x03 \x03(\v2\x13.skep.v1.VolumeUserR\x05users\"\xd1\x02\n" +
+	"\x05users\x18\x03 \x03(\v2\x13.skep.v1.VolumeUserR\x05users\"\xe9\x02\n" +
 	"\fRecordedCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -654,7 +663,8 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\x05bytes\x18\n" +
 	" \x01(\x03R\x05bytes\x129\n" +
 	"\n" +
-	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\"\xee\x03\n" +
+	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\x12\x16\n" +
+	"\x06seeded\x18\f \x01(\bR\x06seeded\"\xee\x03\n" +
 	"\n" +
 	"VolumeUser\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +

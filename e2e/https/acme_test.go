@@ -68,7 +68,7 @@ func TestCertificates(t *testing.T) {
 
 	t.Log("the account gets a new key, and is then replaced")
 	if rolled, replaced := p.skep(t, "https", "rotate-account"), p.skep(t, "https", "rotate-account", "--replace"); rolled == replaced ||
-		!strings.Contains(rolled, "with a new key") || !strings.Contains(replaced, "with a new key") {
+		!strings.Contains(rolled, "with a new key") || !strings.Contains(replaced, "deactivated the former") {
 		t.Errorf("the commands print %q and %q", rolled, replaced)
 	}
 	if p.mu.Lock(); p.accepted["rollover-account-key"] != 1 || p.accepted["my-account"] != 1 {

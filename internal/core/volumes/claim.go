@@ -76,7 +76,17 @@ func (b *book) recordable(service *api.Service, slot Slot, m mount) bool {
 
 // copyFor returns the copy of a task's volume on a node, and adds it if the record has none.
 func (b *book) copyFor(t *api.Task, m mount, n *api.Node) *nodeCopy {
-	return ensureCopy(b.get(m.name), n.GetId(), model.NodeName(n), expand(t, m.source, TemplateNode(n)))
+	return b.appeared(b.get(m.name), n, expand(t, m.source, TemplateNode(n)))
+}
+
+// appeared is ensureCopy for a volume that a node has now. One that a restored state does not know may be of any age.
+func (b *book) appeared(r *record, n *api.Node, name string) *nodeCopy {
+	c := copyOn(r, n.GetId())
+	if c == nil {
+		c = ensureCopy(r, n.GetId(), model.NodeName(n), name)
+		c.Seeded = !Awaited(b.s, n.GetId()) && b.onlyFurtherOn(c)
+	}
+	return c
 }
 
 // compare records the ID of a volume on the node, and returns why the task must wait. A volume without an ID is not on the

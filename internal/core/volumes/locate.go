@@ -327,9 +327,12 @@ func (q *query) createdBySibling(c *nodeCopy) bool {
 	return false
 }
 
-// ofFurtherReplicas reports whether only further replicas mount a copy, which then has the files of their image.
-func (q *query) ofFurtherReplicas(c *nodeCopy) bool {
-	tasks := q.tasksOn(c)
+// ofFurtherReplicas reports whether a copy has only the files of the image of the further replicas that mount it.
+func (b *book) ofFurtherReplicas(c *nodeCopy) bool { return c.GetSeeded() && b.onlyFurtherOn(c) }
+
+// onlyFurtherOn reports whether further replicas mount a copy, and no other tasks.
+func (b *book) onlyFurtherOn(c *nodeCopy) bool {
+	tasks := b.tasksOn(c)
 	return len(tasks) > 0 && !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.GetSlot() <= 1 })
 }
 

@@ -74,7 +74,7 @@ func bind(u *user, c *nodeCopy) {
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == c.GetNodeId() })
 	}
 	if u.Unconfirmed = false; writes(u) {
-		c.Found, c.Empty, c.MeasuredAt, c.Bytes, c.WrittenAt = false, false, nil, 0, nil
+		c.Found, c.Empty, c.Seeded, c.MeasuredAt, c.Bytes, c.WrittenAt = false, false, false, nil, 0, nil
 	}
 }
 

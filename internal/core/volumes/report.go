@@ -38,7 +38,7 @@ func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest)
 	for i, name := range slices.Sorted(maps.Keys(unknown)) {
 		r := p.get(name)
 		if p.complete && !repeat && i < maxReported && !unknown[name].GetEmpty() && len(r.GetCopies()) < len(r.GetUsers())+maxUnused {
-			ensureCopy(r, node.GetId(), model.NodeName(node), name).Id = unknown[name].GetId()
+			p.appeared(r, node, name).Id = unknown[name].GetId()
 		}
 	}
 	return Update{p.book}, repeat || Unrecorded(s, node.GetId())

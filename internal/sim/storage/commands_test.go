@@ -66,6 +66,9 @@ func TestFoundSequences(t *testing.T) {
 	// The node that a restored state named was removed before the one that the volume had moved to reported.
 	playSequence(t, 202612353000, 1789, map[string]int{})
 	playSequence(t, 202612353012, 1609, map[string]int{})
+	// After the loss of the state, data that a further replica had mounted was taken for the files of its image.
+	playSequence(t, 202612354000, 2234, map[string]int{})
+	playSequence(t, 202612354100, 1532, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
