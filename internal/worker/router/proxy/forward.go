@@ -44,9 +44,9 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	if upgrade != "" {
 		r.Header["Connection"], r.Header["Upgrade"] = []string{"Upgrade"}, []string{upgrade}
 	}
-	out := *r
-	out.RequestURI, out.Close, out.Body = "", false, nil
-	out.URL = &url.URL{Scheme: "http", Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
+	out := &x.out
+	*out, x.url = *r, url.URL{Scheme: "http", Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
+	out.RequestURI, out.Close, out.Body, out.URL = "", false, nil, &x.url
 	if s.Protocol == HTTPS {
 		out.URL.Scheme = "https"
 	}
@@ -60,7 +60,7 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 		x.upload = newUpload(r, x.control, s.Protocol == HTTP || !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"))
 		out.Body = x.upload
 	}
-	return &out
+	return out
 }
 
 // readShortBody reads a body that can share a packet with its headers, which the transport otherwise sends ahead. A task
@@ -89,11 +89,9 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 		return x.upgrade(t, out)
 	}
 	if x.shortBody != nil {
-		out = new(*out) // the transport may still read the one of an earlier attempt
 		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
 	}
-	response, release, err := x.roundTrip(t, out)
-	defer release()
+	response, err := x.roundTrip(t, out)
 	if err != nil {
 		return err
 	}

@@ -20,15 +20,19 @@ type connectKey struct{}
 func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 	var failed, silent []*task
 	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
+	ctx := x.r.Context()
 	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
 		t, err := x.route.pool.acquire(x.r.Context(), slices.Concat(failed, silent))
 		if errors.Is(err, errAllTried) && len(silent) > 0 {
 			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
-			out = out.WithContext(context.WithValue(x.r.Context(), connectKey{}, timeout))
+			ctx = context.WithValue(x.r.Context(), connectKey{}, timeout)
 			continue
 		}
 		if err != nil {
 			return cmp.Or(failure, err)
+		}
+		if failure != nil { // the transport may still read the request of an earlier attempt
+			out = out.WithContext(ctx)
 		}
 		switch failure = x.attempt(t, out, upgrade); {
 		case failure == nil || !x.repeatable(failure):
@@ -66,20 +70,21 @@ func (x *exchange) repeatable(err error) bool {
 }
 
 // roundTrip sends a request to a task. A safe one fails with errUnreachable if the task's node stops responding before the
-// response begins, and another task can take it. The caller must call release when it has read the response.
-func (x *exchange) roundTrip(t *task, out *http.Request) (_ *http.Response, release func(), _ error) {
+// response begins, and another task can take it. It replaces the context of out, which ends with the client's request.
+func (x *exchange) roundTrip(t *task, out *http.Request) (*http.Response, error) {
 	if !x.safe() {
-		response, err := t.transport.RoundTrip(out)
-		return response, func() {}, err
+		return t.transport.RoundTrip(out)
 	}
-	ctx, cancel := context.WithCancelCause(out.Context())
-	t.link.await(&cancel)
-	response, err := t.transport.RoundTrip(out.WithContext(ctx))
-	if t.link.done(&cancel); errors.Is(context.Cause(ctx), errUnreachable) {
+	var ctx context.Context
+	ctx, x.cancel = context.WithCancelCause(out.Context())
+	*out = *out.WithContext(ctx) // which allocates nothing
+	t.link.await(&x.cancel)
+	response, err := t.transport.RoundTrip(out)
+	if t.link.done(&x.cancel); errors.Is(context.Cause(ctx), errUnreachable) {
 		if err == nil {
 			_ = response.Body.Close()
 		}
 		response, err = nil, errUnreachable
 	}
-	return response, func() { cancel(nil) }, err
+	return response, err
 }

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"time"
 )
@@ -32,6 +34,10 @@ type exchange struct {
 	upload  *upload // nil for a request without a body
 	// shortBody is the whole upload, if it was read in advance.
 	shortBody []byte
+	// out and url are the request of the first attempt, and cancel ends the current attempt. They are here to save allocations.
+	out    http.Request
+	url    url.URL
+	cancel context.CancelCauseFunc
 
 	// For the access log.
 	status  int
