@@ -63,7 +63,6 @@ var teamMutants = []mutant{
 	{"addresses", "shop sees", []edit{{"control/admission/claims.go", "if missing == 0 {", "if true {"}}},
 	{"images", "has the task", []edit{{"core/claims/claims.go", `if !strings.Contains(image, "@") {`, "if false {"}}},
 	{"inputs", "has changed the secret", []edit{{"control/admission/chain.go", "eachEvent(checkInputs),", ""}}},
-	{"former values", "shop_key is blog", []edit{{"control/admission/chain.go", "eachEvent(checkFormerLabel),", ""}}},
 }
 
 // unitMutants remove the rules of rollouts that the model lacks: those of nodes, clients and scheduled jobs. The tests

@@ -17,7 +17,6 @@ func chain() []check {
 	return []check{
 		checkScope,
 		checkClaims,
-		eachEvent(checkFormerLabel),
 		eachEvent(checkStackLabel),
 		eachEvent(checkSecretDriver),
 		checkLevel,

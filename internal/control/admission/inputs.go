@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -66,23 +65,6 @@ func consumes(spec *api.ServiceSpec, o model.Object) bool {
 		return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return strings.EqualFold(r.GetSecretName(), name) })
 	}
 	return slices.ContainsFunc(c.GetConfigs(), func(r *api.ConfigReference) bool { return strings.EqualFold(r.GetConfigName(), name) })
-}
-
-// checkFormerLabel lets a scoped user mark a secret or config as a former value only by replacing it. A rollback would
-// otherwise give its value to another team, and no budget would count it.
-func checkFormerLabel(ctx context.Context, s *store.Snapshot, e model.Event) error {
-	key := map[model.Table]string{model.Secrets: model.FormerSecretLabel, model.Configs: model.FormerConfigLabel}[e.Table]
-	of := annotationsOf(e.New).GetLabels()[key]
-	if key == "" || of == "" || of == annotationsOf(e.Old).GetLabels()[key] ||
-		e.Old != nil && of == model.NameOf(e.Old) && of != model.NameOf(e.New) {
-		return nil
-	}
-	v, err := scope.Of(ctx, s)
-	if err != nil || v == nil {
-		return err
-	}
-	return model.Errorf(model.Denied, "%s %s: user %s may not set the label %s, which Skep sets itself: leave it out",
-		e.Table, model.NameOf(e.New), v.User, key)
 }
 
 // inputWarnings warns of what a team can change for a privileged service without changing the service.
