@@ -20,19 +20,17 @@ type connectKey struct{}
 func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 	var failed, silent []*task
 	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
-	ctx := x.r.Context()
 	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
 		t, err := x.route.pool.acquire(x.r.Context(), slices.Concat(failed, silent))
 		if errors.Is(err, errAllTried) && len(silent) > 0 {
 			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
-			ctx = context.WithValue(x.r.Context(), connectKey{}, timeout)
 			continue
 		}
 		if err != nil {
 			return cmp.Or(failure, err)
 		}
 		if failure != nil { // the transport may still read the request of an earlier attempt
-			out = out.WithContext(ctx)
+			out = out.WithContext(context.WithValue(x.r.Context(), connectKey{}, timeout))
 		}
 		switch failure = x.attempt(t, out, upgrade); {
 		case failure == nil || !x.repeatable(failure):
