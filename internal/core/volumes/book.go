@@ -115,6 +115,8 @@ func (b *book) refresh(r *record, u *user) {
 	if !u.GetUnmounted() && m.readOnly == u.GetReadOnly() { // data keeps the protection that it had when it was last written
 		u.Source = m.source
 		u.Stay, u.Protected, u.Guarded = model.Stays(spec.GetAnnotations()), Protects(b.s, spec), model.GuardsData(spec.GetAnnotations())
+	} else if !u.GetUnmounted() && writes(u) { // a task of an earlier revision may still write
+		u.Protected = u.GetProtected() || Protects(b.s, spec)
 	}
 }
 

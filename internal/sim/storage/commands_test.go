@@ -69,6 +69,8 @@ func TestFoundSequences(t *testing.T) {
 	// After the loss of the state, data that a further replica had mounted was taken for the files of its image.
 	playSequence(t, 202612354000, 2234, map[string]int{})
 	playSequence(t, 202612354100, 1532, map[string]int{})
+	// A service became protected while its update to a read-only mount waited, and followed another one's failover.
+	playSequence(t, 202612356005, 1005, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
