@@ -66,28 +66,48 @@ func (t *Table) Shortage(c Claim) int64 {
 	if c.Kind != Addresses {
 		return 0
 	}
-	var claimed, forUpdates int64
-	others := false
-	for service := range t.s.Services() {
-		for _, o := range t.addresses(service) {
-			if o.Kind == Addresses && o.Network == c.Network {
-				claimed, forUpdates, others = claimed+o.Count, forUpdates+o.surge, others || t.tenant(o) != t.tenant(c)
-			}
-		}
-	}
-	for n := range t.s.Nodes() {
-		if slices.ContainsFunc(n.GetAttachments(), func(a *api.NetworkAttachment) bool { return a.GetNetwork().GetId() == c.Network.GetId() }) {
-			claimed++
-		}
-	}
 	size := capacity(c.Network)
 	if size == 0 {
 		return 0
 	}
-	if !others {
-		claimed -= forUpdates
+	if t.demands == nil {
+		t.readDemands()
 	}
-	return max(0, claimed-size)
+	d := t.demands[c.Network.GetId()]
+	if !slices.ContainsFunc(d.tenants, func(tenant string) bool { return tenant != t.tenant(c) }) {
+		d.claimed -= d.forUpdates
+	}
+	return max(0, d.claimed-size)
+}
+
+// demand is what services and nodes claim in one network.
+type demand struct {
+	claimed, forUpdates int64
+	tenants             []string
+}
+
+func (t *Table) readDemands() {
+	t.demands = map[string]demand{}
+	for service := range t.s.Services() {
+		for _, c := range t.addresses(service) {
+			if c.Kind != Addresses {
+				continue
+			}
+			d := t.demands[c.Network.GetId()]
+			d.claimed, d.forUpdates = d.claimed+c.Count, d.forUpdates+c.surge
+			if tenant := t.tenant(c); !slices.Contains(d.tenants, tenant) {
+				d.tenants = append(d.tenants, tenant)
+			}
+			t.demands[c.Network.GetId()] = d
+		}
+	}
+	for n := range t.s.Nodes() {
+		for _, a := range n.GetAttachments() { // one for each network
+			d := t.demands[a.GetNetwork().GetId()]
+			d.claimed++
+			t.demands[a.GetNetwork().GetId()] = d
+		}
+	}
 }
 
 // capacity returns the number of IPv4 addresses that the leader can assign in a network, or 0 if it assigns none.

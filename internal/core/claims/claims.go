@@ -67,6 +67,8 @@ type Table struct {
 	owners teams.Owners
 	// ports are the claims of all ports, once they have been read.
 	ports map[string][]Claim
+	// demands are those of all networks by ID, once they have been read.
+	demands map[string]demand
 }
 
 // Of returns the table of a snapshot.

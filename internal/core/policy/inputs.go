@@ -29,7 +29,8 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 	follows := spec.GetAnnotations().GetLabels()[model.FollowLabel] != ""
 	if image := c.GetImage(); (follows || !strings.Contains(image, "@")) && len(logins.Stacks(s, image)) > 0 {
 		texts = append(texts, fmt.Sprintf("has access to its nodes and takes new versions of %s, from a registry for which a stack has "+
-			"credentials: whoever can push there gets that access. Deploy it with a digest and without the label %s", image, model.FollowLabel))
+			"credentials: any user who can push there gets that access. Deploy it with a digest and without the label %s",
+			image, model.FollowLabel))
 	}
 	if len(texts) == 0 || len(HostAccess(spec, Of(s).HostNetwork)) == 0 {
 		return nil
