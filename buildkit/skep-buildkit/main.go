@@ -72,6 +72,7 @@ func run() error {
 		return fmt.Errorf("read configuration from the daemon (only the daemon starts this program): %w", err)
 	}
 	nameVersion()
+	debug.SetGCPercent(300) // the heap is small, and the process ends when it is idle
 	logrus.SetLevel(logrus.WarnLevel)
 	if cfg.Debug {
 		logrus.SetLevel(logrus.DebugLevel)

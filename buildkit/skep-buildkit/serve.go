@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/containerd/containerd/v2/defaults"
+	moby_buildkit_v1 "github.com/moby/buildkit/api/services/control"
 	"github.com/moby/buildkit/cache/remotecache"
 	"github.com/moby/buildkit/cache/remotecache/gha"
 	"github.com/moby/buildkit/cache/remotecache/inline"
@@ -42,6 +43,7 @@ type server struct {
 	conns    *conns
 	client   *client.Client // of our own grpc
 	uploads  *uploads
+	flushes  *flushes
 	builds   builds
 }
 
@@ -56,6 +58,7 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.flushes = w.flushes
 	workers := &buildkitworker.Controller{}
 	if err := workers.Add(w); err != nil {
 		return nil, err
@@ -64,7 +67,7 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := bboltcachestorage.NewStore(filepath.Join(cfg.Root, "cache.db"))
+	keys, err := bboltcachestorage.NewStore(filepath.Join(cfg.Root, keysFile))
 	if err != nil {
 		return nil, fmt.Errorf("open the cache's keys: %w", err)
 	}
@@ -97,7 +100,7 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 		return nil, fmt.Errorf("start BuildKit: %w", err)
 	}
 	s.grpc = grpc.NewServer(
-		grpc.UnaryInterceptor(grpcerrors.UnaryServerInterceptor), grpc.StreamInterceptor(grpcerrors.StreamServerInterceptor),
+		grpc.ChainUnaryInterceptor(grpcerrors.UnaryServerInterceptor, s.interceptBuild), grpc.StreamInterceptor(grpcerrors.StreamServerInterceptor),
 		grpc.MaxRecvMsgSize(defaults.DefaultMaxRecvMsgSize), grpc.MaxSendMsgSize(defaults.DefaultMaxSendMsgSize),
 	)
 	s.control.Register(s.grpc)
@@ -110,6 +113,15 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 	return s, nil
 }
 
+// interceptBuild runs builds without flushes of the cache's records.
+func (s *server) interceptBuild(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
+	if info.FullMethod != moby_buildkit_v1.Control_Solve_FullMethodName {
+		return handle(ctx, req)
+	}
+	s.flushes.during(func() { resp, err = handle(ctx, req) })
+	return resp, err
+}
+
 // stop ends all builds.
 func (s *server) stop(ctx context.Context) {
 	s.builds.cancelAll()
@@ -118,7 +130,9 @@ func (s *server) stop(ctx context.Context) {
 	s.grpc.GracefulStop()
 }
 
-func (s *server) close() error { return errors.Join(s.client.Close(), s.control.Close()) }
+func (s *server) close() error {
+	return errors.Join(s.flushes.flush(), s.client.Close(), s.control.Close())
+}
 
 func (s *server) routes() http.Handler {
 	mux := http.NewServeMux()

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,6 @@ import (
 	"github.com/containerd/containerd/v2/pkg/gc"
 	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
-	"github.com/moby/buildkit/cache/metadata"
 	"github.com/moby/buildkit/client"
 	"github.com/moby/buildkit/client/llb/sourceresolver"
 	buildkitconfig "github.com/moby/buildkit/cmd/buildkitd/config"
@@ -24,6 +24,7 @@ import (
 	"github.com/moby/buildkit/executor/runcexecutor"
 	"github.com/moby/buildkit/exporter"
 	"github.com/moby/buildkit/exporter/containerimage/exptypes"
+	commonexptypes "github.com/moby/buildkit/exporter/exptypes"
 	"github.com/moby/buildkit/session"
 	"github.com/moby/buildkit/snapshot/containerd"
 	"github.com/moby/buildkit/solver"
@@ -42,7 +43,11 @@ import (
 
 // worker is BuildKit's on the node's containerd. It differs from BuildKit's own where Docker's does: images of
 // the node come before those of registries, and the exporter "moby" puts results among them.
-type worker struct{ *base.Worker }
+type worker struct {
+	*base.Worker
+
+	flushes *flushes
+}
 
 // exporterMoby is what buildx calls the node's own images.
 const exporterMoby = "moby"
@@ -62,7 +67,8 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 	if err != nil {
 		return nil, fmt.Errorf("read the builder's id: %w", err)
 	}
-	records, err := metadata.NewStore(filepath.Join(cfg.Root, "metadata.db"))
+	held := leaseutil.WithNamespace(ownLeases{c.LeasesService()}, cfg.Namespace)
+	records, flushes, err := openRecords(ctx, cfg.Root, held)
 	if err != nil {
 		return nil, fmt.Errorf("open the cache's records: %w", err)
 	}
@@ -99,7 +105,6 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 	if cfg.HostGateway != "" { // for --add-host NAME:host-gateway
 		labels["org.mobyproject.buildkit.worker.moby.host-gateway-ip"] = cfg.HostGateway
 	}
-	held := leaseutil.WithNamespace(ownLeases{c.LeasesService()}, cfg.Namespace)
 	blobs := containerd.NewContentStore(keptSources{c.ContentStore(), c.ImageService()}, cfg.Namespace)
 	made, err := base.NewWorker(ctx, base.WorkerOpt{
 		ID: id, Root: cfg.Root,
@@ -125,7 +130,7 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 	if made.GitSource == nil {
 		made.SourceManager.Register(noGit{made.HTTPSource})
 	}
-	return &worker{made}, nil
+	return &worker{made, flushes}, nil
 }
 
 // noGit refuses git repositories on a node without the program that fetches them.
@@ -203,6 +208,12 @@ func (e nodeExporter) Resolve(ctx context.Context, id int, attrs map[string]stri
 	attrs[string(exptypes.OptKeyName)] = names
 	if _, ok := attrs[string(exptypes.OptKeyUnpack)]; !ok {
 		attrs[string(exptypes.OptKeyUnpack)] = "true"
+	}
+	// The default level takes twice as long for layers that are 4 % smaller. Reproducible builds keep it, and so their digests.
+	if !slices.ContainsFunc([]string{"compression", "compression-level", string(commonexptypes.OptKeySourceDateEpoch)}, func(key string) bool {
+		return attrs[key] != ""
+	}) {
+		attrs["compression-level"] = "4"
 	}
 	attrs[string(exptypes.OptKeyDanglingPrefix)] = danglingName
 	attrs[string(exptypes.OptKeyDanglingEmptyOnly)] = "true"
