@@ -62,6 +62,10 @@ const (
 	VolumeCall_CHECK VolumeCall_Action = 16
 	// Measures the anonymous volumes of the tasks whose IDs are in names.
 	VolumeCall_MEASURE_ANONYMOUS VolumeCall_Action = 17
+	// Like RECEIVE, but directly from peer, for as long as the call lasts. The reply says that peer can connect.
+	VolumeCall_AWAIT VolumeCall_Action = 18
+	// Like SEND, but directly to peer. The first reply says that it is connected. Each further VolumeCall asks for a round.
+	VolumeCall_PUSH VolumeCall_Action = 19
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -85,6 +89,8 @@ var (
 		15: "DUMP",
 		16: "CHECK",
 		17: "MEASURE_ANONYMOUS",
+		18: "AWAIT",
+		19: "PUSH",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -105,6 +111,8 @@ var (
 		"DUMP":               15,
 		"CHECK":              16,
 		"MEASURE_ANONYMOUS":  17,
+		"AWAIT":              18,
+		"PUSH":               19,
 	}
 )
 
@@ -132,7 +140,7 @@ func (x VolumeCall_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VolumeCall_Action.Descriptor instead.
 func (VolumeCall_Action) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{0, 0}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{2, 0}
 }
 
 type TreeMessage_Type int32
@@ -199,7 +207,114 @@ func (x TreeMessage_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TreeMessage_Type.Descriptor instead.
 func (TreeMessage_Type) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{4, 0}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{6, 0}
+}
+
+type VolumeFrame struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumeFrame) Reset() {
+	*x = VolumeFrame{}
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumeFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumeFrame) ProtoMessage() {}
+
+func (x *VolumeFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumeFrame.ProtoReflect.Descriptor instead.
+func (*VolumeFrame) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *VolumeFrame) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// VolumePeer is the other node of a direct copy.
+type VolumePeer struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// For PUSH: its cluster management address.
+	Addr string `protobuf:"bytes,2,opt,name=addr,proto3" json:"addr,omitempty"`
+	// Identifies one connection, which the leader has authorized.
+	Ticket        string `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VolumePeer) Reset() {
+	*x = VolumePeer{}
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VolumePeer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VolumePeer) ProtoMessage() {}
+
+func (x *VolumePeer) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VolumePeer.ProtoReflect.Descriptor instead.
+func (*VolumePeer) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *VolumePeer) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *VolumePeer) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *VolumePeer) GetTicket() string {
+	if x != nil {
+		return x.Ticket
+	}
+	return ""
 }
 
 type VolumeCall struct {
@@ -214,14 +329,17 @@ type VolumeCall struct {
 	Snapshot   string            `protobuf:"bytes,7,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Create     bool              `protobuf:"varint,8,opt,name=create,proto3" json:"create,omitempty"`
 	// The size of snapshot.
-	Bytes         uint64 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint64      `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Peer  *VolumePeer `protobuf:"bytes,10,opt,name=peer,proto3" json:"peer,omitempty"`
+	// For a round of PUSH: the limit in bytes per second; 0 for none.
+	Rate          uint64 `protobuf:"varint,11,opt,name=rate,proto3" json:"rate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeCall) Reset() {
 	*x = VolumeCall{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[0]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +351,7 @@ func (x *VolumeCall) String() string {
 func (*VolumeCall) ProtoMessage() {}
 
 func (x *VolumeCall) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[0]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +364,7 @@ func (x *VolumeCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeCall.ProtoReflect.Descriptor instead.
 func (*VolumeCall) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{0}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *VolumeCall) GetAction() VolumeCall_Action {
@@ -312,6 +430,20 @@ func (x *VolumeCall) GetBytes() uint64 {
 	return 0
 }
 
+func (x *VolumeCall) GetPeer() *VolumePeer {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
+func (x *VolumeCall) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
 type VolumeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Volumes []*NodeVolume          `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
@@ -333,14 +465,17 @@ type VolumeReply struct {
 	PausedMillis uint64 `protobuf:"varint,10,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
 	LastMissing  bool   `protobuf:"varint,11,opt,name=last_missing,json=lastMissing,proto3" json:"last_missing,omitempty"`
 	// For BACKUP: true if the repository was checked and repaired, as BackupOrder.repair asks.
-	Repaired      bool `protobuf:"varint,12,opt,name=repaired,proto3" json:"repaired,omitempty"`
+	Repaired bool `protobuf:"varint,12,opt,name=repaired,proto3" json:"repaired,omitempty"`
+	// In a round of PUSH: the bytes of file data since the last reply, and whether the round is on the receiver's disk.
+	Copied        uint64 `protobuf:"varint,13,opt,name=copied,proto3" json:"copied,omitempty"`
+	RoundEnded    bool   `protobuf:"varint,14,opt,name=round_ended,json=roundEnded,proto3" json:"round_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeReply) Reset() {
 	*x = VolumeReply{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[1]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +487,7 @@ func (x *VolumeReply) String() string {
 func (*VolumeReply) ProtoMessage() {}
 
 func (x *VolumeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[1]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +500,7 @@ func (x *VolumeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeReply.ProtoReflect.Descriptor instead.
 func (*VolumeReply) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *VolumeReply) GetVolumes() []*NodeVolume {
@@ -452,6 +587,20 @@ func (x *VolumeReply) GetRepaired() bool {
 	return false
 }
 
+func (x *VolumeReply) GetCopied() uint64 {
+	if x != nil {
+		return x.Copied
+	}
+	return 0
+}
+
+func (x *VolumeReply) GetRoundEnded() bool {
+	if x != nil {
+		return x.RoundEnded
+	}
+	return false
+}
+
 // BackupRepository is what a node needs to open a restic repository.
 type BackupRepository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -470,7 +619,7 @@ type BackupRepository struct {
 
 func (x *BackupRepository) Reset() {
 	*x = BackupRepository{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[2]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +631,7 @@ func (x *BackupRepository) String() string {
 func (*BackupRepository) ProtoMessage() {}
 
 func (x *BackupRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[2]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +644,7 @@ func (x *BackupRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRepository.ProtoReflect.Descriptor instead.
 func (*BackupRepository) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupRepository) GetLocation() string {
@@ -563,7 +712,7 @@ type BackupOrder struct {
 
 func (x *BackupOrder) Reset() {
 	*x = BackupOrder{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[3]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +724,7 @@ func (x *BackupOrder) String() string {
 func (*BackupOrder) ProtoMessage() {}
 
 func (x *BackupOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[3]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +737,7 @@ func (x *BackupOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupOrder.ProtoReflect.Descriptor instead.
 func (*BackupOrder) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BackupOrder) GetSlot() *Slot {
@@ -670,7 +819,7 @@ type TreeMessage struct {
 
 func (x *TreeMessage) Reset() {
 	*x = TreeMessage{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[4]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +831,7 @@ func (x *TreeMessage) String() string {
 func (*TreeMessage) ProtoMessage() {}
 
 func (x *TreeMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[4]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +844,7 @@ func (x *TreeMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeMessage.ProtoReflect.Descriptor instead.
 func (*TreeMessage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TreeMessage) GetType() TreeMessage_Type {
@@ -769,7 +918,7 @@ type TreeAttributes struct {
 
 func (x *TreeAttributes) Reset() {
 	*x = TreeAttributes{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[5]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +930,7 @@ func (x *TreeAttributes) String() string {
 func (*TreeAttributes) ProtoMessage() {}
 
 func (x *TreeAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[5]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +943,7 @@ func (x *TreeAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeAttributes.ProtoReflect.Descriptor instead.
 func (*TreeAttributes) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TreeAttributes) GetMode() uint32 {
@@ -877,7 +1026,7 @@ type ExtendedAttribute struct {
 
 func (x *ExtendedAttribute) Reset() {
 	*x = ExtendedAttribute{}
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[6]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +1038,7 @@ func (x *ExtendedAttribute) String() string {
 func (*ExtendedAttribute) ProtoMessage() {}
 
 func (x *ExtendedAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumecalls_proto_msgTypes[6]
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +1051,7 @@ func (x *ExtendedAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendedAttribute.ProtoReflect.Descriptor instead.
 func (*ExtendedAttribute) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ExtendedAttribute) GetName() []byte {
@@ -923,7 +1072,14 @@ var File_skep_v1_volumecalls_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x15skep/v1/insight.proto\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"\xc1\x04\n" +
+	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"!\n" +
+	"\vVolumeFrame\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"V\n" +
+	"\n" +
+	"VolumePeer\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\x93\x05\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -936,7 +1092,10 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06backup\x18\x06 \x01(\v2\x14.skep.v1.BackupOrderR\x06backup\x12\x1a\n" +
 	"\bsnapshot\x18\a \x01(\tR\bsnapshot\x12\x16\n" +
 	"\x06create\x18\b \x01(\bR\x06create\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x04R\x05bytes\"\xec\x01\n" +
+	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12'\n" +
+	"\x04peer\x18\n" +
+	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
+	"\x04rate\x18\v \x01(\x04R\x04rate\"\x81\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -959,7 +1118,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x04TEST\x10\x0e\x12\b\n" +
 	"\x04DUMP\x10\x0f\x12\t\n" +
 	"\x05CHECK\x10\x10\x12\x15\n" +
-	"\x11MEASURE_ANONYMOUS\x10\x11\"\x96\x03\n" +
+	"\x11MEASURE_ANONYMOUS\x10\x11\x12\t\n" +
+	"\x05AWAIT\x10\x12\x12\b\n" +
+	"\x04PUSH\x10\x13\"\xcf\x03\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -974,7 +1135,10 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\rpaused_millis\x18\n" +
 	" \x01(\x04R\fpausedMillis\x12!\n" +
 	"\flast_missing\x18\v \x01(\bR\vlastMissing\x12\x1a\n" +
-	"\brepaired\x18\f \x01(\bR\brepaired\"\xcc\x01\n" +
+	"\brepaired\x18\f \x01(\bR\brepaired\x12\x16\n" +
+	"\x06copied\x18\r \x01(\x04R\x06copied\x12\x1f\n" +
+	"\vround_ended\x18\x0e \x01(\bR\n" +
+	"roundEnded\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
@@ -1029,7 +1193,11 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	" \x03(\v2\x1a.skep.v1.ExtendedAttributeR\x06xattrs\"=\n" +
 	"\x11ExtendedAttribute\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05valueB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\fR\x05value2l\n" +
+	"\vVolumePeers\x12]\n" +
+	"\x04Push\x12\x14.skep.v1.VolumeFrame\x1a\x14.skep.v1.VolumeFrame\"%ʮ\xee\x98\x02\x1f\n" +
+	"\fswarm-worker\n" +
+	"\rswarm-manager(\x01(\x010\x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_volumecalls_proto_rawDescOnce sync.Once
@@ -1044,44 +1212,49 @@ func file_skep_v1_volumecalls_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_volumecalls_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(VolumeCall_Action)(0),    // 0: skep.v1.VolumeCall.Action
 	(TreeMessage_Type)(0),     // 1: skep.v1.TreeMessage.Type
-	(*VolumeCall)(nil),        // 2: skep.v1.VolumeCall
-	(*VolumeReply)(nil),       // 3: skep.v1.VolumeReply
-	(*BackupRepository)(nil),  // 4: skep.v1.BackupRepository
-	(*BackupOrder)(nil),       // 5: skep.v1.BackupOrder
-	(*TreeMessage)(nil),       // 6: skep.v1.TreeMessage
-	(*TreeAttributes)(nil),    // 7: skep.v1.TreeAttributes
-	(*ExtendedAttribute)(nil), // 8: skep.v1.ExtendedAttribute
-	nil,                       // 9: skep.v1.BackupOrder.LabelsEntry
-	(*VolumeTransfer)(nil),    // 10: skep.v1.VolumeTransfer
-	(*NodeVolume)(nil),        // 11: skep.v1.NodeVolume
-	(*VolumeBackup)(nil),      // 12: skep.v1.VolumeBackup
-	(*AnonymousVolume)(nil),   // 13: skep.v1.AnonymousVolume
-	(*Slot)(nil),              // 14: skep.v1.Slot
-	(*TransferredVolume)(nil), // 15: skep.v1.TransferredVolume
+	(*VolumeFrame)(nil),       // 2: skep.v1.VolumeFrame
+	(*VolumePeer)(nil),        // 3: skep.v1.VolumePeer
+	(*VolumeCall)(nil),        // 4: skep.v1.VolumeCall
+	(*VolumeReply)(nil),       // 5: skep.v1.VolumeReply
+	(*BackupRepository)(nil),  // 6: skep.v1.BackupRepository
+	(*BackupOrder)(nil),       // 7: skep.v1.BackupOrder
+	(*TreeMessage)(nil),       // 8: skep.v1.TreeMessage
+	(*TreeAttributes)(nil),    // 9: skep.v1.TreeAttributes
+	(*ExtendedAttribute)(nil), // 10: skep.v1.ExtendedAttribute
+	nil,                       // 11: skep.v1.BackupOrder.LabelsEntry
+	(*VolumeTransfer)(nil),    // 12: skep.v1.VolumeTransfer
+	(*NodeVolume)(nil),        // 13: skep.v1.NodeVolume
+	(*VolumeBackup)(nil),      // 14: skep.v1.VolumeBackup
+	(*AnonymousVolume)(nil),   // 15: skep.v1.AnonymousVolume
+	(*Slot)(nil),              // 16: skep.v1.Slot
+	(*TransferredVolume)(nil), // 17: skep.v1.TransferredVolume
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
-	10, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
-	4,  // 2: skep.v1.VolumeCall.repository:type_name -> skep.v1.BackupRepository
-	5,  // 3: skep.v1.VolumeCall.backup:type_name -> skep.v1.BackupOrder
-	11, // 4: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
-	12, // 5: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
-	13, // 6: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
-	14, // 7: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	15, // 8: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	9,  // 9: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	1,  // 10: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	7,  // 11: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	8,  // 12: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	12, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
+	6,  // 2: skep.v1.VolumeCall.repository:type_name -> skep.v1.BackupRepository
+	7,  // 3: skep.v1.VolumeCall.backup:type_name -> skep.v1.BackupOrder
+	3,  // 4: skep.v1.VolumeCall.peer:type_name -> skep.v1.VolumePeer
+	13, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
+	14, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
+	15, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
+	16, // 8: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	17, // 9: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	11, // 10: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	1,  // 11: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 12: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 13: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	2,  // 14: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 15: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	15, // [15:16] is the sub-list for method output_type
+	14, // [14:15] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }
@@ -1089,6 +1262,7 @@ func file_skep_v1_volumecalls_proto_init() {
 	if File_skep_v1_volumecalls_proto != nil {
 		return
 	}
+	file_skep_v1_access_proto_init()
 	file_skep_v1_insight_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumebackups_proto_init()
@@ -1098,9 +1272,9 @@ func file_skep_v1_volumecalls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumecalls_proto_rawDesc), len(file_skep_v1_volumecalls_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
-			NumServices:   0,
+			NumServices:   1,
 		},
 		GoTypes:           file_skep_v1_volumecalls_proto_goTypes,
 		DependencyIndexes: file_skep_v1_volumecalls_proto_depIdxs,

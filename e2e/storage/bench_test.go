@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -14,6 +15,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -32,6 +36,10 @@ done`
 func TestBenchMove(t *testing.T) {
 	if os.Getenv("SKEP_BENCH") == "" {
 		t.Skip("run by make bench-storage")
+	}
+	runs, err := strconv.Atoi(cmp.Or(os.Getenv("SKEP_BENCH_RUNS"), "5"))
+	if err != nil {
+		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		name        string
@@ -52,7 +60,7 @@ func TestBenchMove(t *testing.T) {
 				b.limitLinks(t, c.link)
 			}
 			contestants := append(b.serveRsync(t, c.name == "large"), b.move)
-			for run := range 5 {
+			for run := range runs {
 				for i := range contestants {
 					syscall.Sync()
 					time.Sleep(3 * time.Second) // the data has not just been written
@@ -78,6 +86,8 @@ const (
 	firstCopy   = "first copy of the move, s"
 	rsyncDaemon = "rsync's daemon, s"
 	rsyncSSH    = "rsync over ssh, s"
+	idleWrite   = "a write to raft before the move, ms"
+	busyWrite   = "a write to raft during the first copy, ms"
 )
 
 func (b *moveBench) add(t *testing.T, what string, value float64) {
@@ -115,12 +125,35 @@ func (b *moveBench) locate(t *testing.T) {
 	b.data = b.Docker(t, b.node, "volume", "inspect", "--format", "{{.Mountpoint}}", "data")
 }
 
+// writeLatency creates a config every 100 ms until done is ready, and returns the median time of that in milliseconds.
+func (b *moveBench) writeLatency(t *testing.T, done <-chan time.Time) float64 {
+	t.Helper()
+	c, err := client.New(client.WithHost("unix://" + b.Node(t, "m1").Socket))
+	var times []float64
+	for err == nil {
+		spec, began := swarm.ConfigSpec{Annotations: swarm.Annotations{Name: fmt.Sprint("c", rand.Uint64())}, Data: []byte("x")}, time.Now()
+		_, err = c.ConfigCreate(t.Context(), client.ConfigCreateOptions{Spec: spec})
+		times = append(times, 1000*time.Since(began).Seconds())
+		select {
+		case <-done:
+			slices.Sort(times)
+			return times[len(times)/2]
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	t.Error(err)
+	return 0
+}
+
 // move moves the volume to the other worker.
 func (b *moveBench) move(t *testing.T) {
 	t.Helper()
 	from, to := b.node, map[string]string{"w1": "w2", "w2": "w1"}[b.node]
 	volumes := strings.Replace(filepath.Dir(filepath.Dir(b.data)), b.Node(t, from).Dir, b.Node(t, to).Dir, 1)
+	b.add(t, idleWrite, b.writeLatency(t, time.After(time.Second)))
+	copied, latency := make(chan time.Time), make(chan float64)
 	uptime, began := firstNumber(t, "/proc/uptime"), time.Now()
+	go func() { latency <- b.writeLatency(t, copied) }()
 	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+b.Node(t, "m1").Socket, "volume", "move", "data", "--to", to, "--rate", "100GB", "-d")
 	// The new copy gets its ID when a round is verified and on disk.
 	for {
@@ -134,6 +167,8 @@ func (b *moveBench) move(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	b.add(t, firstCopy, time.Since(began).Seconds())
+	close(copied)
+	b.add(t, busyWrite, <-latency)
 	var gap, resumed float64
 	harness.Eventually(t, 2*time.Minute, "the writer runs on "+to, func() error {
 		text, err := os.ReadFile(volumes + "/data/_data/beats")

@@ -75,6 +75,7 @@ func TestMoveVolume(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"every kind of file", s.everyKindOfFile},
+		{"direct and relayed", s.directAndRelayed},
 		{"refusals", s.refusals},
 		{"cancel", s.cancel},
 		{"full disk", s.fullDisk},
@@ -89,6 +90,36 @@ func TestMoveVolume(t *testing.T) {
 		}
 	}
 	s.WantProblem(t, "m1", time.Minute)
+}
+
+// directAndRelayed checks that the data passes through the leader only if a firewall separates the workers.
+func (s *moving) directAndRelayed(t *testing.T) {
+	const size = 30_000_000 // of the file that everyKindOfFile has written
+	in := func(node string, command ...string) string {
+		return harness.Run(t, "nsenter", append([]string{"--net=" + harness.NetNS(s.Node(t, node).PID)}, command...)...)
+	}
+	throughLeader := func() int {
+		received := func() int {
+			_, counters, _ := strings.Cut(in("m1", "cat", "/proc/self/net/dev"), "eth0:")
+			n, _ := strconv.Atoi(strings.Fields(counters)[0])
+			return n
+		}
+		home, _ := s.nodes(t)
+		before := received()
+		s.project.Must(t, "", "volume move shop_data", "done")
+		s.wantWrites(t, home, time.Minute)
+		return received() - before
+	}
+	if n := throughLeader(); n > size/10 {
+		t.Errorf("the leader has received %d bytes of a direct move", n)
+	}
+	for _, node := range []string{"w1", "w2"} {
+		in(node, "nft", "add table inet test; add chain inet test in { type filter hook input priority 0; }; add rule inet test in tcp dport 2377 drop")
+		defer in(node, "nft", "delete table inet test")
+	}
+	if n := throughLeader(); n < size {
+		t.Errorf("the leader has received only %d bytes of a relayed move", n)
+	}
 }
 
 // brokenUpdate moves the volume during the monitor period of a release that fails on the other node.

@@ -47,7 +47,7 @@ type member struct {
 	remotes *discovery.Managers
 	renewer *enroll.Renewer
 	agent   *agent.Agent
-	peers   *layerPeers
+	peers   *directPeers
 	// founding is set on the first manager of a new swarm.
 	founding *manager.Bootstrap
 	forceNew bool
@@ -111,7 +111,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Credentials: m.creds, Save: m.saveIdentity, Return: m.renewExpired, Log: cfg.Log,
 		Connect: m.connectCall,
 	})
-	m.peers = newLayerPeers(m)
+	m.peers = newDirectPeers(m)
 	m.agent = agent.New(agent.Config{
 		NodeID: m.creds.NodeID(), Hostname: cfg.Hostname, Dir: filepath.Join(dir, "worker"),
 		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks,

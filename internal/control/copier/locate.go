@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
 	"sync"
 	"time"
 
@@ -90,7 +89,7 @@ func (c *Copier) assign(
 			return new(skepv1.LayerSource), end, nil
 		}
 		if err = c.offer(ctx, d.From(), &skepv1.LayerOffer{Image: req.GetImage(), Layer: req.GetLayer(), NodeId: nodeID}); err == nil {
-			return &skepv1.LayerSource{NodeId: d.From(), Addr: layersAddr(s.Node(d.From())), Depth: uint32(d.Depth)}, end, nil
+			return &skepv1.LayerSource{NodeId: d.From(), Addr: model.PeerAddr(s.Node(d.From())), Depth: uint32(d.Depth)}, end, nil
 		}
 		if ctx.Err() != nil {
 			end()
@@ -163,15 +162,6 @@ func (ls *layers) get(s *store.Snapshot, key layerOf) (*layer, error) {
 
 // canServe reports whether a node can be the source of another. On another architecture, an image has other layers.
 func canServe(n, asker *api.Node) bool {
-	return copies.Up(n) && layersAddr(n) != "" &&
+	return copies.Up(n) && model.PeerAddr(n) != "" &&
 		n.GetDescription().GetPlatform().GetArchitecture() == asker.GetDescription().GetPlatform().GetArchitecture()
-}
-
-// layersAddr returns the address at which a node serves layers, or "" if it does not.
-func layersAddr(n *api.Node) string {
-	host, port := n.GetStatus().GetAddr(), n.GetDescription().GetEngine().GetLabels()[model.LayersPortLabel]
-	if host == "" || port == "" {
-		return ""
-	}
-	return net.JoinHostPort(host, port)
 }

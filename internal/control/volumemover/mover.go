@@ -74,6 +74,8 @@ type progress struct {
 	stalled time.Time
 	// lastError is why the last attempt since then has failed.
 	lastError string
+	// relayed is set once the direct connection between its nodes has failed.
+	relayed bool
 }
 
 // New returns a Mover.

@@ -2,12 +2,10 @@ package volumemover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
-	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
@@ -21,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
-	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
 const (
@@ -36,8 +33,8 @@ const (
 type run struct {
 	*Mover
 
-	t      *skepv1.VolumeTransfer
-	relays []*volumecall.Relay // by volume, once they are open
+	t     *skepv1.VolumeTransfer
+	links []link // by volume, once they are open
 }
 
 // proceed returns nil when the transfer has switched.
@@ -65,8 +62,8 @@ func (m *Mover) proceed(ctx context.Context, t *skepv1.VolumeTransfer) error {
 func (r *run) say(text string) { r.note(r.t.GetId(), func(p *progress) { p.text = text }) }
 
 // reached records that the transfer has made progress.
-func (r *run) reached(bytes int) {
-	r.note(r.t.GetId(), func(p *progress) { p.copied, p.stalled, p.lastError = p.copied+uint64(bytes), time.Time{}, "" })
+func (r *run) reached(bytes uint64) {
+	r.note(r.t.GetId(), func(p *progress) { p.copied, p.stalled, p.lastError = p.copied+bytes, time.Time{}, "" })
 }
 
 // prepare makes the new copy, as far as that is possible while the tasks run.
@@ -152,55 +149,12 @@ func (r *run) copyLive(ctx context.Context) error {
 		return err
 	}
 	defer release()
-	limiter := rate.NewLimiter(rate.Limit(r.t.GetRate()), max(volumecall.BlockSize, int(r.t.GetRate()/10)))
 	for round := 1; ; round++ {
 		r.say(fmt.Sprintf("copying while the tasks run, round %d", round))
-		if bytes, err := r.round(ctx, limiter); err != nil || bytes < smallRound && round > 1 || round == maxRounds {
+		if bytes, err := r.round(ctx, r.t.GetRate()); err != nil || bytes < smallRound && round > 1 || round == maxRounds {
 			return err
 		}
 	}
-}
-
-// round copies what has changed in each volume.
-func (r *run) round(ctx context.Context, limiter *rate.Limiter) (total uint64, _ error) {
-	for i, v := range r.t.GetVolumes() {
-		if i == len(r.relays) {
-			if err := r.connect(ctx, v); err != nil {
-				return 0, err
-			}
-		}
-		bytes, err := r.relays[i].Round(ctx, func(ctx context.Context, bytes int) error {
-			r.reached(bytes)
-			return limiter.WaitN(ctx, bytes)
-		})
-		if err != nil {
-			return 0, fmt.Errorf("copy volume %s from node %s to node %s: %w", v.GetName(), r.t.GetFrom(), r.t.GetTo(), err)
-		}
-		total += bytes
-	}
-	return total, nil
-}
-
-func (r *run) connect(ctx context.Context, v *skepv1.TransferredVolume) error {
-	one := proto.CloneOf(r.t)
-	one.Volumes = []*skepv1.TransferredVolume{v}
-	from, err := r.cfg.Dial.Open(ctx, r.t.GetFromNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_SEND, Transfer: one})
-	if err != nil {
-		return err
-	}
-	to, err := r.cfg.Dial.Open(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_RECEIVE, Transfer: one})
-	if err != nil {
-		return errors.Join(err, from.Close())
-	}
-	r.relays = append(r.relays, &volumecall.Relay{From: from, To: to})
-	return nil
-}
-
-func (r *run) disconnect() {
-	for _, relay := range r.relays {
-		_ = relay.Close() // every complete round has been confirmed
-	}
-	r.relays = nil
 }
 
 // complete locks the old copy once its containers have stopped, and copies the rest.
@@ -231,7 +185,7 @@ func (r *run) complete(ctx context.Context) error {
 		return nil
 	}
 	r.say("copying the last changes")
-	_, err := r.round(ctx, rate.NewLimiter(rate.Inf, 0))
+	_, err := r.round(ctx, 0)
 	return err
 }
 

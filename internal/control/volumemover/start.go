@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// defaultRate limits a copy while tasks run, in bytes per second. It passes through the leader, beside raft's messages.
+	// defaultRate limits a copy while tasks run, in bytes per second. It shares links and disks with them.
 	defaultRate = 256 << 20
 	// spareBytes must stay free on the target node.
 	spareBytes = 256 << 20

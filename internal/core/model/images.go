@@ -2,6 +2,7 @@ package model
 
 import (
 	"regexp"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 )
@@ -15,8 +16,21 @@ func TakesImages(d *api.NodeDescription) bool {
 	return d.GetEngine().GetLabels()[ImagesLabel] == "true"
 }
 
-// LayersPortLabel is the engine label with the TCP port on which a node serves image layers to other nodes.
+// LayersPortLabel is the engine label with the TCP port on which a node serves image layers to other nodes, and
+// receives volumes from them.
 const LayersPortLabel = "skep.layers-port"
+
+// PeerAddr returns the address at which other nodes connect to a node for layers and volumes, or "" if it accepts none.
+func PeerAddr(n *api.Node) string {
+	host, port := n.GetStatus().GetAddr(), n.GetDescription().GetEngine().GetLabels()[LayersPortLabel]
+	if host == "" || port == "" {
+		return ""
+	}
+	if strings.Contains(host, ":") {
+		host = "[" + host + "]"
+	}
+	return host + ":" + port
+}
 
 var imageID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+(@.*)?$`)
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 
+	"golang.org/x/time/rate"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -17,33 +19,39 @@ type Relay struct {
 	buf   []byte
 }
 
-// Round runs one round, and returns the bytes of file data in it. When it succeeds, the receiver has on its disk what the
-// sender has read. pace is called with the size of each block before it is passed on.
-func (r *Relay) Round(ctx context.Context, pace func(ctx context.Context, bytes int) error) (total uint64, err error) {
+// Round runs one round, at no more than a rate in bytes per second unless that is zero. When it succeeds, the receiver has
+// on its disk what the sender has read. progress is called with the size of each block before it is passed on.
+func (r *Relay) Round(ctx context.Context, bytesPerSecond uint64, progress func(bytes uint64) error) error {
+	limiter := rate.NewLimiter(rate.Inf, 0)
+	if bytesPerSecond > 0 {
+		limiter = rate.NewLimiter(rate.Limit(bytesPerSecond), max(BlockSize, int(bytesPerSecond/10)))
+	}
 	if !r.begun {
 		r.buf, r.begun = make([]byte, BlockSize), true
 		if _, err := r.forward(r.To, r.From, func(int) error { return nil }); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	if err := r.From.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ROUND}); err != nil {
-		return 0, err
+		return err
 	}
 	sent, err := r.forward(r.From, r.To, func(n int) error {
-		total += uint64(n)
-		return pace(ctx, n)
+		if err := progress(uint64(n)); err != nil {
+			return err
+		}
+		return limiter.WaitN(ctx, n)
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	stored := new(skepv1.TreeMessage)
 	if err := r.To.Receive(stored); err != nil {
-		return 0, err
+		return err
 	}
 	if len(sent.GetHash()) == 0 || !bytes.Equal(sent.GetHash(), stored.GetHash()) {
-		return 0, model.Errorf(model.Internal, "verify the copy: the digests of the two file lists differ")
+		return model.Errorf(model.Internal, "verify the copy: the digests of the two file lists differ")
 	}
-	return total, nil
+	return nil
 }
 
 // forward passes messages on up to END, which it returns.

@@ -84,7 +84,9 @@ const (
 // Connect connects to the node with an ID, and returns when the connection is up. It gives up soon, for callers that
 // have an alternative.
 func Connect(ctx context.Context, creds *Credentials, addr, nodeID string) (*grpc.ClientConn, error) {
-	conn, err := dial(impatient{orTCP(creds.Network)}, addr, creds.ClientTLS(nodeID))
+	config := creds.ClientTLS(nodeID)
+	conn, err := dial(impatient{orTCP(creds.Network)}, addr, config,
+		grpc.WithTransportCredentials(batching{transport(config)}), grpc.WithWriteBufferSize(bulkWriteBuffer))
 	if err != nil {
 		return nil, err
 	}
@@ -119,8 +121,8 @@ func DialUnverified(network Network, addr string) (*grpc.ClientConn, error) {
 	})
 }
 
-func dial(network Network, addr string, config *tls.Config) (*grpc.ClientConn, error) {
-	conn, err := grpc.NewClient("passthrough:///"+addr,
+func dial(network Network, addr string, config *tls.Config, overrides ...grpc.DialOption) (*grpc.ClientConn, error) {
+	conn, err := grpc.NewClient("passthrough:///"+addr, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(transport(config)),
 		grpc.WithContextDialer(orTCP(network).Dial),
 		grpc.WithReadBufferSize(readBuffer),
@@ -134,7 +136,7 @@ func dial(network Network, addr string, config *tls.Config) (*grpc.ClientConn, e
 			MinConnectTimeout: 5 * time.Second,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-	)
+	}, overrides...)...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}

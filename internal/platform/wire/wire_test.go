@@ -228,7 +228,7 @@ func TestEveryMethodByRole(t *testing.T) {
 		"/skep.v1.Networks/RenameAttachments", "/skep.v1.Presence/", "/skep.v1.NodeVolumes/", "/skep.v1.Insight/Report",
 		"/skep.v1.Directory/Managers", "/skep.v1.Tunnels/Listen", "/skep.v1.Tunnels/Accept",
 		"/skep.v1.Images/Needed", "/skep.v1.Images/Open", "/skep.v1.Trust/AskTrust", "/skep.v1.TaskAPI/Connect",
-		"/skep.v1.Images/Locate", "/skep.v1.Layers/Open",
+		"/skep.v1.Images/Locate", "/skep.v1.Layers/Open", "/skep.v1.VolumePeers/Push",
 	}
 	within := func(name string, prefixes []string) bool {
 		for _, p := range prefixes {

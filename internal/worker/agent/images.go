@@ -71,7 +71,7 @@ func (a *Agent) openImage(ctx context.Context, req *skepv1.OpenImageFileRequest)
 	stream, err := leader.Open(ctx, req)
 	if err != nil {
 		cancel()
-		return d, nil, layers.StreamError(err)
+		return d, nil, wire.FromStream(err)
 	}
 	return layers.Receive(stream.Recv, cancel)
 }

@@ -11,15 +11,18 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
-// Peers is a node's direct connection to other nodes, for image layers.
+// Peers is a node's direct connection to other nodes, for image layers and volumes.
 type Peers interface {
 	// Connect returns an established connection to a node.
 	Connect(ctx context.Context, addr, nodeID string) (*grpc.ClientConn, error)
 	// Offer serves a layer to a node until withdraw is called.
 	Offer(ctx context.Context, offer *skepv1.LayerOffer) (withdraw func(), err error)
+	// AwaitVolume is volumepeer.Server's Await.
+	AwaitVolume(ctx context.Context, peer *skepv1.VolumePeer, ready func() error, receive func(*volumecall.Conn) error) error
 }
 
 // offerLayer serves a layer to a node until ctx ends. It calls ready once that node can connect.

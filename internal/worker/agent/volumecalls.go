@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/worker/volumepeer"
 )
 
 // A call that locks volumes looks every lockInterval whether their containers have stopped, lockAttempts times.
@@ -35,6 +36,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		return engine.SendVolume(ctx, t, conn)
 	case skepv1.VolumeCall_RECEIVE:
 		return engine.ReceiveVolume(ctx, t, conn)
+	case skepv1.VolumeCall_AWAIT, skepv1.VolumeCall_PUSH:
+		return a.copyDirectly(ctx, conn, call)
 	case skepv1.VolumeCall_DESCRIBE:
 		if reply, err = a.describeVolumes(ctx, call.GetNames()); err == nil && t != nil {
 			err = engine.ReserveVolumes(ctx, t)
@@ -68,6 +71,26 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		return err
 	}
 	return conn.Send(reply)
+}
+
+// copyDirectly serves either end of a copy from node to node.
+func (a *Agent) copyDirectly(ctx context.Context, leader *volumecall.Conn, call *skepv1.VolumeCall) error {
+	engine, t, peer := a.cfg.Engine, call.GetTransfer(), call.GetPeer()
+	switch {
+	case a.cfg.Peers == nil:
+		return model.Errorf(model.Unimplemented, "this node has no direct connections to other nodes")
+	case call.GetAction() == skepv1.VolumeCall_AWAIT:
+		return a.cfg.Peers.AwaitVolume(ctx, peer, func() error { return leader.Send(new(skepv1.VolumeReply)) },
+			func(conn *volumecall.Conn) error { return engine.ReceiveVolume(ctx, t, conn) })
+	}
+	to, err := a.cfg.Peers.Connect(ctx, peer.GetAddr(), peer.GetNodeId())
+	if err != nil {
+		return err
+	}
+	defer func() { _ = to.Close() }() // every complete round has been confirmed
+	return volumepeer.Push(ctx, leader, to, peer.GetTicket(), func(ctx context.Context, conn *volumecall.Conn) error {
+		return engine.SendVolume(ctx, t, conn)
+	})
 }
 
 // describeVolumes adds the users to what the engine says about volumes.

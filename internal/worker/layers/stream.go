@@ -6,11 +6,8 @@ import (
 	"io"
 
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -44,7 +41,7 @@ func Receive(next func() (*skepv1.ImageFilePart, error), cancel func()) (ocispec
 	head, err := next()
 	if err != nil {
 		cancel()
-		return ocispec.Descriptor{}, nil, StreamError(err)
+		return ocispec.Descriptor{}, nil, wire.FromStream(err)
 	}
 	return ocispec.Descriptor{MediaType: head.GetMediaType(), Size: head.GetSize()}, &parts{next: next, cancel: cancel}, nil
 }
@@ -63,7 +60,7 @@ func (f *parts) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		if err != nil {
-			return 0, StreamError(err)
+			return 0, wire.FromStream(err)
 		}
 		f.rest = part.GetData()
 	}
@@ -75,13 +72,4 @@ func (f *parts) Read(p []byte) (int, error) {
 func (f *parts) Close() error {
 	f.cancel()
 	return nil
-}
-
-// StreamError converts the error of a file's stream. A node that reconnects to the managers cancels its streams, which is
-// a reason to try again, not to reject the task.
-func StreamError(err error) error {
-	if s := status.Convert(err); s.Code() == codes.Canceled {
-		return model.Errorf(model.Unavailable, "%s", s.Message())
-	}
-	return wire.FromStatus(err)
 }

@@ -1,7 +1,6 @@
 package treecopy_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -84,7 +83,8 @@ func (s *session) close() error {
 
 func (s *session) round(t *testing.T) uint64 {
 	t.Helper()
-	n, err := s.relay.Round(t.Context(), func(context.Context, int) error { return nil })
+	var n uint64
+	err := s.relay.Round(t.Context(), 0, func(bytes uint64) error { n += bytes; return nil })
 	if err != nil {
 		t.Fatal(err, s.close())
 	}
@@ -154,9 +154,9 @@ func TestWritesThroughMmap(t *testing.T) {
 
 	s := connect(t, from, to)
 	var once sync.Once
-	_, err = s.relay.Round(t.Context(), func(_ context.Context, bytes int) error {
+	err = s.relay.Round(t.Context(), 0, func(bytes uint64) error {
 		once.Do(func() { page[0] = 1 }) // after the checkpoint, while the sender is still at the file a
-		if bytes == len(page) {         // it has read db, and the receiver's sync has not cleaned the page yet
+		if bytes == uint64(len(page)) { // it has read db, and the receiver's sync has not cleaned the page yet
 			page[0] = 2
 		}
 		return nil
@@ -216,7 +216,7 @@ func TestRandomChanges(t *testing.T) {
 				change(r, root)
 			}
 			interrupt := errors.New("interrupted")
-			_, err := s.relay.Round(t.Context(), func(context.Context, int) error {
+			err := s.relay.Round(t.Context(), 0, func(uint64) error {
 				for range 5 {
 					change(r, root)
 				}

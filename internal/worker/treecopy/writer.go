@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -15,9 +16,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
-// flushBlocks is how many blocks of a file are written before they are sent to the disk. Unbounded dirty pages would
-// delay the fsync calls of other programs, such as those of a manager's raft log.
-const flushBlocks = 8
+// flushBlocks is how many blocks of a file are written before they are flushed. The next fsync of any other program, such
+// as that of a manager's raft log, would otherwise wait for all that has piled up in the disk's write cache.
+const flushBlocks = 4
 
 // writer changes the receiver's tree and its index.
 type writer struct {
@@ -35,10 +36,12 @@ type writer struct {
 	file     *os.File
 	filePath string
 	written  int
+	// flushing flushes the file while its next blocks arrive.
+	flushing errgroup.Group
 }
 
 func (w *writer) close() {
-	_, _, _ = w.file.Close(), w.parent.Close(), w.root.Close() // an incomplete round is repeated
+	_, _, _, _ = w.flushing.Wait(), w.file.Close(), w.parent.Close(), w.root.Close() // an incomplete round is repeated
 }
 
 // parentOf returns the directory that holds a path, and the name in it. Every ancestor is a directory in the index, so
@@ -181,7 +184,12 @@ func (w *writer) writeBlock(conn *volumecall.Conn, m *skepv1.TreeMessage) error 
 	if w.written++; w.written%flushBlocks != 0 {
 		return nil
 	}
-	return unix.SyncFileRange(int(w.file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
+	if err := w.flushing.Wait(); err != nil {
+		return err
+	}
+	fd := int(w.file.Fd())
+	w.flushing.Go(func() error { return unix.Fdatasync(fd) })
+	return nil
 }
 
 // punch makes a hole, or writes the zeros if the file system has no holes.
@@ -198,7 +206,7 @@ func (w *writer) finishFile() error {
 	if w.file == nil {
 		return nil
 	}
-	err := errors.Join(setAttributes(int(w.file.Fd()), w.index[w.filePath].attrs), w.file.Close())
+	err := errors.Join(w.flushing.Wait(), setAttributes(int(w.file.Fd()), w.index[w.filePath].attrs), w.file.Close())
 	if w.file = nil; err != nil {
 		return fmt.Errorf("write %q: %w", w.filePath, err)
 	}

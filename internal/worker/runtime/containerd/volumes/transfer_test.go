@@ -157,7 +157,7 @@ func (tr *transfer) copy(ctx context.Context, i int) error {
 		return volumecall.New(near)
 	}
 	relay := volumecall.Relay{From: serve(&errs[0], tr.from.SendVolume), To: serve(&errs[1], tr.to.ReceiveVolume)}
-	_, err := relay.Round(ctx, func(context.Context, int) error { return nil })
+	err := relay.Round(ctx, 0, func(uint64) error { return nil })
 	_ = relay.Close()
 	group.Wait()
 	return errors.Join(errs[0], errs[1], err)
