@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/url"
+	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -54,6 +55,18 @@ func (c *Client) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*
 func (c *Client) Rollout(ctx context.Context, req *skepv1.GetRolloutRequest) (*skepv1.RolloutProgress, error) {
 	query := params(map[string]any{"rollout": req.GetId(), "version": req.GetServiceVersion()})
 	return call[skepv1.RolloutProgress](ctx, c, get("/services/"+url.PathEscape(req.GetServiceId())+"/rollout", query))
+}
+
+// ServicesVersion identifies the state of some services, their rollouts and their tasks.
+type ServicesVersion struct {
+	Version string `json:"version"`
+}
+
+// AwaitServices returns the version of the services with some IDs once it differs from after, or when the timeout has
+// passed.
+func (c *Client) AwaitServices(ctx context.Context, ids []string, after string, timeout time.Duration) (*ServicesVersion, error) {
+	query := params(map[string]any{"service": ids, "after": after, "timeout": int(timeout.Milliseconds())})
+	return call[ServicesVersion](ctx, c, get("/services/version", query))
 }
 
 // ServiceHistory lists the revisions of a service, and compares two of them if From and To are set.

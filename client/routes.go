@@ -11,6 +11,11 @@ func (c *Client) ListRoutes(ctx context.Context) (*skepv1.ListRoutesResponse, er
 	return call[skepv1.ListRoutesResponse](ctx, c, get("/https/routes", nil))
 }
 
+// ListRoutesOfStack is ListRoutes for the services of one stack. Managers before 0.21.0 list all routes.
+func (c *Client) ListRoutesOfStack(ctx context.Context, stack string) (*skepv1.ListRoutesResponse, error) {
+	return call[skepv1.ListRoutesResponse](ctx, c, get("/https/routes", params(map[string]any{"stack": stack})))
+}
+
 // ExplainRoute describes how the HTTPS router serves a URL, or why it does not.
 func (c *Client) ExplainRoute(ctx context.Context, url string) (*skepv1.ExplainRouteResponse, error) {
 	return call[skepv1.ExplainRouteResponse](ctx, c, get("/https/explain", params(map[string]any{"url": url})))

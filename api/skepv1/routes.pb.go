@@ -24,7 +24,9 @@ const (
 )
 
 type ListRoutesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only the routes of the services of this stack. A leader before 0.21.0 lists all.
+	Stack         string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -57,6 +59,13 @@ func (x *ListRoutesRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListRoutesRequest.ProtoReflect.Descriptor instead.
 func (*ListRoutesRequest) Descriptor() ([]byte, []int) {
 	return file_skep_v1_routes_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *ListRoutesRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
 }
 
 type ListRoutesResponse struct {
@@ -372,8 +381,9 @@ var File_skep_v1_routes_proto protoreflect.FileDescriptor
 
 const file_skep_v1_routes_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/routes.proto\x12\askep.v1\x1a\x13skep/v1/https.proto\x1a\x14skep/v1/policy.proto\"\x13\n" +
-	"\x11ListRoutesRequest\"\x9e\x01\n" +
+	"\x14skep/v1/routes.proto\x12\askep.v1\x1a\x13skep/v1/https.proto\x1a\x14skep/v1/policy.proto\")\n" +
+	"\x11ListRoutesRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x9e\x01\n" +
 	"\x12ListRoutesResponse\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.skep.v1.RouteInfoR\x06routes\x12*\n" +

@@ -55,7 +55,7 @@ func changesValue(e model.Event) bool {
 		return e.New != nil
 	}
 	secret, _ := e.New.(*api.Secret)
-	return secret.GetSpec().GetDriver() != nil && !maps.Equal(annotationsOf(e.Old).GetLabels(), annotationsOf(e.New).GetLabels())
+	return secret.GetSpec().GetDriver() != nil && !maps.Equal(model.AnnotationsOf(e.Old).GetLabels(), model.AnnotationsOf(e.New).GetLabels())
 }
 
 // consumes reports whether a spec refers to a secret or config by its name.

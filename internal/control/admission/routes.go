@@ -61,7 +61,7 @@ func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 		return nil
 	}
 	owners := teams.Of(s)
-	for _, site := range routes.Sites(s) {
+	for _, site := range routes.SitesOf(s, s.ServicesWithLabel(routes.UsersLabel, routes.CertificateLabel)...) {
 		for _, f := range faultsOf(site, tx.Now()) {
 			candidates := routes.SecretNames(owners, site.Service.GetSpec().GetAnnotations(), f.Secret)
 			i := slices.IndexFunc(candidates, func(name string) bool { return slices.Contains(names, name) })

@@ -51,25 +51,11 @@ func checkStackLabel(ctx context.Context, s *store.Snapshot, e model.Event) erro
 func labeledStacks(o model.Object) []string {
 	service, _ := o.(*api.Service)
 	c := service.GetSpec().GetTask().GetContainer()
-	stacks := []string{stackname.FromLabel(annotationsOf(o)), c.GetLabels()[stackname.Label]}
+	stacks := []string{stackname.FromLabel(model.AnnotationsOf(o)), c.GetLabels()[stackname.Label]}
 	for _, m := range c.GetMounts() {
 		stacks = append(stacks, m.GetVolumeOptions().GetLabels()[stackname.Label])
 	}
 	return stacks
-}
-
-func annotationsOf(o model.Object) *api.Annotations {
-	switch o := o.(type) {
-	case *api.Service:
-		return o.GetSpec().GetAnnotations()
-	case *api.Network:
-		return o.GetSpec().GetAnnotations()
-	case *api.Secret:
-		return o.GetSpec().GetAnnotations()
-	case *api.Config:
-		return o.GetSpec().GetAnnotations()
-	}
-	return nil
 }
 
 // checkSecretDriver judges a secret whose value a driver provides, when it is created or its labels change. The driver
@@ -77,7 +63,7 @@ func annotationsOf(o model.Object) *api.Annotations {
 func checkSecretDriver(ctx context.Context, s *store.Snapshot, e model.Event) error {
 	secret, _ := e.New.(*api.Secret)
 	driver, a := secret.GetSpec().GetDriver().GetName(), secret.GetSpec().GetAnnotations()
-	if driver == "" || e.Old != nil && maps.Equal(annotationsOf(e.Old).GetLabels(), a.GetLabels()) {
+	if driver == "" || e.Old != nil && maps.Equal(model.AnnotationsOf(e.Old).GetLabels(), a.GetLabels()) {
 		return nil
 	}
 	v, err := scope.Of(ctx, s)

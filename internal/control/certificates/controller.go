@@ -1,8 +1,10 @@
 package certificates
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -60,10 +62,10 @@ func New(cfg Config) *Controller {
 
 // Run works for one term of leadership, until ctx ends.
 func (c *Controller) Run(ctx context.Context) error {
-	t := &term{Controller: c, hosts: map[string]*host{}}
+	t := &term{Controller: c, hosts: map[string]*host{}, ordering: map[string]bool{}}
 	defer t.stop()
 	cursor := c.cfg.State.Follow()
-	t.reconcile(ctx, cursor.Snapshot())
+	t.reconcileAll(ctx, cursor.Snapshot())
 	for {
 		events, reset, err := cursor.Next(ctx)
 		if err != nil {
@@ -72,8 +74,10 @@ func (c *Controller) Run(ctx context.Context) error {
 		if reset {
 			t.stop()
 		}
-		if reset || slices.ContainsFunc(events, changesClaims) {
-			t.reconcile(ctx, cursor.Snapshot())
+		if s := cursor.Snapshot(); reset || slices.ContainsFunc(events, changesSettings) {
+			t.reconcileAll(ctx, s)
+		} else if t.enabled {
+			t.reconcile(ctx, s, append(t.table.Apply(s, events).Hosts, removedRecords(events)...))
 		}
 		for _, e := range events {
 			t.notify(e)
@@ -104,27 +108,33 @@ type term struct {
 	keys      *skepv1.HTTPSKeys
 	authority *authority // nil while no host needs ACME
 	hosts     map[string]*host
+
+	enabled bool
+	table   routes.Table
+	// ordering holds the hosts that need ACME.
+	ordering map[string]bool
 }
 
-// changesClaims reports whether an event may change the hosts or the settings.
-func changesClaims(e model.Event) bool {
-	return slices.ContainsFunc([]model.Object{e.Old, e.New}, func(o model.Object) bool {
-		switch o := o.(type) {
-		case *api.Service:
-			return routes.Labeled(o)
-		case *api.Secret, *api.Network:
-			return true
-		case *api.Resource:
-			return o.GetKind() != model.HTTPSAccountKind && (o.GetKind() != model.HTTPSCertificateKind || e.New == nil)
+// changesSettings reports whether an event changes what the goroutines of all hosts were started with.
+func changesSettings(e model.Event) bool {
+	r, _ := cmp.Or(e.New, e.Old).(*api.Resource)
+	return routes.ChangesSettings(e) || r.GetKind() == model.HTTPSKeysKind
+}
+
+// removedRecords returns the hosts whose records events remove.
+func removedRecords(events []model.Event) (hosts []string) {
+	for _, e := range events {
+		if r, _ := e.Old.(*api.Resource); e.New == nil && r.GetKind() == model.HTTPSCertificateKind {
+			hosts = append(hosts, certs.HostOf(r))
 		}
-		return false
-	})
+	}
+	return hosts
 }
 
-// reconcile starts and stops goroutines to match the state.
-func (t *term) reconcile(ctx context.Context, s *store.Snapshot) {
-	https := routes.Settings().Get(s)
-	if !https.GetEnabled() {
+// reconcileAll starts and stops the goroutines of all hosts to match the state.
+func (t *term) reconcileAll(ctx context.Context, s *store.Snapshot) {
+	https, hosts := routes.Settings().Get(s), t.table.Reset(s).Hosts
+	if t.enabled = https.GetEnabled(); !t.enabled {
 		t.stop()
 		return
 	}
@@ -132,34 +142,49 @@ func (t *term) reconcile(ctx context.Context, s *store.Snapshot) {
 		t.stop()
 		t.settings, t.keys = https.GetAcme(), keys
 	}
-	want, needsACME := map[string]routes.Claim{}, len(t.keys.GetNextAccountKey()) > 0
 	for r := range s.Below(model.HTTPSCertificateKind) {
-		name := certs.HostOf(r)
-		want[name] = routes.Claim{Host: name} // unused, unless it is claimed below
+		hosts = append(hosts, certs.HostOf(r))
 	}
-	for _, c := range routes.Claims(s) {
-		if source := certs.Source(t.settings, c); source != certs.Secret {
-			want[c.Host], needsACME = c, needsACME || source == certs.ACME
-		}
+	t.reconcile(ctx, s, slices.AppendSeq(hosts, maps.Keys(t.hosts)))
+}
+
+// wanted returns the claim that the goroutine of a host must have, or the zero value if it needs none. The record of a
+// host that does not use it has a claim without a service.
+func (t *term) wanted(s *store.Snapshot, name string) routes.Claim {
+	if c, served := t.table.Claim(name); served && certs.Source(t.settings, c) != certs.Secret {
+		return c
 	}
-	for name, h := range t.hosts {
-		if h.claim != want[name] {
+	if certs.Records().Resource(s, name) != nil {
+		return routes.Claim{Host: name}
+	}
+	return routes.Claim{}
+}
+
+// reconcile starts and stops the goroutines of some hosts to match the state.
+func (t *term) reconcile(ctx context.Context, s *store.Snapshot, hosts []string) {
+	for _, name := range hosts {
+		c := t.wanted(s, name)
+		if h := t.hosts[name]; h != nil && h.claim != c {
 			h.stop()
 			delete(t.hosts, name)
 		}
+		if delete(t.ordering, name); c.Service != "" && certs.Source(t.settings, c) == certs.ACME {
+			t.ordering[name] = true
+		}
 	}
-	if !needsACME {
+	if len(t.ordering) == 0 && len(t.keys.GetNextAccountKey()) == 0 {
 		t.stopAuthority()
 	} else if t.authority == nil {
 		t.authority = newAuthority(t.Controller, t.settings, t.keys)
 		t.authority.start(ctx, t.authority.run)
 	}
-	for name, c := range want {
-		if t.hosts[name] != nil {
+	for _, name := range hosts {
+		c := t.wanted(s, name)
+		if t.hosts[name] != nil || c.Host == "" {
 			continue
 		}
 		h := newHost(t.Controller, c, t.settings, t.keys)
-		if c.Service != "" && certs.Source(t.settings, c) == certs.ACME {
+		if t.ordering[name] {
 			h.authority = t.authority
 		}
 		h.start(ctx, h.run)
@@ -196,6 +221,7 @@ func (t *term) stop() {
 		h.stop()
 	}
 	clear(t.hosts)
+	clear(t.ordering)
 	t.stopAuthority()
 }
 

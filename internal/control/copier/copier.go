@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -120,7 +121,7 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 		return nil, err
 	}
 	resp := new(skepv1.NeededImagesResponse)
-	for _, i := range copies.Look(s).Images {
+	for _, i := range copies.Look(s, new(history.Images)).Images {
 		if i.Used && slices.Contains(req.GetDigests(), i.Digest) {
 			resp.Digests = append(resp.Digests, i.Digest)
 		}

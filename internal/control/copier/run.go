@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -22,7 +23,8 @@ const (
 
 // keeper is the controller for one term of leadership. Run's goroutine owns all of it except the ended channel.
 type keeper struct {
-	c *Copier
+	c         *Copier
+	revisions history.Images
 	// since holds each image's current need and when it arose.
 	since map[string]need
 	// coming holds the transfers in progress; not holds the failed ones and when they may be retried.
@@ -73,7 +75,7 @@ func (c *Copier) Run(ctx context.Context) error {
 
 // step reconciles once and returns the time of the next step, or zero if none is due.
 func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) time.Time {
-	v := copies.Look(s)
+	v := copies.Look(s, &k.revisions)
 	was := k.since
 	k.since = map[string]need{}
 	for n := range v.Images {

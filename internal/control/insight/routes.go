@@ -13,12 +13,16 @@ import (
 )
 
 // ListRoutes lists the HTTPS routes in the caller's scope.
-func (i *Server) ListRoutes(ctx context.Context, _ *skepv1.ListRoutesRequest) (*skepv1.ListRoutesResponse, error) {
+func (i *Server) ListRoutes(ctx context.Context, req *skepv1.ListRoutesRequest) (*skepv1.ListRoutesResponse, error) {
 	s, err := i.state.Read(ctx)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	return health.Routes(health.Input{State: s, Observed: i.observations()}, i.now()), nil
+	in := health.Input{State: s, Observed: i.observations()}
+	if req.GetStack() != "" {
+		return health.RoutesOfStack(in, req.GetStack(), i.now()), nil
+	}
+	return health.Routes(in, i.now()), nil
 }
 
 // ExplainRoute explains how the HTTPS router serves a URL.
@@ -37,10 +41,7 @@ func (i *Server) ExplainRoute(ctx context.Context, req *skepv1.ExplainRouteReque
 // routeNotes lists the HTTPS routes of a service, and why others are not served.
 func routeNotes(s *store.Snapshot, service *api.Service) []string {
 	var notes []string
-	for _, site := range routes.Sites(s) {
-		if site.Service.GetId() != service.GetId() {
-			continue
-		}
+	for _, site := range routes.SitesOf(s, service) {
 		for _, f := range site.Faults {
 			notes = append(notes, f.Err.Error())
 		}

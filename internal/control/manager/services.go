@@ -1,6 +1,7 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -149,7 +150,7 @@ func (c *services) note(e model.Event) {
 			updated.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] {
 			c.enforcePolicies()
 		}
-		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && len(limits.Quotas(c.cursor.Snapshot())) > 0 {
+		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && limits.Applies(c.cursor.Snapshot(), model.NameOf(cmp.Or(e.New, e.Old))) {
 			c.fillNodes()
 			c.admitCanaries()
 		}
@@ -196,10 +197,8 @@ func (c *services) fillNodes() {
 
 // admitCanaries queues the services whose canaries may now fit into their quotas.
 func (c *services) admitCanaries() {
-	for s := range c.cursor.Snapshot().Services() {
-		if _, ok := model.CanaryOf(s.GetSpec().GetAnnotations()); ok {
-			c.dirtyServices.push(s.GetId())
-		}
+	for _, s := range c.cursor.Snapshot().ServicesWithLabel(model.CanaryLabel) {
+		c.dirtyServices.push(s.GetId())
 	}
 }
 

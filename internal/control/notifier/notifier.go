@@ -191,7 +191,7 @@ func (t *term) evaluate(ctx context.Context) error {
 		if r.GetTarget().GetUrl() != "" {
 			view, stacks := s, r.GetTarget().GetStacks()
 			if len(stacks) > 0 {
-				view = s.For(&scope.Visibility{Scope: users.NewScope(stacks, users.Stacks(s))})
+				view = s.For(&scope.Visibility{Scope: users.ScopeIn(s, stacks)})
 			}
 			key := strings.Join(stacks, ",")
 			if _, ok := problems[key]; !ok {

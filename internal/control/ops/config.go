@@ -30,7 +30,7 @@ func (o *Ops) ListConfigs(ctx context.Context, req *api.ListConfigsRequest) (*ap
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	for c := range state.Configs() {
+	for _, c := range selectable[*api.Config](state, model.Configs, req.GetFilters()) {
 		a := c.GetSpec().GetAnnotations()
 		if matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Configs = append(resp.Configs, c)

@@ -3,6 +3,10 @@ package ops
 import (
 	"slices"
 	"strings"
+
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // within reports whether wanted is empty or has value.
@@ -34,6 +38,31 @@ type named interface {
 	GetIdPrefixes() []string
 	GetNamePrefixes() []string
 	GetLabels() map[string]string
+}
+
+// selectable returns the records of a table that a filter may match, in the order of their IDs. It uses the store's
+// indexes where it can.
+func selectable[T model.Object](s *store.Snapshot, table model.Table, f named) []T {
+	var found []model.Object
+	switch stack := f.GetLabels()[stackname.Label]; {
+	case stack != "":
+		found = slices.Collect(s.OfStack(table, stack))
+	case len(f.GetNames())+len(f.GetNamePrefixes())+len(f.GetIdPrefixes()) == 0:
+		found = slices.Collect(s.All(table))
+	default:
+		for _, prefix := range slices.Concat(f.GetNames(), f.GetNamePrefixes()) {
+			found = slices.AppendSeq(found, s.WithNamePrefix(table, prefix))
+		}
+		for _, prefix := range f.GetIdPrefixes() {
+			found = slices.AppendSeq(found, s.WithIDPrefix(table, prefix))
+		}
+		found = store.SortByID(found)
+	}
+	list := make([]T, len(found))
+	for i, o := range found {
+		list[i], _ = o.(T) // as are all records of the table
+	}
+	return list
 }
 
 func matchNamed(f named, id, name string, labels map[string]string) bool {

@@ -52,7 +52,7 @@ func (o *Ops) ListNetworks(ctx context.Context, req *api.ListNetworksRequest) (*
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	for n := range state.Networks() {
+	for _, n := range selectable[*api.Network](state, model.Networks, f) {
 		a := n.GetSpec().GetAnnotations()
 		if matchNamed(f, n.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Networks = append(resp.Networks, n)

@@ -41,7 +41,7 @@ func (o *Ops) ListSecrets(ctx context.Context, req *api.ListSecretsRequest) (*ap
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	for s := range state.Secrets() {
+	for _, s := range selectable[*api.Secret](state, model.Secrets, req.GetFilters()) {
 		a := s.GetSpec().GetAnnotations()
 		if !s.GetInternal() && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Secrets = append(resp.Secrets, redacted(s))

@@ -84,7 +84,7 @@ func (o *Ops) ListServices(ctx context.Context, req *api.ListServicesRequest) (*
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	for s := range state.Services() {
+	for _, s := range selectable[*api.Service](state, model.Services, f) {
 		a := s.GetSpec().GetAnnotations()
 		if within(a.GetName(), f.GetNames()) && begins(a.GetName(), f.GetNamePrefixes()) && begins(s.GetId(), f.GetIdPrefixes()) &&
 			labelled(a.GetLabels(), f.GetLabels()) && within(runtimeOf(s.GetSpec().GetTask()), f.GetRuntimes()) {

@@ -170,7 +170,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		}
 	}
 	var due []backups.Slot
-	for service := range s.Services() {
+	for _, service := range s.ServicesWithLabel(model.BackupLabel) {
 		used = used || backups.Labeled(service)
 		due = append(due, backups.Slots(s, service)...)
 	}

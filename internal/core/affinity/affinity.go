@@ -80,12 +80,7 @@ type Rules map[string]Rule
 // Of returns the rules of all services, whatever the scope of the snapshot.
 func Of(s *store.Snapshot) Rules {
 	s = s.Whole()
-	var labeled []*api.Service
-	for service := range s.Services() {
-		if Labeled(service) {
-			labeled = append(labeled, service)
-		}
-	}
+	labeled := s.ServicesWithLabel(model.WithLabel, model.ApartLabel)
 	if len(labeled) == 0 {
 		return nil
 	}

@@ -23,7 +23,7 @@ func Check(s *store.Snapshot, service *api.Service) error {
 		return fmt.Errorf("label %s names the service itself: name another one", model.WithLabel)
 	}
 	with, apart := map[string][]string{}, map[string][]string{}
-	for other := range s.Services() {
+	for _, other := range s.ServicesWithLabel(model.WithLabel, model.ApartLabel) {
 		if key := strings.ToLower(model.NameOf(other)); Labeled(other) {
 			with[key], apart[key] = namesIn(other, model.WithLabel), namesIn(other, model.ApartLabel)
 		}

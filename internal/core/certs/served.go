@@ -10,6 +10,9 @@ import (
 // alpnPrefix begins the name of the response to a TLS-ALPN-01 challenge.
 const alpnPrefix = "acme-tls/1:"
 
+// ServedNames returns the names that the results of Served can have for a host.
+func ServedNames(host string) []string { return []string{host, alpnPrefix + host} }
+
 // Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
 // challenges. The result depends only on resources and on the claims: an expired certificate is served until it is
 // replaced.

@@ -103,7 +103,8 @@ func (t *Table) Added(old, updated model.Object) []Claim {
 func (t *Table) covers(had, c Claim) bool {
 	switch c.Kind {
 	case Port:
-		return !slices.ContainsFunc(t.Rivals(c), func(rival Claim) bool { return !had.mayOverlap(rival) })
+		sameNodes := had.nodes == nil || slices.Equal(had.nodes, c.nodes)
+		return sameNodes || !slices.ContainsFunc(t.Rivals(c), func(rival Claim) bool { return !had.mayOverlap(rival) })
 	case Addresses:
 		return c.Count <= had.Count
 	case DNSName, FixedAddress:

@@ -13,7 +13,7 @@ import (
 )
 
 // Look builds the View of the kept images from the swarm's state. The caller fills in Not and Since.
-func Look(s *store.Snapshot) View {
+func Look(s *store.Snapshot, revisions *history.Images) View {
 	kept := Kept(s)
 	if len(kept) == 0 {
 		return View{}
@@ -29,19 +29,17 @@ func Look(s *store.Snapshot) View {
 		}
 	}
 	remembered := map[string]bool{} // a rollback can return to any revision
-	for r := range history.All(s) {
-		for _, image := range model.ImagesOf(r.Spec.GetTask().GetContainer()) {
-			remembered[Digest(image)] = true
-		}
+	for _, image := range revisions.In(s) {
+		remembered[Digest(image)] = true
 	}
 	for _, image := range deployments.Images(s) {
 		remembered[Digest(image)] = true
 	}
+	maps.Copy(remembered, neededByTasks(s))
 	copies := map[string]int{}
 	var v View
 	for _, digest := range slices.Sorted(maps.Keys(kept)) {
 		i := Image{Digest: digest, Name: kept[digest].GetName(), Used: len(users[digest]) > 0 || remembered[digest]}
-		i.Used = i.Used || neededByTask(s, digest)
 		have, coming := map[string]bool{}, map[string]bool{}
 		for _, id := range kept[digest].GetNodeIds() {
 			have[id] = true
@@ -79,16 +77,18 @@ func Look(s *store.Snapshot) View {
 	return v
 }
 
-// neededByTask reports whether an existing service has a task that is meant to run with an image. Such a task can
+// neededByTasks returns the digests of the images with which tasks of existing services are meant to run. Such a task can
 // outlast the revisions of its service, as in a long run of a job.
-func neededByTask(s *store.Snapshot, digest string) bool {
+func neededByTasks(s *store.Snapshot) map[string]bool {
+	digests := map[string]bool{}
 	for t := range s.Tasks() {
-		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) && Needs(t, digest) &&
-			s.Service(t.GetServiceId()) != nil {
-			return true
+		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) && s.Service(t.GetServiceId()) != nil {
+			for _, image := range model.ImagesOf(t.GetSpec().GetContainer()) {
+				digests[Digest(image)] = true
+			}
 		}
 	}
-	return false
+	return digests
 }
 
 // Up reports whether a node is connected or is expected to reconnect shortly.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -31,7 +32,7 @@ func TestImageOfTaskIsUsed(t *testing.T) {
 			})); err != nil {
 			t.Fatal(err)
 		}
-		if images := Look(tx.Commit(1)).Images; len(images) != 1 || images[0].Used != c.used {
+		if images := Look(tx.Commit(1), new(history.Images)).Images; len(images) != 1 || images[0].Used != c.used {
 			t.Errorf("%s: got %v, want used: %t", name, images, c.used)
 		}
 	}

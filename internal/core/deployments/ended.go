@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -103,10 +102,8 @@ func Expire(tx *store.Tx, age time.Duration) error {
 }
 
 func hasServices(s *store.Snapshot, stack string) bool {
-	for service := range s.Services() {
-		if stackname.Same(stackname.FromLabel(service.GetSpec().GetAnnotations()), stack) {
-			return true
-		}
+	for range s.ServicesOfStack(stack) {
+		return true
 	}
 	return false
 }

@@ -16,7 +16,7 @@ import (
 func certificateProblems(e *evaluation) []*skepv1.Problem {
 	var missing, renewal, expiring, flawed Groups
 	for _, c := range routes.Claims(e.State) {
-		if !slices.ContainsFunc(e.services, func(v *service) bool { return v.GetName() == c.Service }) {
+		if e.State.IDByName(model.Services, c.Service) == "" {
 			continue // outside the user's scope
 		}
 		e.validUntil = model.Earlier(e.validUntil, e.now.Add(time.Minute)) // certificates expire, and notes count down

@@ -16,9 +16,19 @@ import (
 
 // Routes describes the HTTPS routes in the scope of the input at a time.
 func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
+	resp := describeSites(in, routes.Sites(in.State), now)
+	resp.Grants = routes.Grants(in.State)
+	return resp
+}
+
+// RoutesOfStack is Routes for the services of a stack, without the grants.
+func RoutesOfStack(in Input, stack string, now time.Time) *skepv1.ListRoutesResponse {
+	return describeSites(in, routes.SitesOf(in.State, slices.Collect(in.State.ServicesOfStack(stack))...), now)
+}
+
+func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRoutesResponse {
 	e, settings := &evaluation{Input: in, now: now}, routes.Settings().Get(in.State)
-	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled(), Grants: routes.Grants(in.State)}
-	sites := routes.Sites(in.State)
+	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled()}
 	claims := routes.ClaimsOf(in.State, sites)
 	for _, site := range sites {
 		for _, text := range faultTexts(settings, site) {
@@ -41,7 +51,8 @@ func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
 }
 
 func (e *evaluation) certificateOf(host string, claims []routes.Claim) *skepv1.CertificateStatus {
-	return certs.Status(e.State, claims[slices.IndexFunc(claims, func(c routes.Claim) bool { return c.Host == host })], e.now)
+	i, _ := slices.BinarySearchFunc(claims, host, func(c routes.Claim, host string) int { return cmp.Compare(c.Host, host) })
+	return certs.Status(e.State, claims[i], e.now)
 }
 
 func (e *evaluation) redirectInfo(site routes.Site, host string, claims []routes.Claim) *skepv1.RouteInfo {

@@ -94,6 +94,25 @@ func All(s *store.Snapshot) iter.Seq[Revision] {
 	}
 }
 
+// Images finds the images of all revisions, and decodes each revision only once. The zero value is ready to use. It is not
+// safe for concurrent use.
+type Images struct{ known map[*api.Resource][]string }
+
+// In returns the images of the revisions that All yields, with duplicates.
+func (m *Images) In(s *store.Snapshot) (images []string) {
+	known := make(map[*api.Resource][]string, len(m.known))
+	for r := range s.Below(model.RevisionKind) {
+		own, ok := m.known[r]
+		if !ok {
+			revision, _ := decode(r) // without a spec after an error
+			own = model.ImagesOf(revision.Spec.GetTask().GetContainer())
+		}
+		known[r], images = own, append(images, own...)
+	}
+	m.known = known
+	return images
+}
+
 // Restored yields the existing services with each of their revisions that Restores.
 func Restored(s *store.Snapshot) iter.Seq2[*api.Service, Revision] {
 	return func(yield func(*api.Service, Revision) bool) {

@@ -84,7 +84,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 // CurrentOfStack returns the index of the revision that matches a stack's current services, or -1.
 func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
-	for service := range s.Services() {
+	for service := range s.ServicesOfStack(stack) {
 		if stackOf(service.GetSpec()) == stack && model.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
 			now[service.GetSpec().GetAnnotations().GetName()] = model.Normal(bare(service.GetSpec()))
 		}

@@ -15,15 +15,16 @@ func Check(s *store.Snapshot, events []model.Event) error {
 	events = slices.DeleteFunc(slices.Clone(events), func(e model.Event) bool {
 		return !slices.Contains(counted(), e.Table)
 	})
-	if !slices.ContainsFunc(events, func(e model.Event) bool { return e.New != nil }) {
-		return nil
-	}
-	for _, q := range Quotas(s) {
-		if q.Warn {
-			continue
-		}
-		if err := check(s, events, q); err != nil {
-			return err
+	checked := map[string]bool{}
+	for _, e := range events {
+		for _, q := range Of(s, model.NameOf(e.New)) {
+			if checked[q.String()] {
+				continue
+			}
+			checked[q.String()] = true
+			if err := check(s, events, q); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -27,10 +27,8 @@ func HeadroomOf(s *store.Snapshot, service *api.Service, gone iter.Seq[string], 
 
 func headroomIn(s *store.Snapshot, q Quota, service *api.Service, gone iter.Seq[string], planned map[string]*api.Task) *orch.Headroom {
 	r := running{s: s, planned: planned}
-	for other := range s.Services() {
-		if q.holds(model.NameOf(other)) {
-			r.add(other.GetId(), useOf(s, other.GetSpec()), other.GetId() != service.GetId())
-		}
+	for _, other := range q.services(s) {
+		r.add(other.GetId(), useOf(s, other.GetSpec()), other.GetId() != service.GetId())
 	}
 	for id := range gone {
 		for t := range s.TasksByService(id) {

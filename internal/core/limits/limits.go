@@ -25,8 +25,26 @@ type Quota struct {
 	// Warn is set if exceeding the quota only causes a warning.
 	Warn bool
 
-	// holds reports whether the object with a name counts toward the quota.
-	holds func(name string) bool
+	// holds reports whether the object with a name counts toward the quota. All such names fit one of stacks.
+	holds  func(name string) bool
+	stacks []string
+}
+
+// objects returns the records of a table that count toward the quota, whatever the snapshot's scope.
+func (q Quota) objects(s *store.Snapshot, table model.Table) []model.Object {
+	var list []model.Object
+	for _, stack := range q.stacks {
+		list = slices.AppendSeq(list, s.Whole().WithNamePrefix(table, stack+"_"))
+	}
+	return slices.DeleteFunc(store.SortByID(list), func(o model.Object) bool { return !q.holds(model.NameOf(o)) })
+}
+
+// services is objects for services.
+func (q Quota) services(s *store.Snapshot) (list []*api.Service) {
+	for _, o := range q.objects(s, model.Services) {
+		list = append(list, s.Whole().Service(o.GetId()))
+	}
+	return list
 }
 
 // String returns "stack NAME" or "team NAME".
@@ -48,48 +66,69 @@ func (q Quota) Command() string {
 
 // Budget returns the quota of a team, which limits nothing if the team has no budget.
 func Budget(owners teams.Owners, t *skepv1.Team) Quota {
-	return Quota{Team: t.GetName(), Most: t.GetBudget(), Warn: t.GetWarn(), holds: func(name string) bool {
+	return Quota{Team: t.GetName(), Most: t.GetBudget(), Warn: t.GetWarn(), stacks: t.GetStacks(), holds: func(name string) bool {
 		return owners.Restricts(t.GetName(), "", name)
 	}}
 }
 
+// stackQuota returns the quota for the limits of a stack.
+func stackQuota(s *store.Snapshot, l *skepv1.StackLimit) Quota {
+	key := stackname.Key(l.GetStack())
+	return Quota{Stack: l.GetStack(), Most: l.GetMost(), Warn: l.GetWarn(), stacks: []string{key}, holds: func(name string) bool {
+		return limitedStack(s, name) == key
+	}}
+}
+
+// limitedStack returns the key of the stack whose limits apply to the object with a name, or "". That is the longest one
+// that fits the name, unless a longer one has an owner.
+func limitedStack(s *store.Snapshot, name string) string {
+	owner := teams.Of(s).Stack(name)
+	for _, stack := range slices.Backward(stackname.Candidates(name)) {
+		if len(stack) >= len(owner) && records().Resource(s.Whole(), stack) != nil {
+			return stack
+		}
+	}
+	return ""
+}
+
 // Quotas returns the limits of all stacks, then the budgets of all teams.
 func Quotas(s *store.Snapshot) []Quota {
-	all := All(s)
-	if len(all) == 0 && len(s.Policy().GetTeams()) == 0 {
-		return nil
-	}
-	owners := teams.Of(s)
-	known := owners.Stacks()
-	for _, l := range all {
-		known = append(known, stackname.Key(l.GetStack()))
-	}
 	var list []Quota
-	for _, l := range all {
-		list = append(list, Quota{Stack: l.GetStack(), Most: l.GetMost(), Warn: l.GetWarn(), holds: func(name string) bool {
-			return stackname.Owner(name, known) == stackname.Key(l.GetStack())
-		}})
+	for _, l := range All(s) {
+		list = append(list, stackQuota(s, l))
 	}
-	for _, t := range owners.Policy().GetTeams() {
+	for _, t := range s.Policy().GetTeams() {
 		if t.GetBudget() != nil {
-			list = append(list, Budget(owners, t))
+			list = append(list, Budget(teams.Of(s), t))
 		}
 	}
 	return list
 }
 
+// quotasOf returns the quotas that the object with a name counts toward: its stack's, then its team's.
+func quotasOf(s *store.Snapshot, name string) (list []Quota) {
+	if l := Find(s, limitedStack(s, name)); l != nil {
+		list = append(list, stackQuota(s, l))
+	}
+	if t := teams.Of(s).Team(name); t.GetBudget() != nil {
+		list = append(list, Budget(teams.Of(s), t))
+	}
+	return list
+}
+
+// Applies reports whether the object with a name counts toward any quota.
+func Applies(s *store.Snapshot, name string) bool { return len(quotasOf(s, name)) > 0 }
+
 // Of returns the enforced quotas that the object with a name counts toward.
 func Of(s *store.Snapshot, name string) []Quota {
-	return slices.DeleteFunc(Quotas(s), func(q Quota) bool { return q.Warn || !q.holds(name) })
+	return slices.DeleteFunc(quotasOf(s, name), func(q Quota) bool { return q.Warn })
 }
 
 // Used returns the usage of a quota's objects, and a description of each violation.
 func Used(s *store.Snapshot, q Quota) (*skepv1.Amounts, []string) {
 	var problems []string
-	for service := range s.Whole().Services() {
-		if q.holds(model.NameOf(service)) {
-			problems = append(problems, unbounded(q, service.GetSpec())...)
-		}
+	for _, service := range q.services(s) {
+		problems = append(problems, unbounded(q, service.GetSpec())...)
 	}
 	slices.Sort(problems)
 	total := tallyOf(s, q).sum
@@ -118,8 +157,8 @@ func excess(q Quota, total use) []string {
 func Warnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	name := spec.GetAnnotations().GetName()
 	var list []string
-	for _, q := range Quotas(s) {
-		if !q.Warn || !q.holds(name) {
+	for _, q := range quotasOf(s, name) {
+		if !q.Warn {
 			continue
 		}
 		t := tallyOf(s, q)
@@ -139,8 +178,8 @@ func MaxTasks(s *store.Snapshot, service *api.Service) *uint64 {
 	var room *uint64
 	for _, q := range Of(s, model.NameOf(service)) {
 		var others use
-		for other := range s.Whole().Services() {
-			if other.GetId() != service.GetId() && q.holds(model.NameOf(other)) {
+		for _, other := range q.services(s) {
+			if other.GetId() != service.GetId() {
 				others.add(useOf(s, other.GetSpec()), 1)
 			}
 		}

@@ -169,7 +169,7 @@ func TestSumsAndShrinks(t *testing.T) {
 			t.Errorf("%s: %v", step.name, err)
 		}
 	}
-	if _, problems := Used(s, Quota{Stack: "shop", Most: amounts(1e9, -1, 50, -1), holds: func(name string) bool { return stackname.Contains("shop", name) }}); len(problems) != 3 {
+	if _, problems := Used(s, Quota{Stack: "shop", Most: amounts(1e9, -1, 50, -1), stacks: []string{"shop"}, holds: func(name string) bool { return stackname.Contains("shop", name) }}); len(problems) != 3 {
 		t.Errorf("a dry run reports %q", problems)
 	}
 }

@@ -132,7 +132,7 @@ func counted() []model.Table {
 func tallyOf(s *store.Snapshot, q Quota) *tally {
 	t := &tally{s: s.Whole(), quota: q, mounts: map[string]int64{}}
 	for _, table := range counted() {
-		for o := range t.s.All(table) {
+		for _, o := range q.objects(s, table) {
 			t.add(o, 1)
 		}
 	}

@@ -42,25 +42,28 @@ func Ingress(n *api.Network) bool {
 }
 
 // NameOf returns an object's user-assigned name, which must be unique in its table, or "" for nodes and tasks.
-func NameOf(o Object) string {
+func NameOf(o Object) string { return AnnotationsOf(o).GetName() }
+
+// AnnotationsOf returns the name and the labels of an object, or nil for nodes and tasks.
+func AnnotationsOf(o Object) *api.Annotations {
 	switch o := o.(type) {
 	case *api.Service:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Network:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Cluster:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Secret:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Config:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Volume:
-		return o.GetSpec().GetAnnotations().GetName()
+		return o.GetSpec().GetAnnotations()
 	case *api.Resource:
-		return o.GetAnnotations().GetName()
+		return o.GetAnnotations()
 	case *api.Extension:
-		return o.GetAnnotations().GetName()
+		return o.GetAnnotations()
 	default:
-		return ""
+		return nil
 	}
 }

@@ -150,19 +150,14 @@ func AllOptionLabels() []string {
 	return out
 }
 
+// knownOptions has the names of the options as its keys. Its functions are never called.
+var knownOptions = optionReaders(new(Options)) //nolint:gochecknoglobals // constant, and too slow to build for each service
+
 // OptionLabels returns the keys of a service's labels that are options, sorted, or nil if there are none.
 func OptionLabels(labels map[string]string) []string {
-	var known map[string]func(string) error
 	var out []string
 	for label := range labels {
-		flag, isOption := strings.CutPrefix(label, optionPrefix)
-		if !isOption {
-			continue
-		}
-		if known == nil {
-			known = optionReaders(new(Options))
-		}
-		if known[flag] != nil {
+		if flag, isOption := strings.CutPrefix(label, optionPrefix); isOption && knownOptions[flag] != nil {
 			out = append(out, label)
 		}
 	}

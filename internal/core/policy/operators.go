@@ -11,9 +11,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
+var classesOfFields = fieldClasses() //nolint:gochecknoglobals // constant, and too slow to parse for each service
+
 // UnclassifiedFields returns the fields that are set in a spec and have no class. They require an admin.
 func UnclassifiedFields(spec proto.Message) []string {
-	return fieldClasses().unclassified(spec.ProtoReflect())
+	return classesOfFields.unclassified(spec.ProtoReflect())
 }
 
 func (c classes) unclassified(m protoreflect.Message) []string {

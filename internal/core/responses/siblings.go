@@ -21,9 +21,8 @@ func SiblingRestarts(s *store.Snapshot, service *api.Service, of func(serviceID 
 	if stack == "" {
 		return false
 	}
-	for other := range s.Services() {
+	for other := range s.ServicesOfStack(stack) {
 		if other.GetId() != service.GetId() && rollout.ShowsUpdate(other) &&
-			stackname.Same(stack, stackname.FromLabel(other.GetSpec().GetAnnotations())) &&
 			now.Sub(other.GetUpdateStatus().GetStartedAt().AsTime()) < maxRestart &&
 			len(Failing(of(other.GetId()), func(uint64) bool { return true })) == 0 {
 			return true

@@ -1,14 +1,17 @@
 // Package routemap builds the configuration of the HTTPS routers from the swarm's state, and the incremental update for
 // each node.
 //
-// A Map follows the store's events. It has a single owner, and a new leader rebuilds it. While HTTPS is disabled, an
-// event costs it one comparison. Packages core/routes and core/certs decide what is served, and control/dispatcher
+// A Map follows the store's events. It has a single owner, and a new leader rebuilds it. An event costs it only the
+// sites that it concerns. Packages core/routes and core/certs decide what is served, and control/dispatcher
 // delivers the updates.
 package routemap
 
 import (
+	"cmp"
+	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -20,17 +23,16 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 // Map holds the configuration of all routers. Its records are replaced when they change, never modified. It is not safe
 // for concurrent use.
 type Map struct {
-	enabled      bool
-	sites        map[string]routes.Site                  // by service ID
-	services     map[string]*skepv1.RoutedService        // by service ID
+	table        routes.Table
+	services     records[*skepv1.RoutedService]          // by service ID
+	certificates records[*skepv1.RouterCertificate]      // by name
+	challenged   map[string]bool                         // the hosts with a pending HTTP-01 challenge
 	backends     map[string][]routes.Backend             // by service ID
-	certificates map[string]*skepv1.RouterCertificate    // by name
 	routers      map[string]*skepv1.RouterSettings       // by node ID, for the nodes that run a router
 	routed       map[string]map[string]*skepv1.TaskPorts // by node ID and task ID
 }
@@ -45,101 +47,110 @@ type Changes struct {
 
 // New builds a Map from the stored state.
 func New(s *store.Snapshot) (*Map, Changes) {
-	m := &Map{
-		services: map[string]*skepv1.RoutedService{}, backends: map[string][]routes.Backend{},
-		routed: map[string]map[string]*skepv1.TaskPorts{},
-	}
-	return m, m.rebuild(s)
+	m := &Map{challenged: map[string]bool{}, backends: map[string][]routes.Backend{}, routed: map[string]map[string]*skepv1.TaskPorts{}}
+	return m, m.update(s, m.table.Reset(s), true)
 }
 
 // Apply applies the events that led to a snapshot.
 func (m *Map) Apply(s *store.Snapshot, events []model.Event) Changes {
-	if slices.ContainsFunc(events, m.reshapes) {
-		return m.rebuild(s)
-	}
-	var c Changes
-	for _, e := range events {
-		for _, o := range []model.Object{e.Old, e.New} {
-			t, _ := o.(*api.Task)
-			_, done := c.Ports[t.GetServiceId()]
-			if _, routed := m.sites[t.GetServiceId()]; routed && !done {
-				m.putService(s, t.GetServiceId(), &c)
-			}
+	affected, routers := m.table.Apply(s, events), false
+	withTasks := func(t *api.Task) {
+		if m.table.Site(t.GetServiceId()).Service != nil {
+			affected.Services = append(affected.Services, t.GetServiceId())
 		}
+	}
+	for _, e := range events {
+		switch o := cmp.Or(e.New, e.Old).(type) {
+		case *api.Task:
+			withTasks(o)
+		case *api.Node:
+			old, _ := e.Old.(*api.Node)
+			if e.Kind != model.Update || !proto.Equal(forRouting(old), forRouting(o)) {
+				routers = true
+				for t := range s.TasksByNode(o.GetId()) {
+					withTasks(t)
+				}
+			} else if !slices.EqualFunc(old.GetAttachments(), o.GetAttachments(), equal) {
+				routers = true
+			}
+		case *api.Resource:
+			if o.GetKind() == model.HTTPSCertificateKind {
+				affected.Hosts = append(affected.Hosts, certs.HostOf(o))
+			}
+			routers = routers || routes.ChangesSettings(e) || o.GetKind() == model.HTTPSAccountKind
+		}
+	}
+	return m.update(s, affected, routers)
+}
+
+// update rebuilds the records of some services and hosts. routers is set if the settings of a router may have changed.
+func (m *Map) update(s *store.Snapshot, affected routes.Affected, routers bool) Changes {
+	if len(affected.Services)+len(affected.Hosts) == 0 && !routers {
+		return Changes{}
+	}
+	c, had := Changes{Nodes: map[string]bool{}, Ports: map[string][]uint32{}}, len(m.services.byKey) > 0
+	for _, id := range affected.Services {
+		if _, done := c.Ports[id]; !done {
+			m.putService(s, id, &c)
+		}
+	}
+	m.toRouters(&c) // also to those that are about to stop
+	if challenges := m.putCertificates(s, affected.Hosts); routers || challenges || had != (len(m.services.byKey) > 0) {
+		m.putRouters(s)
+		m.toRouters(&c)
 	}
 	return c
 }
 
-// reshapes reports whether an event may change more than the tasks of a site.
-func (m *Map) reshapes(e model.Event) bool {
-	if r, ok := e.New.(*api.Resource); !m.enabled {
-		return ok && r.GetKind() == model.HTTPSKind
-	}
-	switch e.Table { //nolint:exhaustive // the others do not concern routers
-	case model.Services:
-		old, _ := e.Old.(*api.Service)
-		updated, _ := e.New.(*api.Service)
-		return routes.Labeled(old) || routes.Labeled(updated)
-	case model.Nodes:
-		old, _ := e.Old.(*api.Node)
-		updated, _ := e.New.(*api.Node)
-		return old == nil || updated == nil || !proto.Equal(forRouting(old), forRouting(updated))
-	case model.Resources:
-		return !timeline.Concerns(e) // which a busy swarm writes every second
-	case model.Networks, model.Secrets:
-		return true
-	}
-	return false
-}
-
-// forRouting returns the parts of a node that routing depends on. Of its states, only DOWN matters: all nodes pass
-// through others when the leader changes.
+// forRouting returns the parts of a node that routing depends on, but for its attachments. Of its states, only DOWN
+// matters: all nodes pass through others when the leader changes.
 func forRouting(n *api.Node) *api.Node {
 	status := &api.NodeStatus{Addr: n.GetStatus().GetAddr()}
 	if n.GetStatus().GetState() == api.NodeStatus_DOWN {
 		status.State = api.NodeStatus_DOWN
 	}
-	return &api.Node{Spec: n.GetSpec(), Description: n.GetDescription(), Role: n.GetRole(), Attachments: n.GetAttachments(), Status: status}
+	return &api.Node{Spec: n.GetSpec(), Description: n.GetDescription(), Role: n.GetRole(), Status: status}
 }
 
-func (m *Map) rebuild(s *store.Snapshot) Changes {
-	c := Changes{Nodes: map[string]bool{}}
-	settings := routes.Settings().Get(s)
-	var sites []routes.Site
-	if m.enabled = settings.GetEnabled(); m.enabled {
-		sites = routes.Sites(s)
-	}
-	m.sites = map[string]routes.Site{}
-	for _, site := range sites {
-		m.sites[site.Service.GetId()] = site
-	}
-	for id := range m.backends {
-		if _, kept := m.sites[id]; !kept {
-			m.putService(s, id, &c)
+// claimsOf returns the claims of those hosts that are served.
+func (m *Map) claimsOf(hosts iter.Seq[string]) (claims []routes.Claim) {
+	for host := range hosts {
+		if c, served := m.table.Claim(host); served {
+			claims = append(claims, c)
 		}
 	}
-	for id := range m.sites {
-		m.putService(s, id, &c)
-	}
-	claims := routes.ClaimsOf(s, sites)
-	certificates := map[string]*skepv1.RouterCertificate{}
+	return claims
+}
+
+// putCertificates rebuilds the certificates of some hosts. It reports whether their challenges may have changed.
+func (m *Map) putCertificates(s *store.Snapshot, hosts []string) (challenges bool) {
+	claims, served := m.claimsOf(slices.Values(hosts)), map[string]*skepv1.RouterCertificate{}
 	for _, one := range certs.Served(s, claims) {
-		certificates[one.GetName()] = unchanged(m.certificates[one.GetName()], one)
+		served[one.GetName()] = one
 	}
-	m.certificates = certificates
-	m.toRouters(&c) // also to those that are about to stop
-	m.putRouters(s, settings, claims)
-	m.toRouters(&c)
-	return c
+	for _, host := range hosts {
+		for _, name := range certs.ServedNames(host) {
+			m.certificates.put(name, served[name])
+		}
+		challenges = challenges || m.challenged[host]
+		delete(m.challenged, host)
+	}
+	responses, _ := certs.HTTPResponses(s, claims)
+	for key := range responses {
+		host, _, _ := strings.Cut(key, "/")
+		m.challenged[host] = true
+	}
+	return challenges || len(responses) > 0
 }
 
 // putRouters decides which nodes run a router. One keeps running without routes while it has an address, which lasts
 // until the tasks of a removed service have finished their requests.
-func (m *Map) putRouters(s *store.Snapshot, settings *skepv1.HTTPSSettings, claims []routes.Claim) {
-	challenges, thumbprint := certs.HTTPResponses(s, claims)
+func (m *Map) putRouters(s *store.Snapshot) {
+	settings := routes.Settings().Get(s)
+	challenges, thumbprint := certs.HTTPResponses(s, m.claimsOf(maps.Keys(m.challenged)))
 	routers, routing := map[string]*skepv1.RouterSettings{}, routes.Routing(settings)
 	for n := range s.Nodes() {
-		if links := routes.Links(n); routing(n) && len(m.services)+len(links) > 0 {
+		if links := routes.Links(n); routing(n) && len(m.services.byKey)+len(links) > 0 {
 			routers[n.GetId()] = unchanged(m.routers[n.GetId()], &skepv1.RouterSettings{
 				HttpPort: settings.GetHttpPort(), HttpsPort: settings.GetHttpsPort(), TrustedProxies: settings.GetTrustedProxies(),
 				ProxyProtocol: settings.GetProxyProtocol(), AcmeThumbprint: thumbprint, Links: links,
@@ -158,12 +169,6 @@ func (m *Map) toRouters(c *Changes) {
 
 // putService rebuilds the records of one service, or removes them if it is no site.
 func (m *Map) putService(s *store.Snapshot, id string, c *Changes) {
-	if c.Ports == nil {
-		c.Ports = map[string][]uint32{}
-	}
-	if c.Nodes == nil {
-		c.Nodes = map[string]bool{}
-	}
 	for _, b := range m.backends[id] {
 		node := b.Task.GetNodeId()
 		if delete(m.routed[node], b.Task.GetId()); len(m.routed[node]) == 0 {
@@ -171,15 +176,14 @@ func (m *Map) putService(s *store.Snapshot, id string, c *Changes) {
 		}
 		c.Nodes[node] = true
 	}
-	m.toRouters(c)
-	site := m.sites[id]
+	site := m.table.Site(id)
 	if c.Ports[id] = nil; len(site.Routes) == 0 {
-		delete(m.services, id)
+		m.services.put(id, nil)
 		delete(m.backends, id)
 		return
 	}
 	site, m.backends[id] = routes.Backends(s, site)
-	m.services[id] = unchanged(m.services[id], record(site, m.backends[id]))
+	m.services.put(id, record(site, m.backends[id]))
 	for _, r := range site.Routes {
 		if r.GetPort() != 0 {
 			c.Ports[id] = append(c.Ports[id], r.GetPort())
@@ -244,13 +248,7 @@ func weights(service *api.Service, backends []routes.Backend) map[bool]uint32 {
 	return map[bool]uint32{true: uint32(canary.Share) * ready[false], false: uint32(100-canary.Share) * ready[true]}
 }
 
-// unchanged returns old if next equals it, so that updates can compare records by identity.
-func unchanged[T proto.Message](old, next T) T {
-	if proto.Equal(old, next) {
-		return old
-	}
-	return next
-}
+func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }
 
 // Routes reports whether a node runs a router.
 func (m *Map) Routes(nodeID string) bool { return m.routers[nodeID] != nil }
@@ -259,50 +257,30 @@ func (m *Map) Routes(nodeID string) bool { return m.routers[nodeID] != nil }
 type Sent struct {
 	started      bool
 	settings     *skepv1.RouterSettings
-	services     map[string]*skepv1.RoutedService
-	certificates map[string]*skepv1.RouterCertificate
+	services     sentRecords[*skepv1.RoutedService]
+	certificates sentRecords[*skepv1.RouterCertificate]
 	routed       map[string]*skepv1.TaskPorts
 }
 
 // Append adds to u what a node has not been sent yet, and records it in sent.
 func (m *Map) Append(u *skepv1.NetworkUpdate, nodeID string, sent *Sent) {
-	if routed := m.routed[nodeID]; !maps.EqualFunc(routed, sent.routed, func(a, b *skepv1.TaskPorts) bool { return proto.Equal(a, b) }) {
+	if routed := m.routed[nodeID]; !maps.EqualFunc(routed, sent.routed, equal) {
 		sent.routed = maps.Clone(routed)
 		u.Routed = &skepv1.RoutedPorts{Tasks: sent.routed}
 	}
 	settings := m.routers[nodeID]
 	r := &skepv1.RouterUpdate{Complete: !sent.started || (settings == nil) != (sent.settings == nil)}
 	if r.GetComplete() {
-		sent.started, sent.settings, sent.services, sent.certificates = true, nil, nil, nil
+		*sent = Sent{started: true, routed: sent.routed}
 	}
 	if settings != nil {
 		if settings != sent.settings {
 			r.Settings, sent.settings = settings, settings
 		}
-		r.Services, r.RemovedServices = difference(m.services, &sent.services)
-		r.Certificates, r.RemovedCertificates = difference(m.certificates, &sent.certificates)
+		r.Services, r.RemovedServices = m.services.since(&sent.services)
+		r.Certificates, r.RemovedCertificates = m.certificates.since(&sent.certificates)
 	}
 	if proto.Size(r) > 0 {
 		u.Router = r
 	}
-}
-
-// difference returns the records that differ from those that were sent and the keys that are gone, both sorted by key,
-// and then records the current ones as sent.
-func difference[T comparable](current map[string]T, sent *map[string]T) (changed []T, removed []string) {
-	if maps.Equal(current, *sent) {
-		return nil, nil
-	}
-	for _, key := range slices.Sorted(maps.Keys(current)) {
-		if current[key] != (*sent)[key] {
-			changed = append(changed, current[key])
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(*sent)) {
-		if _, kept := current[key]; !kept {
-			removed = append(removed, key)
-		}
-	}
-	*sent = maps.Clone(current)
-	return changed, removed
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routemap"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -64,7 +66,7 @@ func task(id, serviceID, nodeID string, state api.TaskState) *api.Task {
 func start(t testing.TB) *store.Snapshot {
 	t.Helper()
 	s, _ := write(t, store.Empty(), func(tx *store.Tx) error {
-		return errors.Join(tx.RaiseLevel(crand.Reader, model.LevelHTTPS, ""), tx.Create(model.Clone(network)))
+		return errors.Join(tx.RaiseLevel(crand.Reader, model.LevelNewest, ""), tx.Create(model.Clone(network)))
 	})
 	return s
 }
@@ -72,7 +74,20 @@ func start(t testing.TB) *store.Snapshot {
 // randomChange changes one of a few settings, nodes, services and tasks.
 func randomChange(r *rand.Rand, tx *store.Tx) error {
 	node, name := fmt.Sprint("n", r.IntN(3)), fmt.Sprint("s", r.IntN(3))
-	switch r.IntN(8) {
+	host := []string{"a.test", "b.test"}[r.IntN(2)]
+	switch r.IntN(12) {
+	case 8:
+		return certs.Records().Put(tx, crand.Reader, host, &skepv1.HostCertificate{
+			Current: &skepv1.HostCertificate_Issued{Chain: []byte("12")[:r.IntN(3)]},
+			Order:   &skepv1.HostCertificate_Order{Token: "12"[:r.IntN(3)], AlpnChain: []byte("1")[:r.IntN(2)]},
+		})
+	case 9:
+		return errors.Join(certs.Account().Put(tx, crand.Reader, &skepv1.ACMEAccount{Thumbprint: name}), certs.Remove(tx, host))
+	case 10:
+		users := name + ":$2y$05$" + strings.Repeat("a", 53)
+		return put(tx, &api.Secret{Id: "users", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "users"}, Data: []byte(users)}})
+	case 11:
+		return tx.SetPolicy(crand.Reader, &skepv1.SwarmPolicy{Hosts: []*skepv1.HostGrant{{Host: host, Stack: "other"}}[:r.IntN(4)/3]})
 	case 0:
 		return routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: r.IntN(4) > 0, HttpsPort: 443 + r.Uint32N(2)})
 	case 1:
@@ -86,7 +101,12 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 		}
 		return tx.Create(n)
 	case 2, 3:
-		return put(tx, service(name, []string{"", "a.test", "a.test=81", "b.test/x=82", "not a route"}[r.IntN(5)]))
+		v := service(name, []string{"", "a.test", "A.test=81", "b.test/x=82", "b.test", "b.test/x a.test/x", "not a route"}[r.IntN(7)])
+		if labels := v.GetSpec().GetAnnotations().GetLabels(); labels != nil && r.IntN(2) == 0 {
+			option := [][2]string{{routes.RedirectLabel, host}, {routes.UsersLabel, "users"}}[r.IntN(2)]
+			labels[option[0]] = option[1]
+		}
+		return put(tx, v)
 	case 4:
 		if tx.Snapshot().Service(name) == nil {
 			return nil
@@ -102,10 +122,11 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 
 // received is what a node knows from its updates.
 type received struct {
-	sent     routemap.Sent
-	settings *skepv1.RouterSettings
-	services map[string]*skepv1.RoutedService
-	routed   map[string]*skepv1.TaskPorts
+	sent         routemap.Sent
+	settings     *skepv1.RouterSettings
+	services     map[string]*skepv1.RoutedService
+	routed       map[string]*skepv1.TaskPorts
+	certificates map[string]*skepv1.RouterCertificate
 }
 
 func (r *received) update(m *routemap.Map, nodeID string) {
@@ -115,7 +136,7 @@ func (r *received) update(m *routemap.Map, nodeID string) {
 		r.routed = u.GetRouted().GetTasks()
 	}
 	if u.GetRouter().GetComplete() {
-		r.settings, r.services = nil, map[string]*skepv1.RoutedService{}
+		r.settings, r.services, r.certificates = nil, map[string]*skepv1.RoutedService{}, map[string]*skepv1.RouterCertificate{}
 	}
 	r.settings = cmp.Or(u.GetRouter().GetSettings(), r.settings)
 	for _, s := range u.GetRouter().GetServices() {
@@ -124,6 +145,17 @@ func (r *received) update(m *routemap.Map, nodeID string) {
 	for _, id := range u.GetRouter().GetRemovedServices() {
 		delete(r.services, id)
 	}
+	for _, c := range u.GetRouter().GetCertificates() {
+		r.certificates[c.GetName()] = c
+	}
+	for _, name := range u.GetRouter().GetRemovedCertificates() {
+		delete(r.certificates, name)
+	}
+}
+
+func (r *received) equal(o *received) bool {
+	return equal(r.settings, o.settings) && maps.EqualFunc(r.services, o.services, equal) && maps.EqualFunc(r.routed, o.routed, equal) &&
+		maps.EqualFunc(r.certificates, o.certificates, equal)
 }
 
 func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }
@@ -137,19 +169,33 @@ func TestIncrementsAddUp(t *testing.T) {
 	for id, n := range nodes {
 		n.update(m, id)
 	}
-	for step := range 3000 {
+	slow := new(received) // falls behind by more than the journal
+	for step := range 8000 {
 		var events []model.Event
 		s, events = write(t, s, func(tx *store.Tx) error { return randomChange(r, tx) })
 		changes := m.Apply(s, events)
 		maps.Copy(ports, changes.Ports)
 		fresh, all := routemap.New(s)
+		for v := range s.Services() {
+			want := slices.DeleteFunc(routes.Sites(s), func(site routes.Site) bool { return site.Service != v })
+			if got := routes.SitesOf(s, v); fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Fatalf("step %d: alone, the site is\n%v\nwant\n%v", step, got, want)
+			}
+		}
+		if step%2500 == 0 {
+			want := new(received)
+			want.update(fresh, "n0")
+			if slow.update(m, "n0"); !slow.equal(want) {
+				t.Fatalf("step %d, after a long time:\n%v\nwant\n%v", step, slow, want)
+			}
+		}
 		for id, got := range nodes {
 			if changes.Nodes[id] {
 				got.update(m, id)
 			}
 			want := new(received)
 			want.update(fresh, id)
-			if !equal(got.settings, want.settings) || !maps.EqualFunc(got.services, want.services, equal) || !maps.EqualFunc(got.routed, want.routed, equal) {
+			if !got.equal(want) {
 				t.Fatalf("step %d, node %s:\n%v\nwant\n%v", step, id, got, want)
 			}
 			served += len(got.services)
@@ -200,22 +246,35 @@ func TestUnrelatedChanges(t *testing.T) {
 	}
 }
 
-// BenchmarkRebuild measures the change of one among 1,000 routed services with three tasks each.
-func BenchmarkRebuild(b *testing.B) {
-	s, _ := write(b, start(b), func(tx *store.Tx) error {
-		errs := []error{routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true})}
-		for i := range 1000 {
-			id := fmt.Sprint("s", i)
-			errs = append(errs, tx.Create(service(id, id+".example.com")))
-			for slot := range 3 {
-				errs = append(errs, tx.Create(task(fmt.Sprint(id, ".", slot), id, "n0", api.TaskState_RUNNING)))
+// A release must cost the leader, and its update of a router, the same among few and many routed services.
+func TestCostOfAChangeIsFlat(t *testing.T) {
+	cost := func(services int) float64 {
+		s, _ := write(t, start(t), func(tx *store.Tx) error {
+			engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+			errs := []error{
+				routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}),
+				tx.Create(&api.Node{Id: "router", Description: &api.NodeDescription{Engine: engine}}),
 			}
-		}
-		return errors.Join(errs...)
-	})
-	m, _ := routemap.New(s)
-	s, events := write(b, s, func(tx *store.Tx) error { return put(tx, service("s1", "other.example.com")) })
-	for b.Loop() {
-		m.Apply(s, events)
+			for i := range services {
+				id := fmt.Sprint("s", i)
+				errs = append(errs, tx.Create(service(id, id+".test=80")), tx.Create(task(id, id, "worker", api.TaskState_RUNNING)))
+			}
+			return errors.Join(errs...)
+		})
+		m, _ := routemap.New(s)
+		router := new(received)
+		router.update(m, "router")
+		return testing.AllocsPerRun(10, func() {
+			var events []model.Event
+			host := fmt.Sprint("v", s.Index(), ".test")
+			s, events = write(t, s, func(tx *store.Tx) error { return put(tx, service("s1", host)) })
+			m.Apply(s, events)
+			if router.update(m, "router"); router.services["s1"].GetRoutes()[0].GetHost() != host {
+				t.Fatalf("the router has %v", router.services["s1"])
+			}
+		})
+	}
+	if few, many := cost(20), cost(2000); many > 1.5*few {
+		t.Errorf("a change costs %.0f allocations among 20 services, and %.0f among 2,000", few, many)
 	}
 }

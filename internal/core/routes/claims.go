@@ -13,7 +13,7 @@ import (
 
 // Claim is a host name that the routers serve, and that therefore needs a certificate.
 type Claim struct {
-	// Host is as ParseHost returns it.
+	// Host is as hostname.Parse returns it.
 	Host string
 	// Service is the name of a service that uses the host: the one with its own certificate, or else that of the root path.
 	Service string
@@ -34,6 +34,16 @@ func Claims(s *store.Snapshot) []Claim {
 		return nil
 	}
 	return ClaimsOf(s, Sites(s))
+}
+
+// ClaimOf returns the result of Claims for one host, or the zero value.
+func ClaimOf(s *store.Snapshot, host string) Claim {
+	for _, c := range ClaimsOf(s, SitesOf(s, slices.Collect(s.ServicesAtHost(host))...)) {
+		if c.Host == host && Settings().Get(s).GetEnabled() {
+			return c
+		}
+	}
+	return Claim{}
 }
 
 // ClaimsOf is Claims for a caller that has the sites. If services share a host, one's own certificate serves all.

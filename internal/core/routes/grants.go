@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -17,19 +18,19 @@ import (
 // otherwise. All teams share the authority's limit for a domain.
 const DefaultWeeklyLimit = 10
 
-// ParseGrant is ParseHost for a grant, which may also be a wildcard for a top-level domain, such as *.internal.
+// ParseGrant is hostname.Parse for a grant, which may also be a wildcard for a top-level domain, such as *.internal.
 func ParseGrant(text string) (string, error) {
 	domain, wild := strings.CutPrefix(text, wildcard)
-	if host, err := ParseHost("any." + domain); wild && err == nil {
+	if host, err := hostname.Parse("any." + domain); wild && err == nil {
 		return WildcardFor(host), nil
 	}
-	return ParseHost(text)
+	return hostname.Parse(text)
 }
 
 // Grants returns the grants for the teams and stacks in the snapshot's scope.
 func Grants(s *store.Snapshot) []*skepv1.HostGrant {
 	owners := teams.Of(s)
-	return slices.DeleteFunc(owners.Policy().GetHosts(), func(g *skepv1.HostGrant) bool {
+	return slices.DeleteFunc(slices.Clone(owners.Policy().GetHosts()), func(g *skepv1.HostGrant) bool {
 		return !slices.ContainsFunc(append(owners.Named(g.GetTeam()).GetStacks(), g.GetStack()), func(stack string) bool {
 			return s.Sees(&api.Service{Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: stack + "_any"}}})
 		})
@@ -142,8 +143,8 @@ func weeklyLimit(owners teams.Owners, service string) int {
 	}
 	var limit uint32
 	for _, g := range owners.Policy().GetHosts() {
-		if owners.Grants(Grantee(g), service) {
-			limit = max(limit, g.GetNewPerWeek())
+		if g.GetNewPerWeek() > limit && owners.Grants(Grantee(g), service) {
+			limit = g.GetNewPerWeek()
 		}
 	}
 	return int(cmp.Or(limit, DefaultWeeklyLimit))

@@ -12,12 +12,13 @@ import (
 	"unicode"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/hostname"
 )
 
 // The labels of a service that configure the router.
 const (
-	Label            = "skep.https"
-	RedirectLabel    = "skep.https.redirect"
+	Label            = hostname.RoutesLabel
+	RedirectLabel    = hostname.RedirectsLabel
 	BackendLabel     = "skep.https.backend"
 	StripLabel       = "skep.https.strip"
 	AllowLabel       = "skep.https.allow"
@@ -212,7 +213,7 @@ func parseRoute(entry string) (*skepv1.Route, error) {
 	}
 	r := new(skepv1.Route)
 	var err error
-	if r.Host, err = ParseHost(name); err != nil {
+	if r.Host, err = hostname.Parse(name); err != nil {
 		return nil, err
 	}
 	if r.Path, err = parsePath(path); err != nil {
@@ -255,7 +256,7 @@ func readRedirects(s *Spec, value string) error {
 		return err
 	}
 	for _, entry := range list {
-		host, err := ParseHost(entry)
+		host, err := hostname.Parse(entry)
 		if err != nil {
 			return err
 		}

@@ -50,9 +50,16 @@ func portIn(routes []*skepv1.Route, r *skepv1.Route) uint32 {
 	return r.GetPort()
 }
 
-// ownRoutes returns by task ID the routes of the newest revision that each task matches, or nil if all revisions have the
-// same. A task's own labels would not do: they miss the changes that restarted no task.
+// ownRoutes returns by task ID the routes of the newest revision that each task matches, or nil if no task has other
+// routes than the site. A task's own labels would not do: they miss the changes that restarted no task.
 func ownRoutes(s *store.Snapshot, site Site) map[string][]*skepv1.Route {
+	outdated := false
+	for t := range s.TasksByService(site.Service.GetId()) {
+		outdated = outdated || model.HoldsResources(t) && orch.Dirty(site.Service, t, s.Node(t.GetNodeId()))
+	}
+	if !outdated { // which saves decoding the revisions
+		return nil
+	}
 	label := func(spec *api.ServiceSpec) string { return spec.GetAnnotations().GetLabels()[Label] }
 	revisions := history.Of(s, site.Service.GetId())
 	if !slices.ContainsFunc(revisions, func(r history.Revision) bool { return label(r.Spec) != label(site.Service.GetSpec()) }) {

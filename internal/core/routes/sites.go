@@ -2,11 +2,13 @@ package routes
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -54,25 +56,71 @@ func Labeled(service *api.Service) bool {
 // Admission keeps two services from claiming the same route, but labels may be older than the router, and an automatic
 // rollback is not admitted. Then a service that was rolled back yields, and otherwise the younger one.
 func Sites(s *store.Snapshot) []Site {
-	all := slices.DeleteFunc(evaluate(s.Whole(), labeled(s)), func(site Site) bool { return !s.Sees(site.Service) })
-	slices.SortFunc(all, func(a, b Site) int { return cmp.Compare(a.Name(), b.Name()) })
-	return all
+	return slices.DeleteFunc(evaluateAll(s.Whole(), labeled(s)), func(site Site) bool { return !s.Sees(site.Service) })
+}
+
+// evaluateAll returns the sites of services, sorted by name. The services must include all that share a host with one of them.
+func evaluateAll(s *store.Snapshot, services []*api.Service) []Site {
+	sites := evaluate(s, byPrecedence(services))
+	slices.SortFunc(sites, func(a, b Site) int { return cmp.Compare(a.Name(), b.Name()) })
+	return sites
+}
+
+// SitesOf returns the results of Sites for some services of the snapshot.
+func SitesOf(s *store.Snapshot, services ...*api.Service) []Site {
+	services = slices.DeleteFunc(slices.Clone(services), func(v *api.Service) bool { return !Labeled(v) })
+	var hosts []string
+	for _, v := range services {
+		hosts = append(hosts, hostsOf(v)...)
+	}
+	others, _ := sharing(s.Whole(), hosts)
+	return slices.DeleteFunc(evaluateAll(s.Whole(), store.SortByID(append(others, services...))), func(site Site) bool {
+		return !slices.Contains(services, site.Service)
+	})
 }
 
 // Preview returns the site that a version of a service would be if all other services took precedence.
 func Preview(s *store.Snapshot, service *api.Service) Site {
-	others := slices.DeleteFunc(labeled(s), func(v *api.Service) bool { return v.GetId() == service.GetId() })
+	others, _ := sharing(s.Whole(), hostsOf(service))
+	others = slices.DeleteFunc(byPrecedence(others), func(v *api.Service) bool { return v.GetId() == service.GetId() })
 	return evaluate(s.Whole(), append(others, service))[len(others)]
 }
 
-// labeled returns all services with labels for the router, in order of precedence.
+// labeled returns all services with labels for the router.
 func labeled(s *store.Snapshot) []*api.Service {
-	var list []*api.Service
-	for v := range s.Whole().Services() {
-		if Labeled(v) {
-			list = append(list, v)
+	var keys []string
+	for _, o := range options() {
+		keys = append(keys, o.key)
+	}
+	return s.Whole().ServicesWithLabel(keys...)
+}
+
+func hostsOf(service *api.Service) []string {
+	return hostname.InLabels(service.GetSpec().GetAnnotations().GetLabels())
+}
+
+// sharing returns the services that compete for some hosts, or for another host of one of those services, and all these
+// hosts. No other service affects their sites.
+func sharing(s *store.Snapshot, hosts []string) ([]*api.Service, []string) {
+	var services []*api.Service
+	seenHosts, seenServices := map[string]bool{}, map[string]bool{}
+	for hosts = slices.Clone(hosts); len(hosts) > 0; hosts = hosts[1:] {
+		if seenHosts[hosts[0]] {
+			continue
+		}
+		seenHosts[hosts[0]] = true
+		for v := range s.ServicesAtHost(hosts[0]) {
+			if !seenServices[v.GetId()] {
+				seenServices[v.GetId()] = true
+				services, hosts = append(services, v), append(hosts, hostsOf(v)...)
+			}
 		}
 	}
+	return services, slices.Sorted(maps.Keys(seenHosts))
+}
+
+// byPrecedence sorts services in place, and returns them.
+func byPrecedence(list []*api.Service) []*api.Service {
 	rank := func(v *api.Service) int {
 		if rollout.ShowsRollback(v) {
 			return 1

@@ -42,7 +42,10 @@ func Keys(stacks []string) []string {
 func Same(a, b string) bool { return Key(a) == Key(b) }
 
 // Contains reports whether the name of an object fits a stack.
-func Contains(stack, name string) bool { return hasPrefix(Key(name), Key(stack), "_") }
+func Contains(stack, name string) bool {
+	rest, ok := strings.CutPrefix(Key(name), Key(stack))
+	return ok && stack != "" && len(rest) > 1 && rest[0] == '_'
+}
 
 // Candidates returns the keys of all stacks that contain a name, shortest first: shop and shop_eu for shop_eu_web.
 func Candidates(name string) []string {
@@ -65,7 +68,15 @@ func Shortest(name string) string {
 }
 
 // Owner returns the key of the longest of stacks that contains a name, or "" if none does.
-func Owner(name string, stacks []string) string { return longest(name, stacks, "_") }
+func Owner(name string, stacks []string) string { return longest(name, "_", listed(stacks)) }
+
+// OwnerAmongKeys is Owner for a result of [Keys], which may be long.
+func OwnerAmongKeys(name string, keys []string) string {
+	return longest(name, "_", func(key string) bool {
+		_, found := slices.BinarySearch(keys, key)
+		return found
+	})
+}
 
 // ImageOwner is Owner for an image that was built or loaded. Compose calls its builds shop-web or shop_web, and users
 // often choose shop/web, so all three belong to shop. A registry in the name is ignored.
@@ -73,7 +84,7 @@ func ImageOwner(image string, stacks []string) string {
 	if first, rest, ok := strings.Cut(image, "/"); ok && (strings.ContainsAny(first, ".:") || first == "localhost") {
 		image = strings.TrimPrefix(rest, "library/")
 	}
-	return longest(image, stacks, "_-/")
+	return longest(image, "_-/", listed(stacks))
 }
 
 // FromLabel returns the stack that an object's label names, or "" if it has none.
@@ -87,19 +98,19 @@ func OfService(a *api.Annotations) string {
 	return ""
 }
 
-func longest(name string, stacks []string, separators string) string {
-	name = Key(name)
-	owner := ""
-	for _, stack := range stacks {
-		if key := Key(stack); len(key) > len(owner) && hasPrefix(name, key, separators) {
-			owner = key
-		}
+func listed(stacks []string) func(key string) bool {
+	return func(key string) bool {
+		return slices.ContainsFunc(stacks, func(stack string) bool { return Key(stack) == key })
 	}
-	return owner
 }
 
-// hasPrefix reports whether name consists of key, one of the separators, and at least one more character.
-func hasPrefix(name, key, separators string) bool {
-	rest, ok := strings.CutPrefix(name, key)
-	return ok && key != "" && len(rest) > 1 && strings.Contains(separators, rest[:1])
+// longest returns the longest known key that name continues with one of the separators and at least one more character.
+func longest(name, separators string, known func(key string) bool) string {
+	name = Key(name)
+	for end := len(name) - 2; end > 0; end-- {
+		if strings.IndexByte(separators, name[end]) >= 0 && known(name[:end]) {
+			return name[:end]
+		}
+	}
+	return ""
 }

@@ -2,8 +2,8 @@ package store
 
 import (
 	"io"
-	"slices"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -29,11 +29,8 @@ func (tx *Tx) SetNetPolicy(random io.Reader, p *skepv1.SwarmNetPolicy) error {
 // ClosedNetworks returns the ids of the closed networks, sorted.
 func (s *Snapshot) ClosedNetworks() []string {
 	var out []string
-	for n := range s.Networks() {
-		if model.Closed(n) {
-			out = append(out, n.GetId())
-		}
+	for n := range withKey[*api.Network](s, model.Networks, closedKey) {
+		out = append(out, n.GetId())
 	}
-	slices.Sort(out)
 	return out
 }

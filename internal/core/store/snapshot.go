@@ -21,6 +21,11 @@ type Snapshot struct {
 	hostnames tree[struct{}]
 	// tasksByService holds "<service id>\x00<task id>", tasksByNode likewise.
 	tasksByService, tasksByNode tree[*api.Task]
+	// keys maps "<key>\x00<id>" to id, for the keys that keysOf returns.
+	keys [model.TableCount]tree[string]
+	// tenancy is derived from the policy and from userStacks, which holds the stacks of users by resource ID.
+	tenancy    Tenancy
+	userStacks tree[[]string]
 	// visibility hides out-of-scope records from all methods except Len and OnlyOf; nil hides none.
 	visibility Visibility
 }
@@ -63,16 +68,7 @@ func (s *Snapshot) IDByName(table model.Table, name string) string {
 // Below yields the resources whose names begin with a kind and a slash, in name order. It uses the name index, so
 // prefer it to a table scan: there can be many resources of other kinds.
 func (s *Snapshot) Below(kind string) iter.Seq[*api.Resource] {
-	prefix := strings.ToLower(kind) + "/"
-	return func(yield func(*api.Resource) bool) {
-		s.names[model.Resources].ascend(prefix, func(name, id string) bool {
-			if !strings.HasPrefix(name, prefix) {
-				return false
-			}
-			r := get[*api.Resource](s, model.Resources, id)
-			return r == nil || yield(r)
-		})
-	}
+	return lookup[*api.Resource](s, model.Resources, s.names[model.Resources], strings.ToLower(kind)+"/")
 }
 
 func get[T model.Object](s *Snapshot, table model.Table, id string) (none T) {

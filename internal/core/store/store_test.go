@@ -16,7 +16,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 func now() time.Time { return time.Date(2026, 11, 24, 12, 0, 0, 0, time.UTC) }
@@ -44,6 +46,10 @@ func contents(s *Snapshot) map[string]any {
 		name, field := fields.Type().Field(i).Name, fields.Field(i)
 		switch {
 		case name == "index" || name == "self" || name == "visibility":
+		case name == "tenancy": // replaced as a whole
+			out[name] = fmt.Sprint(s.tenancy.Stacks, s.tenancy.Teams, s.tenancy.Policy)
+		case name == "userStacks":
+			s.userStacks.scan(func(id string, stacks []string) bool { out[name+id] = fmt.Sprint(stacks); return true })
 		case field.Kind() == reflect.Array:
 			for k := range field.Len() {
 				dump(out, fmt.Sprint(name, " ", k, " "), field.Index(k))
@@ -177,7 +183,9 @@ func TestUnknownFieldsSurvive(t *testing.T) {
 func draw(t *rapid.T) model.Object {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "id")
 	name := rapid.SampledFrom([]string{"", "x", "X", "y", "z"}).Draw(t, "name")
-	ann := &api.Annotations{Name: name}
+	ann := &api.Annotations{Name: name, Labels: rapid.MapOfN(
+		rapid.SampledFrom([]string{stackname.Label, hostname.RoutesLabel, model.ClosedLabel}),
+		rapid.SampledFrom([]string{"true", "a.test", "A.test/x b.test"}), 0, 3).Draw(t, "labels")}
 	switch model.Table(rapid.IntRange(0, model.TableCount-1).Draw(t, "table")) {
 	case model.Nodes:
 		return &api.Node{Id: id, Description: &api.NodeDescription{Hostname: name}}

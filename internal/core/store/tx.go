@@ -205,7 +205,7 @@ func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 	}
 	switch table {
 	case model.Nodes:
-		if before, after := hostKey(old), hostKey(updated); before != after {
+		if before, after := hostnameKey(old), hostnameKey(updated); before != after {
 			move(s.self, &s.hostnames, before, after, struct{}{})
 		}
 	case model.Tasks:
@@ -213,6 +213,12 @@ func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 		is, _ := updated.(*api.Task)
 		move(s.self, &s.tasksByService, taskKey(was.GetServiceId(), was), taskKey(is.GetServiceId(), is), is)
 		move(s.self, &s.tasksByNode, taskKey(was.GetNodeId(), was), taskKey(is.GetNodeId(), is), is)
+	case model.Services, model.Networks, model.Secrets, model.Configs:
+		s.reindex(table, old, updated)
+	case model.Resources:
+		was, _ := old.(*api.Resource)
+		is, _ := updated.(*api.Resource)
+		s.putTenancy(was, is)
 	default:
 	}
 }
@@ -234,8 +240,8 @@ func idOf(o model.Object) string {
 	return o.GetId()
 }
 
-// hostKey returns a node's key in the index of host names, or "".
-func hostKey(o model.Object) string {
+// hostnameKey returns a node's key in the index of host names, or "".
+func hostnameKey(o model.Object) string {
 	n, _ := o.(*api.Node)
 	if h := n.GetDescription().GetHostname(); h != "" {
 		return h + "\x00" + n.GetId()

@@ -163,8 +163,8 @@ func newlyForeign(s *store.Snapshot, spec *api.ServiceSpec, before, after teams.
 func KeepStacks(tx *store.Tx, random io.Reader, before teams.Owners) ([]string, error) {
 	s := tx.Snapshot()
 	known := users.Stacks(s)
-	remaining := slices.DeleteFunc(before.Stacks(), func(stack string) bool { return !slices.Contains(known, stack) })
-	p := cmp.Or(s.Policy(), new(skepv1.SwarmPolicy))
+	remaining := slices.DeleteFunc(slices.Clone(before.Stacks()), func(stack string) bool { return !slices.Contains(known, stack) })
+	p := cmp.Or(store.PolicyRecord().Get(s), new(skepv1.SwarmPolicy))
 	var names []string
 	for _, stack := range before.Stacks() {
 		if slices.Contains(known, stack) || stackname.ImageOwner(stack, remaining) == "" || !s.Allows(model.LevelTeams) {

@@ -23,7 +23,7 @@ import (
 // Read returns a swarm's policy, sorted. The caller owns it. Users who sign in with a link are not part of it: they
 // expire, and cannot be restored from a file.
 func Read(s *store.Snapshot) *skepv1.SwarmPolicy {
-	p := cmp.Or(s.Policy(), new(skepv1.SwarmPolicy))
+	p := cmp.Or(store.PolicyRecord().Get(s), new(skepv1.SwarmPolicy))
 	for _, u := range users.Users(s) {
 		if users.LinkOf(u) == nil {
 			p.Users = append(p.Users, userEntry(u))

@@ -27,7 +27,7 @@ func Constraints(s *store.Snapshot, spec *api.ServiceSpec) ([]model.Constraint, 
 
 // Defaults returns the default security options d with those added that its team has for the service with a name.
 func (o Owners) Defaults(d model.Defaults, service string) model.Defaults {
-	for _, entry := range o.policy.GetDefaults() {
+	for _, entry := range o.known.Policy.GetDefaults() {
 		if entry.GetTeam() == "" || entry.GetWarn() || !o.Restricts(entry.GetTeam(), "", service) {
 			continue
 		}

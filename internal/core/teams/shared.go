@@ -52,7 +52,7 @@ func (o Owners) Foreign(s *store.Snapshot, spec *api.ServiceSpec, teamsOnly bool
 func (o Owners) expansions(template string) []string {
 	prefix, _, templated := strings.Cut(stackname.Key(template), "{{")
 	var names []string
-	for _, stack := range o.stacks {
+	for _, stack := range o.known.Stacks {
 		if templated && strings.HasPrefix(stack+"_", prefix) {
 			names = append(names, stack+"_*")
 		}

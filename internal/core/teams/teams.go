@@ -23,26 +23,13 @@ import (
 const Prefix = "team:"
 
 // Owners maps names to stacks and teams. The zero value is that of a swarm without teams and scoped users.
-type Owners struct {
-	policy *skepv1.SwarmPolicy
-	// stacks are the keys of the known stacks, sorted.
-	stacks []string
-}
+type Owners struct{ known store.Tenancy }
 
 // Of returns the owners in a swarm.
-func Of(s *store.Snapshot) Owners { return Owners{policy: s.Policy(), stacks: users.Stacks(s)} }
+func Of(s *store.Snapshot) Owners { return Owners{s.Tenancy()} }
 
 // New returns the owners for the teams and users of a policy.
-func New(p *skepv1.SwarmPolicy) Owners {
-	var stacks []string
-	for _, u := range p.GetUsers() {
-		stacks = append(stacks, u.GetStacks()...)
-	}
-	for _, t := range p.GetTeams() {
-		stacks = append(stacks, t.GetStacks()...)
-	}
-	return Owners{policy: p, stacks: stackname.Keys(stacks)}
-}
+func New(p *skepv1.SwarmPolicy) Owners { return Owners{store.NewTenancy(p, nil)} }
 
 // Read is Of for callers that follow events instead of snapshots. It ignores resources that Concerns does not select.
 func Read(resources iter.Seq[*api.Resource]) Owners {
@@ -54,7 +41,7 @@ func Read(resources iter.Seq[*api.Resource]) Owners {
 			policy = p
 		}
 	}
-	return Owners{policy: policy, stacks: stackname.Keys(append(stacks, New(policy).stacks...))}
+	return Owners{store.NewTenancy(policy, stacks)}
 }
 
 // Concerns reports whether an event may change the result of Of.
@@ -66,34 +53,29 @@ func Concerns(e model.Event) bool {
 }
 
 // Policy returns the policy that the owners were made from. For Of and Read, that is the store's PolicyRecord.
-func (o Owners) Policy() *skepv1.SwarmPolicy { return o.policy }
+// It must not be modified.
+func (o Owners) Policy() *skepv1.SwarmPolicy { return o.known.Policy }
 
-// Stacks returns the keys of the known stacks, sorted. It is empty in a swarm without teams and scoped users.
-func (o Owners) Stacks() []string { return slices.Clone(o.stacks) }
+// Stacks returns the keys of the known stacks, sorted. It is empty in a swarm without teams and scoped users, and
+// must not be modified.
+func (o Owners) Stacks() []string { return o.known.Stacks }
 
 // Equal reports whether two values have the same stacks, teams and rules.
 func (o Owners) Equal(other Owners) bool {
-	return slices.Equal(o.stacks, other.stacks) && proto.Equal(o.policy, other.policy)
+	return slices.Equal(o.known.Stacks, other.known.Stacks) && proto.Equal(o.known.Policy, other.known.Policy)
 }
 
 // Stack returns the key of the stack that owns the object with a name, or "" if no known stack does.
-func (o Owners) Stack(name string) string { return stackname.Owner(name, o.stacks) }
+func (o Owners) Stack(name string) string { return stackname.OwnerAmongKeys(name, o.known.Stacks) }
 
 // Team returns the team that owns the object with a name, or nil.
 func (o Owners) Team(name string) *skepv1.Team { return o.TeamOfStack(o.Stack(name)) }
 
 // TeamOfStack returns the team that lists a stack, or nil.
-func (o Owners) TeamOfStack(stack string) *skepv1.Team {
-	for _, t := range o.policy.GetTeams() {
-		if slices.Contains(t.GetStacks(), stackname.Key(stack)) {
-			return t
-		}
-	}
-	return nil
-}
+func (o Owners) TeamOfStack(stack string) *skepv1.Team { return o.known.Teams[stackname.Key(stack)] }
 
 // Named returns the team with a name, or nil.
-func (o Owners) Named(team string) *skepv1.Team { return users.TeamNamed(o.policy, team) }
+func (o Owners) Named(team string) *skepv1.Team { return users.TeamNamed(o.known.Policy, team) }
 
 // Tenant identifies the owner of the object with a name: Prefix and its team, or its stack if that is in no team, or ""
 // if it has no owner. Objects of different tenants are kept apart.

@@ -73,8 +73,7 @@ type deriver struct {
 	index     uint64          // of the current change
 	at        time.Time
 	entries   []Entry
-	succeeded []*api.Service    // the jobs without a schedule that have their event
-	hosts     map[string]string // the service of each routed host; nil until needed
+	succeeded []*api.Service // the jobs without a schedule that have their event
 }
 
 // add completes and adds an event. about has the names of its objects, and its author.

@@ -140,13 +140,7 @@ func (d *deriver) certificate(old, c *skepv1.HostCertificate) {
 		return
 	}
 	about := new(skepv1.Event) // only users without a scope see it if the host has no route
-	if d.hosts == nil {
-		d.hosts = map[string]string{}
-		for _, claim := range routes.Claims(d.state) {
-			d.hosts[claim.Host] = claim.Service
-		}
-	}
-	if service := d.hosts[c.GetHost()]; service != "" {
+	if service := routes.ClaimOf(d.state, c.GetHost()).Service; service != "" {
 		about = d.aboutNamed(service)
 	}
 	about.Host = c.GetHost()

@@ -36,9 +36,18 @@ func Drains(s *store.Snapshot) []Drain {
 	if !drained {
 		return nil
 	}
+	var names []string
+	for _, service := range s.ServicesWithLabel(model.MoveDataLabel) {
+		names = append(names, model.NameOf(service))
+	}
+	slices.Sort(names)
+	var records []*skepv1.SlotVolumes
+	for _, name := range names {
+		records = append(records, volumes.List(s, name)...)
+	}
 	var list []Drain
 	all := List(s.Whole())
-	for _, record := range volumes.List(s, "") {
+	for _, record := range records {
 		if !Leaving(s, record) {
 			continue
 		}

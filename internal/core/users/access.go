@@ -42,7 +42,7 @@ func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 	if len(stacks) == 0 && len(u.GetTeams()) > 0 { // an empty scope would be the whole swarm
 		return Access{}, model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
 	}
-	return Access{Role: role, Scope: NewScope(stacks, Stacks(s)), Teams: u.GetTeams()}, nil
+	return Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}, nil
 }
 
 // CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.

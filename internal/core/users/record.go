@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -39,17 +38,9 @@ func Users(s *store.Snapshot) []*skepv1.User {
 	return users
 }
 
-// Stacks returns the names of all stacks that are in a team or in a user's scope, in lower case and sorted.
-func Stacks(s *store.Snapshot) []string {
-	var stacks []string
-	for _, u := range Users(s) {
-		stacks = append(stacks, u.GetStacks()...)
-	}
-	for _, t := range s.Policy().GetTeams() {
-		stacks = append(stacks, t.GetStacks()...)
-	}
-	return stackname.Keys(stacks)
-}
+// Stacks returns the names of all stacks that are in a team or in a user's scope, in lower case and sorted. The snapshot
+// owns them.
+func Stacks(s *store.Snapshot) []string { return s.Tenancy().Stacks }
 
 // Put creates a user or replaces the one with the same name. IDs are taken from random.
 func Put(tx *store.Tx, random io.Reader, u *skepv1.User) error {

@@ -2,8 +2,10 @@ package users
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // Scope is the part of a swarm that a user can read and modify: the objects of certain stacks. The zero value is the
@@ -16,13 +18,24 @@ type Scope struct {
 
 // NewScope returns the scope that consists of stacks, or the whole swarm if stacks is empty. known lists the stacks of
 // all scopes in the swarm.
-func NewScope(stacks, known []string) Scope {
+func NewScope(stacks, known []string) Scope { return newScope(stacks, stackname.Keys(known)) }
+
+// ScopeIn is NewScope with the stacks that a swarm knows.
+func ScopeIn(s *store.Snapshot, stacks []string) Scope { return newScope(stacks, Stacks(s)) }
+
+// newScope takes known as stackname.Keys returns them.
+func newScope(stacks, known []string) Scope {
 	s := Scope{own: stackname.Keys(stacks)}
-	for _, stack := range stackname.Keys(known) {
-		if stackname.ImageOwner(stack, s.own) != "" && !slices.Contains(s.own, stack) {
-			s.longer = append(s.longer, stack)
+	for _, own := range s.own {
+		for _, prefix := range []string{own + "-", own + "_"} {
+			for i, _ := slices.BinarySearch(known, prefix); i < len(known) && strings.HasPrefix(known[i], prefix); i++ {
+				if !slices.Contains(s.own, known[i]) {
+					s.longer = append(s.longer, known[i])
+				}
+			}
 		}
 	}
+	s.longer = stackname.Keys(s.longer)
 	return s
 }
 

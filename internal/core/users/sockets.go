@@ -76,7 +76,7 @@ func accessOfTask(s *store.Snapshot, taskID string) (Access, error) {
 	if err != nil {
 		return Access{}, err
 	}
-	return Access{Role: roleOf(g.Level), Scope: NewScope(g.Stacks, Stacks(s))}, nil
+	return Access{Role: roleOf(g.Level), Scope: ScopeIn(s, g.Stacks)}, nil
 }
 
 func roleOf(l apigrant.Level) Role { return [...]Role{NoRole, Discovery, Viewer, Operator}[l] }

@@ -43,7 +43,11 @@ func (q *query) stackMates() (list []*skepv1.DeploymentService) {
 			}
 		}
 	}
-	for service := range q.s.Services() {
+	services := q.s.ServicesOfStack(stack)
+	if stack == "" {
+		services = q.s.Services()
+	}
+	for service := range services {
 		if spec := service.GetSpec(); Tracked(spec) && stackname.FromLabel(spec.GetAnnotations()) == stack && !seen[model.NameOf(service)] {
 			list = append(list, new(skepv1.DeploymentService))
 			Announce(list[len(list)-1], spec)

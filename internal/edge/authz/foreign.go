@@ -102,7 +102,7 @@ func (v *View) hiddenOfKind(kind, typed string) string {
 			return "volume " + typed
 		}
 	case "stacks":
-		for s := range v.State.Whole().Services() {
+		for s := range v.State.Whole().ServicesOfStack(typed) {
 			if stackname.Same(stackname.OfService(s.GetSpec().GetAnnotations()), typed) && typed != "" && !v.Scope.Holds(typed+"_x") {
 				return "stack " + typed
 			}
@@ -122,10 +122,8 @@ func (v *View) hidden(table model.Table, typed string) string {
 		o = whole.Get(table, whole.IDByName(table, typed))
 	}
 	if o == nil && len(typed) >= shortID {
-		for candidate := range whole.All(table) {
-			if strings.HasPrefix(candidate.GetId(), typed) {
-				o = candidate
-			}
+		for candidate := range whole.WithIDPrefix(table, typed) {
+			o = candidate
 		}
 	}
 	if o == nil || v.State.Sees(o) {

@@ -3,8 +3,10 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"regexp"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -15,7 +17,7 @@ import (
 func (p *Deployment) networks(ctx context.Context) error {
 	for _, n := range p.stack.Networks {
 		name := n.Spec.Name
-		have, err := p.docker.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
+		have, err := p.findNetwork(ctx, name)
 		switch {
 		case errdefs.IsNotFound(err) && n.External:
 			return missingNetwork(name)
@@ -30,18 +32,29 @@ func (p *Deployment) networks(ctx context.Context) error {
 			p.report("created network %s", name)
 		case err != nil:
 			return fmt.Errorf("find network %s: %w", name, err)
-		case n.External && have.Network.Scope != "swarm":
+		case n.External && have.Scope != "swarm":
 			return fmt.Errorf("network %s exists on this node only: services need a network of the swarm, "+
 				"which `docker network create --driver overlay` creates", name)
-		case !n.External && have.Network.Labels[stackname.Label] != p.stack.Name:
+		case !n.External && have.Labels[stackname.Label] != p.stack.Name:
 			return fmt.Errorf("network %s already exists and does not belong to the stack %s: mark it `external: true` in the compose file, "+
 				"or choose another name", name, p.stack.Name)
-		case !n.External && n.Spec.Labels[model.ClosedLabel] == "true" && have.Network.Labels[model.ClosedLabel] != "true":
+		case !n.External && n.Spec.Labels[model.ClosedLabel] == "true" && have.Labels[model.ClosedLabel] != "true":
 			p.report("network %s exists and is open: the label %s counts only for a new network. To close this one, "+
 				"run `skep net policy close %s`", name, model.ClosedLabel, name)
 		}
 	}
 	return nil
+}
+
+// findNetwork returns the network with a name or an ID. It tries a list first, because an inspection makes a manager look
+// at all tasks.
+func (p *Deployment) findNetwork(ctx context.Context, name string) (network.Network, error) {
+	list, err := p.docker.NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("name", "^"+regexp.QuoteMeta(name)+"$")})
+	if err == nil && len(list.Items) == 1 && list.Items[0].Name == name {
+		return list.Items[0].Network, nil
+	}
+	found, err := p.docker.NetworkInspect(ctx, name, client.NetworkInspectOptions{})
+	return found.Network.Network, err
 }
 
 func missingNetwork(name string) error {

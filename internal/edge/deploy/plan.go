@@ -107,7 +107,7 @@ func (p *Deployment) externals(ctx context.Context) error {
 		if !n.External {
 			continue
 		}
-		if _, err := p.docker.NetworkInspect(ctx, n.Spec.Name, client.NetworkInspectOptions{}); errdefs.IsNotFound(err) {
+		if _, err := p.findNetwork(ctx, n.Spec.Name); errdefs.IsNotFound(err) {
 			return missingNetwork(n.Spec.Name)
 		}
 	}

@@ -16,10 +16,14 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 const (
-	pollInterval = 200 * time.Millisecond
+	// pollInterval is the longest time between two polls, and minPollInterval the shortest, which batches the changes of
+	// a busy service.
+	pollInterval    = 200 * time.Millisecond
+	minPollInterval = 20 * time.Millisecond
 	// slowPoll is the duration from which a poll is assumed to have waited for the managers to regain their quorum.
 	slowPoll = 5 * time.Second
 )
@@ -68,7 +72,8 @@ func watchesOf(ids []string, g goal) []*watch {
 
 // follow polls watches until all are done.
 func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watches []*watch, show Progress) error {
-	for {
+	for changes := (changeWait{skep: skep}); ; {
+		polled := time.Now()
 		var lines []string
 		all := true
 		var errs []error
@@ -101,12 +106,33 @@ func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watc
 		case all:
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if changes.await(ctx, watches, polled); ctx.Err() != nil {
 			return timeoutError(ctx, watches)
-		case <-time.After(pollInterval):
 		}
 	}
+}
+
+// changeWait times the polls of a wait.
+type changeWait struct {
+	skep *skepclient.Client
+	// version is that of the services from before the last poll; "" until the second.
+	version string
+}
+
+// await returns when the next poll is due: soon after a service has changed, and otherwise after pollInterval, since
+// the outcome also depends on nodes and on time. It returns early if ctx ends.
+func (c *changeWait) await(ctx context.Context, watches []*watch, polled time.Time) {
+	var ids []string
+	for _, w := range watches {
+		ids = append(ids, w.request.GetServiceId())
+	}
+	next := polled.Add(minPollInterval)
+	if resp, err := c.skep.AwaitServices(ctx, ids, c.version, pollInterval); err == nil {
+		c.version = resp.Version
+	} else { // an older manager, or a fault that the poll reports
+		next = time.Now().Add(pollInterval)
+	}
+	_ = backoff.Sleep(ctx, time.Until(next)) // the caller checks ctx
 }
 
 // timeoutError reports what has not converged at the timeout.

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -76,7 +77,7 @@ func (a *API) localNetworks(ctx context.Context) ([]network.Inspect, error) {
 
 // swarmNetworks are the networks of the swarm; none unless this node is a manager.
 // The swarm's copies of predefined networks are shown as each node's own.
-func (a *API) swarmNetworks(ctx context.Context) ([]network.Inspect, error) {
+func (a *API) swarmNetworks(ctx context.Context, f *api.ListNetworksRequest_Filters) ([]network.Inspect, error) {
 	c, err := cluster.Control(a.manager)
 	if err != nil && authz.CallerOf(ctx).Task != "" { // a proxy would drop its routes
 		return nil, err
@@ -84,7 +85,7 @@ func (a *API) swarmNetworks(ctx context.Context) ([]network.Inspect, error) {
 	if err != nil {
 		return nil, nil //nolint:nilerr // a node that is no manager has no swarm networks to show
 	}
-	resp, err := c.ListNetworks(ctx, new(api.ListNetworksRequest))
+	resp, err := c.ListNetworks(ctx, &api.ListNetworksRequest{Filters: f})
 	if err != nil {
 		return nil, err
 	}
@@ -97,15 +98,33 @@ func (a *API) swarmNetworks(ctx context.Context) ([]network.Inspect, error) {
 	return list, nil
 }
 
-// networks lists the swarm's networks first, then this node's.
-func (a *API) networks(ctx context.Context) ([]network.Inspect, error) {
+// mayBe selects the networks that a user may mean by a name, an ID or the prefix of an ID.
+func mayBe(typed string) *api.ListNetworksRequest_Filters {
+	return &api.ListNetworksRequest_Filters{Names: []string{typed}, IdPrefixes: []string{typed}}
+}
+
+// exactName selects the network whose name is all that the patterns of a filter can match. It returns nil unless they are
+// one regular expression for a whole name.
+func exactName(patterns []string) *api.ListNetworksRequest_Filters {
+	if len(patterns) != 1 {
+		return nil
+	}
+	name := strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(patterns[0], "^"), "$"), `\.`, ".")
+	if patterns[0] != "^"+regexp.QuoteMeta(name)+"$" {
+		return nil
+	}
+	return &api.ListNetworksRequest_Filters{Names: []string{name}}
+}
+
+// networks lists the swarm's networks that match a filter, which may be nil, and then all of this node's.
+func (a *API) networks(ctx context.Context, f *api.ListNetworksRequest_Filters) ([]network.Inspect, error) {
 	ctx, cancel := context.WithTimeout(ctx, cluster.RequestTimeout)
 	defer cancel()
 	local, err := a.localNetworks(ctx) // before the swarm's, which then has all that containers here use
 	if err != nil {
 		return nil, err
 	}
-	list, err := a.swarmNetworks(ctx)
+	list, err := a.swarmNetworks(ctx, f)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +161,7 @@ func (a *API) listNetworks(w http.ResponseWriter, r *http.Request) error {
 			return model.Errorf(model.Internal, "invalid filter: 'type'='%s'", kind)
 		}
 	}
-	list, err := a.networks(r.Context())
+	list, err := a.networks(r.Context(), exactName(f["name"]))
 	if err != nil {
 		return err
 	}
@@ -163,7 +182,7 @@ func (a *API) listNetworks(w http.ResponseWriter, r *http.Request) error {
 
 // findNetwork looks a network up by full id, name, then id prefix; scope may be empty.
 func (a *API) findNetwork(ctx context.Context, typed, scope string) (network.Inspect, error) {
-	list, err := a.networks(ctx)
+	list, err := a.networks(ctx, mayBe(typed))
 	if err != nil {
 		return network.Inspect{}, err
 	}
@@ -267,7 +286,7 @@ func (a *API) predefinedCopy(w http.ResponseWriter, r *http.Request, name string
 // networkID resolves the name or id prefix of a swarm network in a service spec. Node-local
 // networks are rejected, except the predefined ones.
 func (a *API) networkID(ctx context.Context, c api.ControlClient, typed string) (string, error) {
-	resp, err := c.ListNetworks(ctx, new(api.ListNetworksRequest))
+	resp, err := c.ListNetworks(ctx, &api.ListNetworksRequest{Filters: mayBe(typed)})
 	if err != nil {
 		return "", err
 	}
@@ -339,7 +358,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 	defer cancel()
-	list, err := a.networks(ctx)
+	list, err := a.networks(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -385,7 +404,7 @@ func (a *API) createLocalNetwork(w http.ResponseWriter, r *http.Request, req net
 	if _, stack := req.Labels[stackname.Label]; stack {
 		return notForServices(req.Name)
 	}
-	list, err := a.networks(r.Context())
+	list, err := a.networks(r.Context(), nil)
 	if err != nil {
 		return err
 	}
@@ -472,7 +491,7 @@ func (a *API) pruneNetworks(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return httpapi.WriteJSON(w, http.StatusOK, report) // a worker has none of the swarm
 	}
-	list, err := a.swarmNetworks(ctx)
+	list, err := a.swarmNetworks(ctx, nil)
 	if err != nil {
 		return err
 	}

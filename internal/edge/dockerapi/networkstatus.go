@@ -39,7 +39,10 @@ func (a *API) assignedAddresses(id string) (out []netip.Addr, known bool) {
 	}
 	add := func(networkID string, addresses ...string) {
 		for _, text := range addresses {
-			if p, err := netip.ParsePrefix(text); err == nil && networkID == id {
+			if networkID != id {
+				return
+			}
+			if p, err := netip.ParsePrefix(text); err == nil {
 				out = append(out, p.Addr())
 			}
 		}

@@ -11,11 +11,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -148,6 +150,35 @@ func TestSkepClient(t *testing.T) {
 	cancel()
 	if _, err := c.Overview(canceled); !errors.Is(err, context.Canceled) {
 		t.Errorf("a canceled call: %v", err)
+	}
+}
+
+// A wait for services ends with their next change, and with no other.
+func TestAwaitServices(t *testing.T) {
+	d, ctx := newDaemon(t, false), t.Context()
+	c := skepclient.New(newClient(t, d))
+	if _, err := d.Init(ctx, swarm.InitRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	addTask := func(serviceID string) {
+		if _, err := d.state.Update(ctx, func(tx *store.Tx) error { return tx.Create(&api.Task{Id: serviceID, ServiceId: serviceID}) }); err != nil {
+			t.Error(err)
+		}
+	}
+	await := func(after string, timeout time.Duration) string {
+		resp, err := c.AwaitServices(ctx, []string{"web", "db"}, after, timeout)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return resp.Version
+	}
+	first := await("", time.Hour)
+	if addTask("other"); await(first, time.Millisecond) != first {
+		t.Error("another service has changed the version")
+	}
+	defer time.AfterFunc(20*time.Millisecond, func() { addTask("db") }).Stop()
+	if await(first, time.Hour) == first {
+		t.Error("a new task has not changed the version")
 	}
 }
 

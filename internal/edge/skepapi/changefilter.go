@@ -58,7 +58,7 @@ func (f changeFilter) empty() bool {
 
 // matcher returns the test of a filter. It reads no field that is hidden from the caller, such as the client's address.
 func (a *API) matcher(f changeFilter, whole *store.Snapshot) func(audit.Record) bool {
-	who, text, scope := strings.ToLower(f.Who), strings.ToLower(f.Text), users.NewScope(f.Stacks, users.Stacks(whole))
+	who, text, scope := strings.ToLower(f.Who), strings.ToLower(f.Text), users.ScopeIn(whole, f.Stacks)
 	return func(r audit.Record) bool {
 		switch {
 		case !f.Before.IsZero() && !r.Time.Before(f.Before),

@@ -17,8 +17,11 @@ func (a *API) routeEndpoints() []Endpoint {
 	return []Endpoint{
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/https/routes", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
-			Doc: "Lists the routes of the HTTPS router with their certificates, and the grants of host names.",
-		}, skepv1.NewInsightClient, skepv1.InsightClient.ListRoutes, nil),
+			Doc:   "Lists the routes of the HTTPS router with their certificates, and the grants of host names.",
+			Query: []Param{{"stack", String, "Only the routes of this stack, without the grants."}},
+		}, skepv1.NewInsightClient, skepv1.InsightClient.ListRoutes, func(r *http.Request, req *skepv1.ListRoutesRequest) {
+			req.Stack = r.URL.Query().Get("stack")
+		}),
 		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/https/explain", Role: users.Viewer, Scope: httpapi.Filtered,
 			Doc:   "Describes how the HTTPS router serves a URL, or why it does not.",

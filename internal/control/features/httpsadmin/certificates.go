@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -84,7 +85,7 @@ func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]ro
 	if req.GetAll() {
 		return claims, nil
 	}
-	host, err := routes.ParseHost(req.GetHost())
+	host, err := hostname.Parse(req.GetHost())
 	if err != nil {
 		return nil, model.Invalidf("%v", err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -210,7 +211,7 @@ func addDNSPort(flag string, server *string) error {
 		host, port = strings.Trim(*server, "[]"), "53"
 	}
 	_, notAddress := netip.ParseAddr(host)
-	_, notName := routes.ParseHost(host)
+	_, notName := hostname.Parse(host)
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || notAddress != nil && (notName != nil || routes.Wildcard(host)) {
 		return model.Invalidf("%s: %.80q is not the address of a DNS server, such as 192.0.2.53 or ns1.example.com:5353", flag, *server)
 	}

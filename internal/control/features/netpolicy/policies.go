@@ -58,7 +58,7 @@ func (p *Server) ListNetPolicies(ctx context.Context, _ *skepv1.ListNetPoliciesR
 // netPolicies returns the policies of the selected networks, and the swarm-wide settings.
 func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListNetPoliciesResponse {
 	resp := &skepv1.ListNetPoliciesResponse{
-		ClosesNew: s.NetPolicy().GetClosesNew(), Outward: swarmpolicy.Read(s).GetEgress(), Closed: s.Policy().GetClosedNetworks(),
+		ClosesNew: s.NetPolicy().GetClosesNew(), Outward: swarmpolicy.Read(s).GetEgress(), Closed: slices.Clone(s.Policy().GetClosedNetworks()),
 	}
 	owners, members := teams.Of(s), map[string][]*api.Service{}
 	for service := range s.Services() {

@@ -12,7 +12,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,7 +21,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/ops"
-	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/deployments"
@@ -279,7 +277,7 @@ func (t *stackTrial) asks(name string) bool {
 
 // others adds steps for the stack's services that are not in the request.
 func (t *stackTrial) others(action string) {
-	for s := range t.before.Services() {
+	for s := range t.before.ServicesOfStack(t.stack) {
 		a := s.GetSpec().GetAnnotations()
 		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) || model.OneOffOf(a) != "" {
 			continue
@@ -475,23 +473,6 @@ func (t *stackTrial) startedAgain(updated *api.Service) uint32 {
 		}
 	}
 	return n
-}
-
-// place records the scheduler's reasons if no node would accept a task of the service.
-func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
-	others := func(yield func(*api.Task) bool) {
-		for task := range t.before.Whole().Tasks() {
-			if task.GetServiceId() != s.GetId() && !yield(task) { // its own tasks would free their resources
-				return
-			}
-		}
-	}
-	task := orch.NewTask(s, t.before.Cluster(), 1, "", api.TaskState_RUNNING, "planned", time.Time{})
-	refused, suitable := preview.Scheduler(t.before, others).Explain(task)
-	if len(suitable) > 0 {
-		return
-	}
-	step.Refusals = preview.DescribeRefusals(t.before, refused)
 }
 
 // present yields the tasks of a service that should be running.

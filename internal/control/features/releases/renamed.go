@@ -22,7 +22,7 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 	if err != nil {
 		return nil, err
 	}
-	for s := range t.before.Services() {
+	for s := range t.before.ServicesOfStack(t.stack) {
 		old := s.GetSpec()
 		if stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || model.IsJob(old) {
 			continue

@@ -319,7 +319,7 @@ func TestRevisionsKeepTheirImages(t *testing.T) {
 		r.write(func(tx *store.Tx, _ *api.Service) error { return copies.Keep(tx, rand.Reader, digest, "app", "n") })
 		r.play("app@" + digest)
 	}
-	for i, image := range copies.Look(r.state.View()).Images {
+	for i, image := range copies.Look(r.state.View(), new(history.Images)).Images {
 		if image.Used != (i > 0) {
 			t.Errorf("image %d of %d: used is %t", i, history.Kept+1, image.Used)
 		}

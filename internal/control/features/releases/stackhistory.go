@@ -59,7 +59,7 @@ func stackRevisions(s *store.Snapshot, stack string) ([]history.StackRevision, e
 	if len(list) > 0 {
 		return list, nil
 	}
-	for service := range s.Services() {
+	for service := range s.ServicesOfStack(stack) {
 		if stackname.FromLabel(service.GetSpec().GetAnnotations()) == stack {
 			return nil, nil // the stack exists but has no recorded revisions yet
 		}

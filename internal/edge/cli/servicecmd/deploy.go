@@ -204,7 +204,7 @@ func printRoutes(ctx context.Context, a *cmdutil.App, api *skepclient.Client, st
 	if len(routed) == 0 {
 		return
 	}
-	list, _ := api.ListRoutes(ctx) // the deployment has succeeded all the same
+	list, _ := api.ListRoutesOfStack(ctx, stack.Name) // the deployment has succeeded all the same
 	for _, r := range list.GetRoutes() {
 		if routed[r.GetService()] {
 			a.Infof("route https://%s%s: %s, certificate %s", r.GetHost(), r.GetPath(), cmdutil.RouteTarget(r), r.GetCertificate().GetState())

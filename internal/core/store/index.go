@@ -1,0 +1,124 @@
+package store
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/hostname"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+)
+
+// This file finds the few records that concern one change without a scan of their table.
+
+// The keys of the index. Those that end with a space are followed by a value.
+const (
+	stackKey  = "stack "
+	labelKey  = "label "
+	hostKey   = "host "
+	closedKey = "closed"
+)
+
+// keysOf returns the keys under which a record is indexed. The record may be nil.
+func keysOf(o model.Object) (keys []string) {
+	a := model.AnnotationsOf(o)
+	if stack := stackname.FromLabel(a); stack != "" {
+		keys = append(keys, stackKey+stackname.Key(stack))
+	}
+	switch o := o.(type) {
+	case *api.Service:
+		for label := range a.GetLabels() {
+			if strings.HasPrefix(label, "skep.") {
+				keys = append(keys, labelKey+label)
+			}
+		}
+		for _, host := range hostname.InLabels(a.GetLabels()) {
+			keys = append(keys, hostKey+host)
+		}
+	case *api.Network:
+		if model.Closed(o) {
+			keys = append(keys, closedKey)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// reindex updates the index of a table for a record that has changed. Either version may be nil.
+func (s *Snapshot) reindex(table model.Table, old, updated model.Object) {
+	before, after := keysOf(old), keysOf(updated)
+	if slices.Equal(before, after) {
+		return
+	}
+	for _, key := range before {
+		s.keys[table].remove(s.self, key+"\x00"+old.GetId())
+	}
+	for _, key := range after {
+		s.keys[table].set(s.self, key+"\x00"+updated.GetId(), updated.GetId())
+	}
+}
+
+// lookup yields the records of a table whose IDs an index has below a prefix, in the order of the index.
+func lookup[T model.Object](s *Snapshot, table model.Table, index tree[string], prefix string) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		index.ascend(prefix, func(key, id string) bool {
+			if !strings.HasPrefix(key, prefix) {
+				return false
+			}
+			o, visible := s.Get(table, id).(T)
+			return !visible || yield(o)
+		})
+	}
+}
+
+func withKey[T model.Object](s *Snapshot, table model.Table, key string) iter.Seq[T] {
+	return lookup[T](s, table, s.keys[table], key+"\x00")
+}
+
+// OfStack yields the services, networks, secrets or configs whose label names a stack, ignoring case, in the order of
+// their IDs. It yields nothing for "".
+func (s *Snapshot) OfStack(table model.Table, stack string) iter.Seq[model.Object] {
+	return withKey[model.Object](s, table, stackKey+stackname.Key(stack))
+}
+
+// ServicesOfStack is OfStack for services.
+func (s *Snapshot) ServicesOfStack(stack string) iter.Seq[*api.Service] {
+	return withKey[*api.Service](s, model.Services, stackKey+stackname.Key(stack))
+}
+
+// ServicesWithLabel returns the services that have any of some labels, which begin with "skep.", in the order of their
+// IDs.
+func (s *Snapshot) ServicesWithLabel(labels ...string) []*api.Service {
+	var list []*api.Service
+	for _, label := range labels {
+		list = slices.AppendSeq(list, withKey[*api.Service](s, model.Services, labelKey+label))
+	}
+	return SortByID(list)
+}
+
+// ServicesAtHost yields the services whose labels mention a host, which is as hostname.Parse returns it.
+func (s *Snapshot) ServicesAtHost(host string) iter.Seq[*api.Service] {
+	return withKey[*api.Service](s, model.Services, hostKey+host)
+}
+
+// WithNamePrefix yields the records of a table whose names begin with a prefix, ignoring case, in the order of their names.
+func (s *Snapshot) WithNamePrefix(table model.Table, prefix string) iter.Seq[model.Object] {
+	return lookup[model.Object](s, table, s.names[table], strings.ToLower(prefix))
+}
+
+// WithIDPrefix yields the records of a table whose IDs begin with a prefix, in the order of their IDs.
+func (s *Snapshot) WithIDPrefix(table model.Table, prefix string) iter.Seq[model.Object] {
+	return func(yield func(model.Object) bool) {
+		s.tables[table].ascend(prefix, func(id string, o model.Object) bool {
+			return strings.HasPrefix(id, prefix) && (!s.Sees(o) || yield(o))
+		})
+	}
+}
+
+// SortByID sorts records of one table in place, and returns them without duplicates.
+func SortByID[T model.Object](list []T) []T {
+	slices.SortFunc(list, func(a, b T) int { return strings.Compare(a.GetId(), b.GetId()) })
+	return slices.CompactFunc(list, func(a, b T) bool { return a.GetId() == b.GetId() })
+}
