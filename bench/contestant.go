@@ -31,6 +31,7 @@ const (
 	skepEngine     = "skep"
 	otherVersion   = "other"  // the binaries in the directory -against
 	skepUserNS     = "userns" // Skep, with a user namespace for each task
+	skepInMemory   = "memory" // Skep with its data root on a tmpfs, where flushes cost nothing
 	dockerEngine   = "docker"
 	onlyContainerd = "containerd"
 	onlyRuntime    = "runtime"

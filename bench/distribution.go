@@ -55,6 +55,9 @@ func (b *bench) distribution(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := b.latencyFloors(ctx, c, c.nodes[i], idle); err != nil {
+		return err
+	}
 	for _, origin := range []string{"registry", "leader"} {
 		var took, writes []float64
 		for _, nodes := range []int{1, receivers} {
@@ -67,15 +70,13 @@ func (b *bench) distribution(ctx context.Context) (err error) {
 			if writes, err = writesDuring(ctx, leader, func() error { return runService(ctx, leader, spec) }); err != nil {
 				return fmt.Errorf("from the %s to %d nodes: %w", origin, nodes, err)
 			}
-			took = append(took, time.Since(begin).Seconds())
+			if took = append(took, time.Since(begin).Seconds()); nodes == 1 {
+				b.addLatency("image from the "+origin+" to 1 node", writes, idle, "<= 2")
+			}
 		}
 		what := "image from the " + origin
 		b.add(row{what + ", 8 nodes to 1", took[1] / took[0], "x", fmt.Sprintf("%.1f s and %.1f s", took[1], took[0]), "<= 2"})
-		b.add(row{
-			what + ", raft write to idle", quantile(writes, 0.5) / quantile(idle, 0.5), "x",
-			fmt.Sprintf("medians %.1f and %.1f ms, p99 %.0f and %.0f ms", quantile(writes, 0.5), quantile(idle, 0.5), quantile(writes, 0.99),
-				quantile(idle, 0.99)), "< 2",
-		})
+		b.addLatency(what, writes, idle, "<= 2")
 		if origin == "registry" {
 			b.add(row{what + ", copies that it sends to 8 nodes", float64(c.sent.Load()) / (imageMB * 1e6), "x", "", "about 1"})
 		}

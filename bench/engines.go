@@ -25,8 +25,8 @@ type engine struct {
 	netns  string
 	client *client.Client
 	dir    string // appears in the command line of all its processes
-	// state is a tmpfs for the exec root.
-	state string
+	// volatile is a tmpfs that holds at least the exec root.
+	volatile string
 	// clean removes what the daemon leaves behind.
 	clean func() error
 }
@@ -57,11 +57,14 @@ func (b *bench) dockerEngine(ctx context.Context) (string, error) {
 func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err error) {
 	b.started++
 	dir := filepath.Join(b.work, fmt.Sprint(name, b.started))
-	state := filepath.Join(dir, "x")
-	if err := inMemory(state); err != nil {
+	state, volatile := filepath.Join(dir, "x"), filepath.Join(dir, "x")
+	if name == skepInMemory {
+		volatile = dir
+	}
+	if err := inMemory(volatile); err != nil {
 		return nil, err
 	}
-	e := &engine{name: name, dir: dir, netns: fmt.Sprintf("skb-%s-%d", name, os.Getpid()), state: state, clean: func() error { return nil }}
+	e := &engine{name: name, dir: dir, netns: fmt.Sprintf("skb-%s-%d", name, os.Getpid()), volatile: volatile, clean: func() error { return nil }}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.stop())
@@ -74,7 +77,7 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 	}
 	socket := filepath.Join(dir, "s.sock")
 	switch name {
-	case skepEngine, skepUserNS, otherVersion:
+	case skepEngine, skepUserNS, skepInMemory, otherVersion:
 		bin := b.programs(name)
 		e.cmd = exec.Command("nsenter", "--net=/run/netns/"+e.netns, filepath.Join(bin, "skep"), "daemon",
 			"--data-root", filepath.Join(dir, "d"), "--exec-root", state, "-H", "unix://"+socket, "--stop-tasks")
@@ -165,7 +168,7 @@ func (e *engine) stop() error {
 			<-done
 		}
 	}
-	errs = append(errs, e.clean(), syscall.Unmount(e.state, syscall.MNT_DETACH))
+	errs = append(errs, e.clean(), syscall.Unmount(e.volatile, syscall.MNT_DETACH))
 	return errors.Join(append(errs, execute(context.Background(), "ip", "netns", "del", e.netns))...)
 }
 

@@ -145,12 +145,12 @@ func (b *bench) everyday(ctx context.Context) (err error) {
 			b.addOperation(op, times)
 		}
 		return errors.Join(failed...)
-	})
+	}, skepInMemory)
 }
 
 // measure returns the milliseconds that each round took, by engine.
 func (l *everydayLab) measure(ctx context.Context, op operation) (map[string][]float64, error) {
-	for _, e := range l.engines {
+	for _, e := range l.enginesOf(op) {
 		if op.setUp == nil {
 			break
 		}
@@ -188,6 +188,11 @@ func (l *everydayLab) measure(ctx context.Context, op operation) (map[string][]f
 	return times, nil
 }
 
+// enginesOf returns the engines that run an operation. Only builds are also measured without the cost of flushes.
+func (l *everydayLab) enginesOf(op operation) []*engine {
+	return slices.DeleteFunc(slices.Clone(l.engines), func(e *engine) bool { return e.name == skepInMemory && op.args[0] != "build" })
+}
+
 // commands returns the commands of one round: one for each engine, and the floor's.
 func (l *everydayLab) commands(ctx context.Context, op operation, round int) []command {
 	args := slices.Clone(op.args)
@@ -195,7 +200,7 @@ func (l *everydayLab) commands(ctx context.Context, op operation, round int) []c
 		args[i] = strings.ReplaceAll(args[i], "ROUND", fmt.Sprint(round))
 	}
 	var all []command
-	for _, e := range l.engines {
+	for _, e := range l.enginesOf(op) {
 		all = append(all, command{e.name, l.docker(ctx, e.dir, args...).Cmd})
 	}
 	if op.floor != nil {
@@ -206,6 +211,9 @@ func (l *everydayLab) commands(ctx context.Context, op operation, round int) []c
 
 func (b *bench) addOperation(op operation, times map[string][]float64) {
 	b.compare("everyday, "+op.name, ">= 1.2", "ms", times, lessIsBetter)
+	if own := times[skepInMemory]; own != nil {
+		b.add(row{op.name + ", data root in memory", ratio(times[dockerEngine], own), "x", spread(own) + " ms", ""})
+	}
 	if op.floor != nil {
 		b.add(row{
 			"floor, " + op.name, ratio(times[dockerEngine], times[floorName]), "x",

@@ -39,7 +39,7 @@ func (b *bench) health(ctx context.Context) error {
 // checkHealth runs a service with a health check, and returns the CPU time that the engine's processes and their
 // children take for healthChecks checks. Each check appends a byte to a file, which counts them without asking the engine.
 func (e *engine) checkHealth(ctx context.Context, name string) (time.Duration, error) {
-	counter := filepath.Join(e.state, name)
+	counter := filepath.Join(e.volatile, name)
 	if err := os.WriteFile(counter, nil, 0o600); err != nil {
 		return 0, err
 	}

@@ -69,8 +69,9 @@ func run(ctx context.Context) error {
 		"directory of another version's binaries, which idle, start, everyday, dns, health, leader, scale and reads measure too")
 	flag.IntVar(&b.pairs, "pairs", 7, "pairs of Skep and Docker Engine runs")
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a fifth as many for workers")
-	engines := flag.String("engines", "skep,docker,runtime",
-		"what start measures: skep, userns (Skep with user namespaces), docker, containerd (with its own client), runtime (crun alone)")
+	engines := flag.String("engines", "skep,docker,runtime,containerd,memory",
+		"what start measures: skep, userns (Skep with user namespaces), memory (Skep on a tmpfs), docker, "+
+			"containerd (with its own client), runtime (crun alone)")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
 	flag.StringVar(&b.paths, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")

@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // sideBySide calls measure with a single-node swarm each of Skep, Docker Engine and, with -against, the other version.
-func (b *bench) sideBySide(ctx context.Context, measure func(engines []*engine) error) (err error) {
+// more names further engines.
+func (b *bench) sideBySide(ctx context.Context, measure func(engines []*engine) error, more ...string) (err error) {
 	var engines []*engine
 	defer func() {
 		for _, e := range engines {
 			err = errors.Join(err, e.stop())
 		}
 	}()
-	for _, name := range append(b.versions(), dockerEngine) {
+	for _, name := range slices.Concat(b.versions(), []string{dockerEngine}, more) {
 		e, err := b.startEngine(ctx, name)
 		if err != nil {
 			return err

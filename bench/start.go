@@ -69,7 +69,7 @@ func (b *bench) start(ctx context.Context) error {
 		b.add(row{"removal of 60, " + displayName(name), replicas / quantile(down[name], 0.5), "/s", spread(down[name]) + " s", ""})
 	}
 	wanted := map[string][2]string{
-		dockerEngine: {">= 6", ">= 6"}, onlyContainerd: {">= 0.7", ""}, onlyRuntime: {">= 0.55", ""}, otherVersion: {">= 1", ">= 1"},
+		dockerEngine: {">= 6.5", ">= 6"}, onlyContainerd: {">= 0.7", ""}, onlyRuntime: {">= 0.55", ""}, otherVersion: {">= 1", ">= 1"},
 		skepUserNS: {"<= 1.1", ""},
 	}
 	for _, name := range names {
@@ -80,6 +80,9 @@ func (b *bench) start(ctx context.Context) error {
 		b.add(row{
 			"removal, rate to " + displayName(name), ratio(down[name], down[skepEngine]), "x", "median of the rounds' ratios", wanted[name][1],
 		})
+		if name != onlyRuntime && name != dockerEngine && up[onlyRuntime] != nil {
+			b.add(row{"start, " + displayName(name) + " to the OCI runtime alone", ratio(up[onlyRuntime], up[name]), "x", "", ""})
+		}
 	}
 	return nil
 }
@@ -91,6 +94,8 @@ func displayName(name string) string {
 		return "Skep"
 	case skepUserNS:
 		return "Skep with user namespaces"
+	case skepInMemory:
+		return "Skep with its data root in memory"
 	case dockerEngine:
 		return "Docker Engine 29"
 	case onlyContainerd:

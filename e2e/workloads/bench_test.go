@@ -100,14 +100,8 @@ func TestBenchLeader(t *testing.T) {
 	skipUnlessBench(t)
 	const services, workers, period = 1000, 10, time.Minute
 	s := harness.NewSwarm(t, 1, 0)
-	s.Docker(t, "m1", "node", "update", "--availability", "drain", s.NodeID(t, "m1", "m1"))
-	leader, host, token := s.Node(t, "m1"), s.NewExternalHost(t), s.Docker(t, "m1", "swarm", "join-token", "-q", "worker")
-	for i := range workers {
-		join := client.SwarmJoinOptions{ListenAddr: "0.0.0.0:2377", RemoteAddrs: []string{leader.Addr + ":2377"}, JoinToken: token}
-		if _, err := simulatedWorker(t, host, fmt.Sprint("w", i)).SwarmJoin(t.Context(), join); err != nil {
-			t.Fatal(err)
-		}
-	}
+	joinSimulatedWorkers(t, s, workers)
+	leader := s.Node(t, "m1")
 	api := dockerClient(t, leader.Socket)
 	create := func(name, label, value, script string, mode swarm.ServiceMode) {
 		spec := swarm.ServiceSpec{
@@ -187,6 +181,23 @@ func (n lanNetwork) Dial(ctx context.Context, addr string) (c net.Conn, err erro
 	return c, err
 }
 
+// joinSimulatedWorkers drains the manager m1, and adds workers on the host that it returns.
+func joinSimulatedWorkers(t *testing.T, s *harness.Swarm, workers int) *harness.ExternalHost {
+	t.Helper()
+	s.Docker(t, "m1", "node", "update", "--availability", "drain", s.NodeID(t, "m1", "m1"))
+	host := s.NewExternalHost(t)
+	join := client.SwarmJoinOptions{
+		ListenAddr: "0.0.0.0:2377", RemoteAddrs: []string{s.Node(t, "m1").Addr + ":2377"},
+		JoinToken: s.Docker(t, "m1", "swarm", "join-token", "-q", "worker"),
+	}
+	for i := range workers {
+		if _, err := simulatedWorker(t, host, fmt.Sprint("w", i)).SwarmJoin(t.Context(), join); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return host
+}
+
 // simulatedWorker runs a real node with a simulated runtime in this process. Each of its tasks uses 0.4 CPUs.
 func simulatedWorker(t *testing.T, host *harness.ExternalHost, name string) *client.Client {
 	t.Helper()
@@ -217,6 +228,7 @@ func simulatedWorker(t *testing.T, host *harness.ExternalHost, name string) *cli
 			DataRoot: data, ExecRoot: exec, Listeners: []net.Listener{listener},
 			Network: lanNetwork(host.NetNS), AdvertiseAddr: host.Addr.String(), Hostname: name, Version: "0.0.0+bench",
 			Engine: engine, CPUSeconds: cpu, Log: slog.New(slog.DiscardHandler),
+			Abilities: func() []string { return []string{model.PoliciesLabel + "=true", model.IsolatesLabel + "=true"} },
 		})
 	}()
 	t.Cleanup(func() {
