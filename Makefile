@@ -271,7 +271,11 @@ bench-router: deps-up build ## compare the HTTPS router with the traefik, caddy 
 
 .PHONY: bench-workloads
 bench-workloads: deps-shop build ## measure the reaction times of autoscaling and the leader's CPU use, in ten minutes (root)
-	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/workloads
+	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench(LoadStep|Wake|Leader)$$' ./e2e/workloads
+
+.PHONY: bench-growth
+bench-growth: deps-swarm build ## measure releases and lists among 100, 1,000 and 10,000 services, in 20 minutes (root)
+	SKEP_BENCH=1 $(GO) test -count=1 -timeout 45m -v -run '^TestBench(Growth|ManyReleases|Verdict)$$' ./e2e/workloads
 
 .PHONY: bench-storage
 bench-storage: deps-bench-storage build ## measure moves of volumes beside rsync, and their downtime, in ten minutes (root)

@@ -168,7 +168,7 @@ docker-socket: /var/run/docker.sock
 # give containers SELinux labels, which separate them from the node and from each other
 #selinux-enabled: false
 
-# download image layers directly from other nodes, and serve them on the cluster management port
+# exchange image layers and moving volumes directly with other nodes, on the cluster management port
 #share-layers: true
 
 # stop the tasks when the daemon stops (default: they keep running)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -20,6 +21,8 @@ import (
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -45,7 +48,7 @@ services:
     secrets: [token]
     deploy:
       labels: {skep.https: "shop.team0.test=80"}
-      update_config: {monitor: 10ms, order: start-first}
+      update_config: {monitor: %[3]s, order: start-first}
   db:
     image: %[1]s
     command: [serve]
@@ -204,9 +207,14 @@ func (s *grownSwarm) createWithRevision(ctx context.Context, spec swarm.ServiceS
 // release deploys a new version of shop_web as the member of its team, and waits for the verdict.
 func (s *grownSwarm) release(t *testing.T) {
 	t.Helper()
+	s.releaseMonitored(t, 10*time.Millisecond)
+}
+
+func (s *grownSwarm) releaseMonitored(t *testing.T, monitor time.Duration) {
+	t.Helper()
 	s.releases++
 	file := filepath.Join(s.dir, "compose.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, releasedStack, growthImage, s.releases), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, releasedStack, growthImage, s.releases, monitor), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := s.asMember(t, append(strings.Fields(harness.DeployAndWait), "--name", "shop", file)...); err != nil {
@@ -333,16 +341,16 @@ func TestBenchGrowth(t *testing.T) {
 			took, cpu := s.measure(t, action.name, action.period, action.run)
 			t.Logf("%d services: %s takes %.0f ms, and %.0f ms of the leader's CPU time", services, action.name, took.Seconds()*1000, cpu.Seconds()*1000)
 		}
-		took, cpu := s.measure(t, "idle", cmp.Or(idlePeriod(t), time.Minute), func() { time.Sleep(time.Second) })
+		took, cpu := s.measure(t, "idle", idlePeriod(t), func() { time.Sleep(time.Second) })
 		t.Logf("%d services: the idle leader uses %.1f %% of a core and %d MB; its snapshot has %.1f MB", services,
 			100*cpu.Seconds()/took.Seconds(), s.privateMB(t), float64(s.snapshotSize(t))/1e6)
 	}
 }
 
-// idlePeriod returns SKEP_BENCH_IDLE, or zero.
+// idlePeriod returns SKEP_BENCH_IDLE, by default a minute.
 func idlePeriod(t *testing.T) time.Duration {
 	t.Helper()
-	period, err := time.ParseDuration(cmp.Or(os.Getenv("SKEP_BENCH_IDLE"), "0s"))
+	period, err := time.ParseDuration(cmp.Or(os.Getenv("SKEP_BENCH_IDLE"), "1m"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -353,10 +361,29 @@ func idlePeriod(t *testing.T) time.Duration {
 func TestBenchManyReleases(t *testing.T) {
 	skipUnlessBench(t)
 	s := newGrownSwarm(t)
-	for _, releases := range []int{1, 100, 500, 1000, 1250} {
+	for _, releases := range []int{1, 100, 250, 500, 750, 1000} {
 		for s.releases < releases {
 			s.release(t)
 		}
 		t.Logf("after %d releases, the snapshot has %d kB", releases, s.snapshotSize(t)/1000)
 	}
+}
+
+// TestBenchVerdict measures the time from the verdict of a release until `skep deploy --wait` has exited.
+func TestBenchVerdict(t *testing.T) {
+	skipUnlessBench(t)
+	s := newGrownSwarm(t)
+	s.release(t)
+	var times []time.Duration
+	for range 21 {
+		s.releaseMonitored(t, 300*time.Millisecond+rand.N(200*time.Millisecond))
+		exited := time.Now()
+		progress, err := skepclient.New(s.api).Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "shop_web"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		times = append(times, exited.Sub(progress.GetRollout().GetReplaced().AsTime()))
+	}
+	slices.Sort(times)
+	t.Logf("from the verdict until the command has exited: median %v, from %v to %v", times[len(times)/2], times[0], times[len(times)-1])
 }

@@ -202,7 +202,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.DurationVar(&d.RemoveUnusedImages, "remove-unused-images", 0,
 		"remove pulled images that no container has used for this long, e.g. 168h; 0 keeps all")
 	fs.BoolVar(&d.ShareLayers, "share-layers", true,
-		"download image layers directly from other nodes, and serve them on the cluster management port")
+		"exchange image layers and moving volumes directly with other nodes, on the cluster management port")
 	fs.StringArrayVar(&d.BackupKeys, "backup-key", nil,
 		"age public key that a manager encrypts a daily backup of the swarm to (repeatable; default: no daily backups)")
 	fs.StringVar(&d.BackupDir, "backup-dir", "",
