@@ -74,6 +74,8 @@ type evaluation struct {
 	validUntil time.Time
 	services   []*service // by name
 	findings   []volumes.Finding
+
+	unreadyNodes []*api.Node // see unready
 }
 
 // Evaluate reports the health of a swarm at a time.

@@ -176,6 +176,26 @@ func TestMigrationRunsAgain(t *testing.T) {
 	w.wantSince(w.want(1301, health.Down, "tasks-missing: in the state starting for more than 5m"), 1000)
 }
 
+func TestStopWaitsForLostNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		downAt int
+		want   string
+	}{"lost meanwhile": {1003, "node n2 may still route to it"}, "down before": {900, "ready"}} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, nil)
+			old := model.Clone(w.state.Task(w.add(0, 1, "n1", running, running)))
+			w.update(100, "web:2", api.UpdateStatus_UPDATING)
+			w.add(100, 1, "n1", ready, ready)
+			old.DesiredState, old.Networks = shutdown, []*api.NetworkAttachment{{}}
+			w.put(1000, old)
+			w.node(c.downAt, "n2", inState(api.NodeStatus_DOWN))
+			if got := health.ProgressOf(w.state, w.state.Service("s"), at(1005)).GetWaiting(); !strings.Contains(got, c.want) {
+				t.Errorf("the wait shows %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
 // TestSlowSwitch checks that the time to stop and the time to start add up to one outage.
 func TestSlowSwitch(t *testing.T) {
 	w := newWorld(t, nil)

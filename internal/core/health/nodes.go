@@ -16,6 +16,19 @@ import (
 
 func isDown(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN }
 
+// unready returns the nodes that are down or do not respond.
+func (e *evaluation) unready() []*api.Node {
+	if e.unreadyNodes == nil {
+		e.unreadyNodes = []*api.Node{}
+		for n := range e.State.Nodes() {
+			if n.GetStatus().GetState() != api.NodeStatus_READY {
+				e.unreadyNodes = append(e.unreadyNodes, n)
+			}
+		}
+	}
+	return e.unreadyNodes
+}
+
 // nodeSince returns when a node entered its state, or its record's update time if that was under an earlier leader.
 func (e *evaluation) nodeSince(n *api.Node) time.Time {
 	return timeOf(cmp.Or(e.Observed.GetNodeSince()[n.GetId()], n.GetMeta().GetUpdatedAt()))

@@ -32,6 +32,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	}
 	var failures []*api.Task
 	var slowest *api.Task
+	var slowestSlot *slot
 	for _, s := range slices.Concat(v.slots, v.surplus) {
 		failures = append(failures, e.countTasks(record, s, r)...)
 		if n := state.Node(s.task.GetNodeId()); s.state == serving {
@@ -55,7 +56,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 			// Among tasks in the same state, one with an error is preferred.
 			if slowest == nil || cmp.Or(cmp.Compare(status.GetState(), slowest.GetStatus().GetState()),
 				cmp.Compare(slowest.GetStatus().GetErr(), status.GetErr())) < 0 {
-				slowest = next
+				slowest, slowestSlot = next, s
 			}
 		}
 	}
@@ -65,6 +66,8 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 			r.Waiting += ": " + err
 		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // image pull progress
 			r.Waiting = message
+		} else if old := slowestSlot.last(stopping); old != nil && e.delaysStop(old) != nil {
+			r.Waiting = e.progress(slowestSlot, slowest)
 		}
 	}
 	for t := range state.TasksByService(record.GetId()) {

@@ -199,7 +199,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	case next == nil:
 		s.state, s.reason = starting, beingCreated
 	default:
-		s.state, s.reason = starting, progress(s, next)
+		s.state, s.reason = starting, e.progress(s, next)
 		if stuck := e.stuck(next); stuck != "" {
 			s.state, s.reason = failing, stuck
 		}
@@ -207,11 +207,30 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 }
 
 // progress describes a task that is pending or starting.
-func progress(s *slot, next *api.Task) string {
-	if next.GetDesiredState() == api.TaskState_READY && s.last(stopping) != nil {
-		return "waiting for the previous task to stop"
+func (e *evaluation) progress(s *slot, next *api.Task) string {
+	old := s.last(stopping)
+	if next.GetDesiredState() != api.TaskState_READY || old == nil {
+		return cmp.Or(next.GetStatus().GetMessage(), model.StateName(next.GetStatus().GetState()))
 	}
-	return cmp.Or(next.GetStatus().GetMessage(), model.StateName(next.GetStatus().GetState()))
+	if n := e.delaysStop(old); n != nil {
+		return "waiting for the previous task to stop, because node " + model.NodeName(n) + " may still route to it and does not respond"
+	}
+	return "waiting for the previous task to stop"
+}
+
+// delaysStop returns a node that has not confirmed that it no longer routes to a stopping task, or nil. A task does not
+// wait for nodes that were down before it was told to stop.
+func (e *evaluation) delaysStop(t *api.Task) *api.Node {
+	told := timeOf(t.GetMeta().GetUpdatedAt())
+	if len(t.GetNetworks()) == 0 || !e.lasted(told, time.Second) {
+		return nil
+	}
+	for _, n := range e.unready() {
+		if n.GetId() != t.GetNodeId() && (!isDown(n) || e.nodeSince(n).After(told)) {
+			return n
+		}
+	}
+	return nil
 }
 
 // stuck describes a task that should start but has made no progress for a long time, and returns "" for any other.

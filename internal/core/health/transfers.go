@@ -41,6 +41,8 @@ func transferNotes(s *store.Snapshot, service string) []string {
 		case transfers.Retains(s, t):
 			notes = append(notes, "the "+transfers.Title(t)+" is done; for a day, `skep volume revert "+slot+"` returns to the old copy "+
 				"on node "+t.GetFrom())
+		case t.GetStep() == skepv1.VolumeTransfer_COPYING: // only the controller knows the progress
+			notes = append(notes, "the "+transfers.Title(t)+" is under way; `skep volume ls` shows its progress")
 		default:
 			notes = append(notes, transfers.Title(t)+": "+transfers.State(t))
 		}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -208,12 +210,16 @@ func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Cli
 	return w.observe(p, time.Now())
 }
 
-// Transient reports whether an error may pass by itself, as during a leader change.
+// Transient reports whether an error may pass by itself, as during a leader change or a restart of the daemon.
 func Transient(err error) bool {
 	if response := (*skepclient.Error)(nil); errors.As(err, &response) {
 		return response.StatusCode == http.StatusServiceUnavailable || response.StatusCode == http.StatusInternalServerError
 	}
-	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err)
+	if op := (*net.OpError)(nil); errors.As(err, &op) {
+		return op.Op != "remote error" // a TLS alert, such as for a revoked certificate
+	}
+	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err) ||
+		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // tolerate tolerates transient errors, such as a leader change.

@@ -269,6 +269,16 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
+func TestLostDaemonIsTransient(t *testing.T) {
+	d, err := client.New(client.WithHost("unix://" + t.TempDir() + "/gone.sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err = skepclient.New(d).Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"}); !Transient(err) {
+		t.Errorf("%v is not transient", err)
+	}
+}
+
 func TestTransientErrorsOfSkepAPI(t *testing.T) {
 	for status, want := range map[int]bool{400: false, 403: false, 500: true, 501: false, 503: true} {
 		if got := Transient(fmt.Errorf("refresh: %w", &skepclient.Error{StatusCode: status})); got != want {
