@@ -111,10 +111,10 @@ func (c claim) compare(m mount, id string) (wait string) {
 }
 
 // misses reports whether a user has lost data if its copy was replaced. Removing a service and its volume is the usual way
-// to reset it, unless its labels protect the data.
+// to reset it, unless the service is created again and labels protect the data.
 func (c claim) misses(u *user) bool {
-	return writes(u) && !u.GetUnmounted() &&
-		(Service(c.s, u).GetId() == u.GetServiceId() || sameSlot(u, slotOfTask(c.task)) && (u.GetStay() || u.GetGuarded()))
+	service := Service(c.s, u)
+	return writes(u) && !u.GetUnmounted() && service != nil && (service.GetId() == u.GetServiceId() || u.GetStay() || u.GetGuarded())
 }
 
 // bind binds the task's slot to the node's copy, unless it has another. Observe then does so once the task runs.

@@ -71,6 +71,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612354100, 1532, map[string]int{})
 	// A service became protected while its update to a read-only mount waited, and followed another one's failover.
 	playSequence(t, 202612356005, 1005, map[string]int{})
+	// A job created the deleted volume of a service that had been removed and created again.
+	playSequence(t, 202612360018, 1512, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
