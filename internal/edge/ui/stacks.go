@@ -80,7 +80,7 @@ func stacksPage(v *view) []section {
 	for _, name := range list {
 		changed := cell{none()}
 		if revisions := history.OfStack(v.s, name); len(revisions) > 0 {
-			changed = author(whenStamp(revisions[0].At), revisions[0].Who)
+			changed = author(whenStamp(revisions[0].At), revisions[0].Who, revisions[0].Message)
 		}
 		s := all[name]
 		t.add(name, cell{linkTo("stack", name)}, cell{v.stackBadge(name, s)}, cell{number(len(s))}, v.routeLinks(s.names()...),
@@ -180,7 +180,7 @@ func (v *view) stackRevisions(name string) section {
 				first = append(first, text(" "), tag("incomplete"))
 			}
 		}
-		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho()), changes, action)
+		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho(), r.GetMessage()), changes, action)
 	}
 	return card("revisions-card", "Revisions", t.block("revisions"))
 }
