@@ -147,7 +147,7 @@ e2e: deps-e2e e2e-programs ## the other end-to-end tests, with real daemons and 
 	$(E2ETEST) -p 3 -run '$(RUN)' -skip '^TestSmoke$$' $(addprefix ./e2e/,$(E2E))
 	$(SKIPCHECK)
 
-e2e-programs: build buildkit $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum
+e2e-programs: build buildkit client-linux-$(shell $(GO) env GOHOSTARCH) $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum
 	cd buildkit && $(GOBUILD) -o "$(abspath $(BIN))/" ./buildkit-testclient
 
 .PHONY: interop
@@ -156,7 +156,7 @@ interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docke
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-examples lint e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
+FULL := test unit-examples lint check-clients site e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
 	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -349,6 +349,30 @@ DIST := dist
 .PHONY: packages
 packages: $(BIN)/nfpm $(BIN)/cyclonedx-gomod ## make .deb, .rpm and .tar.gz for ARCH (default: amd64 arm64) in dist/, with checksums and SBOMs
 	@./packaging/all.sh $(BIN) $(DIST) "$(ARCH)" "$(FORMATS)"
+
+CLIENTS ?= $(foreach os,linux darwin windows,$(os)-amd64 $(os)-arm64)
+for_platform = GOOS=$(word 1,$(subst -, ,$*)) GOARCH=$(word 2,$(subst -, ,$*))
+
+.PHONY: clients check-clients release
+clients: $(addprefix client-,$(CLIENTS)) ## build the client-only skep for CLIENTS (default: Linux, macOS and Windows on amd64 and arm64) in bin/client
+check-clients: clients $(addprefix vet-client-,$(CLIENTS)) ## build and vet the clients
+
+client-%: go-version
+	$(for_platform) $(GOBUILD) -tags client -ldflags "-s -w $(LDFLAGS)" -o $(BIN)/client/$*/ ./cmd/skep
+
+# The tests of these packages need Linux, so vet gets the files without them, where they differ between systems.
+vet-client-%:
+	export $(for_platform); $(GO) list -tags client -deps -f '{{if and .Module .Module.Main .IgnoredGoFiles}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/skep | \
+		sed 's/ $$//' | xargs -L1 $(GO) vet $(TOOLEXEC) -tags client
+
+release: deps-release packages clients ## write the files of a release page to dist/: packages, clients, examples, install.sh and checksums
+	@./packaging/release.sh $(BIN) $(DIST) $(CLIENTS)
+	@echo "the release is in $(DIST)"
+
+.PHONY: site
+site: deps-site ## build the manual as a static site with search in bin/site, and check its links
+	$(GO) test $(TESTFLAGS) -run '^TestLinks$$' .
+	./tools/site.sh $(BIN)/site
 
 .PHONY: repository
 repository: deps-repository ## make a signed apt and rpm repository of dist/ in REPOSITORY (default: dist/repository); KEY=your GPG key, URL=its address

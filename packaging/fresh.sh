@@ -2,6 +2,9 @@
 # Runs a command in a sandbox whose file system starts as a copy of the host's: fresh.sh CMD…
 # Nothing that the command installs, starts or changes affects the host. The sandbox has an isolated
 # network with the address 10.99.0.1. It needs root.
+#
+# To connect several sandboxes, FRESH_LAN names a network namespace with the bridge br0. FRESH_NAME and FRESH_ADDR are
+# then the host name and address, and the directory FRESH_SHARE is mounted at /mnt/backups.
 set -euo pipefail
 if [ "${FRESH:-}" = "" ]; then
 	FRESH=$(mktemp -d)
@@ -25,12 +28,18 @@ for dir in run var/lib/skep var/lib/skep-dev; do # hides the host's nodes
 done
 mkdir run/lock
 rm -f etc/resolv.conf # without it, a lookup of a name fails at once
-hostname fresh
+hostname "${FRESH_NAME:-fresh}"
 ip link set lo up
-ip link add eth0 type veth peer name eth0-peer
-ip addr add 10.99.0.1/24 dev eth0
+if [ -n "${FRESH_LAN:-}" ]; then
+	ip link add eth0 type veth peer name "$FRESH_NAME" netns "$FRESH_LAN"
+	nsenter --net="/run/netns/$FRESH_LAN" ip link set "$FRESH_NAME" master br0 up
+	mount --mkdir --bind "$FRESH_SHARE" mnt/backups
+else
+	ip link add eth0 type veth peer name eth0-peer
+	ip link set eth0-peer up
+fi
+ip addr add "${FRESH_ADDR:-10.99.0.1}/24" dev eth0
 ip link set eth0 up
-ip link set eth0-peer up
 ip route add default via 10.99.0.2
 mkdir -p mnt/old
 pivot_root . mnt/old

@@ -29,10 +29,10 @@ scripts:
 overrides:
   deb:
     depends: [crun | runc, passwd]
-    recommends: [ca-certificates]
-    suggests: [docker-cli, restic]
+    recommends: [ca-certificates, restic]
+    suggests: [docker-cli]
   rpm:
     depends: [shadow-utils]
-    recommends: [ca-certificates]
+    recommends: [ca-certificates, restic]
 rpm:
   buildhost: localhost # the same bytes on every machine
