@@ -40,6 +40,8 @@ type Options struct {
 	RegistryAuth bool
 	// Resolve selects when images are pinned to their current digest. Empty means ResolveAuto.
 	Resolve Resolve
+	// KeepImages skips the resolution for services whose spec has exactly their current image, including its digest.
+	KeepImages bool
 	// ImagesLoaded is set if the caller has just loaded images onto the node.
 	ImagesLoaded bool
 	// Build also builds services that name an image. NoBuild builds nothing.

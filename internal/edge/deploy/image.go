@@ -41,6 +41,10 @@ func keepImage(spec *swarm.ServiceSpec, have swarm.ServiceSpec) bool {
 func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 	container := *s.spec.TaskTemplate.ContainerSpec // a copy, so that the stack still matches the files
 	s.spec.TaskTemplate.ContainerSpec = &container
+	if p.o.KeepImages && s.before != nil && s.before.Spec.TaskTemplate.ContainerSpec != nil &&
+		s.before.Spec.TaskTemplate.ContainerSpec.Image == container.Image {
+		return nil
+	}
 	if named, err := reference.ParseNormalizedNamed(container.Image); err == nil {
 		container.Image = reference.FamiliarString(reference.TagNameOnly(named))
 	}

@@ -2,16 +2,12 @@ package servicecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -56,61 +52,14 @@ gone. Volumes stay, with their data.`,
 }
 
 func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack string) error {
-	services, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(stack)})
+	objects, err := deploy.ObjectsOf(ctx, d, stack)
 	if err != nil {
-		return fmt.Errorf("list services: %w", err)
+		return err
 	}
-	secrets, err := d.SecretList(ctx, client.SecretListOptions{Filters: deploy.StackFilter(stack)})
-	if err != nil {
-		return fmt.Errorf("list secrets: %w", err)
-	}
-	configs, err := d.ConfigList(ctx, client.ConfigListOptions{Filters: deploy.StackFilter(stack)})
-	if err != nil {
-		return fmt.Errorf("list configs: %w", err)
-	}
-	networks, err := d.NetworkList(ctx, client.NetworkListOptions{Filters: deploy.StackFilter(stack)})
-	if err != nil {
-		return fmt.Errorf("list networks: %w", err)
-	}
-	if len(services.Items)+len(secrets.Items)+len(configs.Items)+len(networks.Items) == 0 {
+	if len(objects) == 0 {
 		return noStack(ctx, d, stack)
 	}
-	for _, s := range services.Items {
-		_, err := d.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{})
-		if err := reportRemoval(a, err, "service", s.Spec.Name); err != nil {
-			return err
-		}
-	}
-	var errs []error // objects used by other services stay; the rest is still removed
-	for _, s := range secrets.Items {
-		_, err := d.SecretRemove(ctx, s.ID, client.SecretRemoveOptions{})
-		if err != nil && strings.Contains(err.Error(), clustervol.SecretInUse) { // the volume outlives the stack
-			a.Infof("kept secret %s, which a cluster volume needs", s.Spec.Name)
-			continue
-		}
-		errs = append(errs, reportRemoval(a, err, "secret", s.Spec.Name))
-	}
-	for _, c := range configs.Items {
-		_, err := d.ConfigRemove(ctx, c.ID, client.ConfigRemoveOptions{})
-		errs = append(errs, reportRemoval(a, err, "config", c.Spec.Name))
-	}
-	for _, n := range networks.Items { // tasks that are still stopping do not block the removal
-		_, err := d.NetworkRemove(ctx, n.ID, client.NetworkRemoveOptions{})
-		errs = append(errs, reportRemoval(a, err, "network", n.Name))
-	}
-	if err := errors.Join(errs...); err != nil {
-		return cmdutil.Hint(err, "the rest of the stack is removed: run `skep rm "+stack+"` again when nothing else uses these")
-	}
-	return nil
-}
-
-// reportRemoval reports one removal; what is gone already counts as removed.
-func reportRemoval(a *cmdutil.App, err error, kind, name string) error {
-	if err != nil && !errdefs.IsNotFound(err) {
-		return fmt.Errorf("remove %s %s: %w", kind, name, err)
-	}
-	a.Infof("removed %s %s", kind, name)
-	return nil
+	return deploy.Remove(ctx, d, stack, objects, a.Infof)
 }
 
 // noStack returns the error for an unknown stack, with a hint at what the name may refer to.

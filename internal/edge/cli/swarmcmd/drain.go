@@ -142,7 +142,7 @@ func (d *drain) plan(ctx context.Context) (blockers []string, err error) {
 	}
 	var rows [][]string
 	for _, m := range list {
-		action, blocker := plannedAction(m)
+		action, blocker := planfmt.DrainAction(m)
 		rows = append(rows, []string{m.Service, fmt.Sprint(m.Leave), action})
 		if blocker != "" {
 			blockers = append(blockers, m.Service+": "+blocker)
@@ -162,50 +162,12 @@ func (d *drain) plan(ctx context.Context) (blockers []string, err error) {
 	return blockers, err
 }
 
-// plannedAction describes what happens to the tasks of one service, and why that needs --force, if it does.
-func plannedAction(m skepclient.NodeMove) (action, blocker string) {
-	var hint string
-	if m.Volumes && m.Why != "" {
-		hint = "; with the label " + model.MoveDataLabel + "=true, its volumes would move"
-	}
-	switch {
-	case m.Job:
-		return "wait until the job ends", ""
-	case m.Global:
-		return "stop last (global)", ""
-	case m.Wait > 0:
-		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s%s", planfmt.Plural(m.Wait, "task"), m.Why, hint)
-	case m.Blocked != "":
-		return "cannot move", m.Blocked
-	case m.Data:
-		return "move with its data, which is copied while it runs; it stops for the last changes", ""
-	case m.Volumes:
-		return "move without data", "its local volumes would stay behind, and its tasks would start with empty ones"
-	case m.StartFirst:
-		return "move, starting the new task first", ""
-	case m.Outage:
-		return "move, with a short outage: no other task serves meanwhile", ""
-	}
-	return "move, stopping the old task first", ""
-}
-
 // set drains the node in a mode of model.DrainLabel.
 func (d *drain) set(ctx context.Context, mode string) error {
-	return deploy.RetryConflict(ctx, func() error {
-		node, err := d.docker.NodeInspect(ctx, d.nodeID, client.NodeInspectOptions{})
-		if err == nil {
-			spec := node.Node.Spec
-			if spec.Labels == nil {
-				spec.Labels = map[string]string{}
-			}
-			spec.Availability, spec.Labels[model.DrainLabel] = swarm.NodeAvailabilityDrain, mode
-			_, err = d.docker.NodeUpdate(ctx, d.nodeID, client.NodeUpdateOptions{Version: node.Node.Version, Spec: spec})
-		}
-		if err != nil {
-			return fmt.Errorf("drain node %s: %w", d.name, err)
-		}
-		return nil
-	})
+	if err := deploy.Drain(ctx, d.docker, d.nodeID, mode); err != nil {
+		return fmt.Errorf("drain node %s: %w", d.name, err)
+	}
+	return nil
 }
 
 // onlyStuck reports whether waiting longer is useless: all tasks that are left cannot move, or wait for those.

@@ -1,0 +1,85 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/clustervol"
+)
+
+// Object is a service, secret, config or network of a stack.
+type Object struct{ Kind, Name, ID string }
+
+// ObjectsOf returns the objects of a stack, in the order in which they can be removed.
+func ObjectsOf(ctx context.Context, d *client.Client, stack string) (objects []Object, err error) {
+	services, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(stack)})
+	if err != nil {
+		return nil, fmt.Errorf("list services: %w", err)
+	}
+	secrets, err := d.SecretList(ctx, client.SecretListOptions{Filters: StackFilter(stack)})
+	if err != nil {
+		return nil, fmt.Errorf("list secrets: %w", err)
+	}
+	configs, err := d.ConfigList(ctx, client.ConfigListOptions{Filters: StackFilter(stack)})
+	if err != nil {
+		return nil, fmt.Errorf("list configs: %w", err)
+	}
+	networks, err := d.NetworkList(ctx, client.NetworkListOptions{Filters: StackFilter(stack)})
+	if err != nil {
+		return nil, fmt.Errorf("list networks: %w", err)
+	}
+	for _, s := range services.Items {
+		objects = append(objects, Object{"service", s.Spec.Name, s.ID})
+	}
+	for _, s := range secrets.Items {
+		objects = append(objects, Object{"secret", s.Spec.Name, s.ID})
+	}
+	for _, c := range configs.Items {
+		objects = append(objects, Object{"config", c.Spec.Name, c.ID})
+	}
+	for _, n := range networks.Items { // tasks that are still stopping do not block the removal
+		objects = append(objects, Object{"network", n.Name, n.ID})
+	}
+	return objects, nil
+}
+
+// Remove removes the objects that ObjectsOf returned for a stack, and reports each. It stops at a service that it cannot
+// remove. Objects that other services use stay, and the rest is still removed.
+func Remove(ctx context.Context, d *client.Client, stack string, objects []Object, report func(format string, values ...any)) error {
+	var errs []error
+	for _, o := range objects {
+		switch err := o.remove(ctx, d); {
+		case err == nil || errdefs.IsNotFound(err):
+			report("removed %s %s", o.Kind, o.Name)
+		case o.Kind == "service":
+			return fmt.Errorf("remove service %s: %w", o.Name, err)
+		case strings.Contains(err.Error(), clustervol.SecretInUse): // the volume outlives the stack
+			report("kept secret %s, which a cluster volume needs", o.Name)
+		default:
+			errs = append(errs, fmt.Errorf("remove %s %s: %w", o.Kind, o.Name, err))
+		}
+	}
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("%w\nthe rest of the stack is removed: run `skep rm %s` again when nothing else uses these", err, stack)
+	}
+	return nil
+}
+
+func (o Object) remove(ctx context.Context, d *client.Client) (err error) {
+	switch o.Kind {
+	case "service":
+		_, err = d.ServiceRemove(ctx, o.ID, client.ServiceRemoveOptions{})
+	case "secret":
+		_, err = d.SecretRemove(ctx, o.ID, client.SecretRemoveOptions{})
+	case "config":
+		_, err = d.ConfigRemove(ctx, o.ID, client.ConfigRemoveOptions{})
+	default:
+		_, err = d.NetworkRemove(ctx, o.ID, client.NetworkRemoveOptions{})
+	}
+	return err
+}
