@@ -144,16 +144,13 @@ func (b *browsers) Page(host string, port uint32, manager string) (page string, 
 // replicationWait is how long a new link or session may take to reach this manager's copy of the state.
 const replicationWait = 3 * time.Second
 
-// Messages for a user without a session, and for when this node has no user data.
-const (
-	noSession = "You have no access, or it has expired. Ask an administrator for a link."
-	noManager = "This node is not a manager at the moment, or no link has been created yet. Try another manager."
-)
+// noSession is the message for a user without a session.
+const noSession = "You have no access, or it has expired. Ask an administrator for a link."
 
 // denial returns the message for an unauthenticated user.
 func (b *browsers) denial() string {
 	if b.users.known.Load() == nil {
-		return noManager
+		return uigate.NoManager
 	}
 	return noSession
 }
@@ -193,7 +190,7 @@ func (b *browsers) Enter(ctx context.Context, code, had string) (session, refusa
 	}
 	u := b.await(ctx, code, (*skepv1.UserCertificate).GetLink)
 	if b.users.known.Load() == nil {
-		return "", noManager
+		return "", uigate.NoManager
 	}
 	if u == nil {
 		return "", "This link does not work any more. Ask an administrator for another one."
@@ -255,4 +252,26 @@ func (b *browsers) Session(r *http.Request, session string) (authorized *http.Re
 		unwatch()
 		cancel()
 	}, ""
+}
+
+// Leave implements uigate.Door. It presents the link a second time, which makes the leader revoke it.
+func (b *browsers) Leave(ctx context.Context, session string) error {
+	if b.users.known.Load() == nil {
+		return model.Errorf(model.Unavailable, "this node is not a manager at the moment")
+	}
+	u, link := b.find(session, (*skepv1.UserCertificate).GetDigest)
+	if u == nil {
+		return nil
+	}
+	leader, err := cluster.Client(b.manager, skepv1.NewPeopleClient)
+	if err != nil {
+		return err
+	}
+	if _, err := leader.OpenLink(ctx, &skepv1.OpenLinkRequest{Name: u.GetName(), Link: link.GetLink(), Session: link.GetDigest()}); err != nil {
+		return wire.FromStatus(err)
+	}
+	if b.users.cfg.Audit != nil {
+		b.users.cfg.Audit.Add(audit.Record{Who: "user " + u.GetName(), Role: u.GetRole(), What: "sign out", Object: u.GetName(), Outcome: audit.Done})
+	}
+	return nil
 }

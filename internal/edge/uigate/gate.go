@@ -37,12 +37,13 @@ type Gate struct {
 	made    time.Time
 	used    map[string]bool // codes that were used
 	session string          // "" if there is no session
+	ended   chan struct{}   // closed when the session ends
 }
 
 // New returns a gate for a local address. It reaches managers through dialers, trying the next if one fails.
 func New(addr string, dialers []Dial) *Gate {
 	g := &Gate{host: addr, prefix: "/" + rand.Text() + "/", used: map[string]bool{}}
-	g.rules = rules{names: g.names, pages: g.prefix, enter: g.enter, serve: g.serve}
+	g.rules = rules{names: g.names, pages: g.prefix, enter: g.enter, serve: g.serve, leave: g.leave}
 	var current atomic.Int64
 	g.proxy = &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -71,6 +72,10 @@ func New(addr string, dialers []Dial) *Gate {
 		},
 		FlushInterval: -1,
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
+				http.Error(w, "The manager does not accept your certificate: "+err.Error(), http.StatusForbidden)
+				return
+			}
 			http.Error(w, "No manager answers: "+err.Error(), http.StatusBadGateway)
 		},
 	}
@@ -108,7 +113,8 @@ func (g *Gate) enter(w http.ResponseWriter, r *http.Request) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.used[code] {
-		g.session, g.code = "", ""
+		g.code = ""
+		g.endSession()
 		http.Error(w, "This link was used before, so all web UI sessions have been closed. Press Enter where skep ui runs for another link.",
 			http.StatusForbidden)
 		return
@@ -117,20 +123,52 @@ func (g *Gate) enter(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "This link does not work any more. Press Enter where skep ui runs for another one.", http.StatusForbidden)
 		return
 	}
-	g.used[code], g.code, g.session = true, "", rand.Text()
+	g.endSession()
+	g.used[code], g.code, g.session, g.ended = true, "", rand.Text(), make(chan struct{})
 	//nolint:gosec // without TLS, as it never leaves the machine
 	http.SetCookie(w, &http.Cookie{Name: cookieName, Value: g.session, Path: g.prefix, HttpOnly: true, SameSite: http.SameSiteStrictMode})
 	_, _ = w.Write([]byte(g.prefix + "overview")) // fails only if the browser has disconnected
 }
 
-func (g *Gate) serve(w http.ResponseWriter, r *http.Request) {
+// endSession ends the session, if there is one, and its open requests. The caller holds g.mu.
+func (g *Gate) endSession() {
+	if g.session != "" {
+		g.session = ""
+		close(g.ended)
+	}
+}
+
+// inSession reports whether a request belongs to the session. The caller holds g.mu.
+func (g *Gate) inSession(r *http.Request) bool {
 	cookie, err := r.Cookie(cookieName)
+	return err == nil && g.session != "" && subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(g.session)) == 1
+}
+
+func (g *Gate) leave(w http.ResponseWriter, r *http.Request) {
 	g.mu.Lock()
-	in := err == nil && g.session != "" && subtle.ConstantTimeCompare([]byte(cookie.Value), []byte(g.session)) == 1
+	if g.inSession(r) {
+		g.endSession()
+	}
+	g.mu.Unlock()
+	_, _ = w.Write([]byte("You have signed out. Press Enter where skep ui runs for another link.")) // the browser may be gone
+}
+
+func (g *Gate) serve(w http.ResponseWriter, r *http.Request) {
+	g.mu.Lock()
+	in, ended := g.inSession(r), g.ended
 	g.mu.Unlock()
 	if !in {
 		http.Error(w, "Open the link that skep ui printed. Press Enter there for another one.", http.StatusForbidden)
 		return
 	}
-	g.proxy.ServeHTTP(w, r)
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	go func() {
+		select {
+		case <-ended:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	g.proxy.ServeHTTP(w, r.WithContext(ctx))
 }

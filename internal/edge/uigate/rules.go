@@ -21,10 +21,10 @@ var enterScript []byte
 type rules struct {
 	// names returns why a Host header is rejected, or "". This guards against DNS rebinding.
 	names func(host string) string
-	// pages is the path prefix of the web UI. serve handles those paths, and enter handles login codes.
-	pages        string
-	enter, serve http.HandlerFunc
-	origin       http.CrossOriginProtection
+	// pages is the path prefix of the web UI. serve handles those paths, enter handles login codes, and leave signs out.
+	pages               string
+	enter, serve, leave http.HandlerFunc
+	origin              http.CrossOriginProtection
 }
 
 // ServeHTTP implements [http.Handler].
@@ -41,6 +41,8 @@ func (g *rules) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
+	case r.URL.Path == g.pages+"signout" && r.Method == http.MethodPost:
+		g.leave(w, r)
 	case strings.HasPrefix(r.URL.Path, g.pages) && !strings.Contains(r.URL.Path, ".."): // ".." would escape the prefix
 		g.serve(w, r)
 	case r.URL.Path == "/" && r.Method == http.MethodPost:

@@ -9,6 +9,9 @@ import (
 // send it only over TLS.
 const teamCookie = "__Host-skep"
 
+// NoManager is the refusal of a Door that has no user data. Unlike the others, it may be temporary.
+const NoManager = "This node is not a manager at the moment, or no link has been created yet. Try another manager."
+
 // Door is the authentication backend of a team gate.
 type Door interface {
 	// Foreign returns why a Host header is rejected, or "" if the gate's certificate covers it.
@@ -19,6 +22,8 @@ type Door interface {
 	// Session returns r authenticated as the session's user, and a function to call after the
 	// response; or why the session is invalid.
 	Session(r *http.Request, session string) (authenticated *http.Request, done func(), refusal string)
+	// Leave revokes a session and its link. A session that has already ended is no error.
+	Leave(ctx context.Context, session string) error
 }
 
 // Team returns a gate for all users who were given a link. Web UI requests go to next.
@@ -37,8 +42,19 @@ func Team(door Door, next http.Handler) http.Handler {
 			})
 			_, _ = w.Write([]byte(pages + "overview")) // the browser is gone if it cannot be written
 		},
+		leave: func(w http.ResponseWriter, r *http.Request) {
+			if err := door.Leave(r.Context(), sessionOf(r)); err != nil {
+				http.Error(w, "You are still signed in: "+err.Error(), http.StatusServiceUnavailable)
+				return
+			}
+			http.SetCookie(w, &http.Cookie{Name: teamCookie, Path: "/", MaxAge: -1, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+			_, _ = w.Write([]byte("You have signed out. Ask an administrator for another link.")) // the browser may be gone
+		},
 		serve: func(w http.ResponseWriter, r *http.Request) {
 			authenticated, done, refusal := door.Session(r, sessionOf(r))
+			if refusal == NoManager {
+				w.Header().Set("Retry-After", "1") // open pages keep reconnecting
+			}
 			if refusal != "" {
 				http.Error(w, refusal, http.StatusForbidden)
 				return

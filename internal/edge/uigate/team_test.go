@@ -33,6 +33,8 @@ func (d *door) Session(r *http.Request, session string) (authenticated *http.Req
 	return r, func() { d.ended = true }, ""
 }
 
+func (*door) Leave(context.Context, string) error { return nil }
+
 // TestTeam: who was given a link comes in, and to the pages only.
 func TestTeam(t *testing.T) {
 	const host = "swarm.example:2378"
