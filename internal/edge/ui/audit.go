@@ -70,8 +70,14 @@ func auditPage(v *view) []section {
 // operation describes what an audit record says was done.
 func (v *view) operation(c skepclient.Change) cell {
 	what := cmp.Or(v.ui.cfg.Summary(c.What), c.What)
-	if c.What == "open link" { // which is not a route
+	switch c.What { // which are not routes
+	case "open link":
 		what = "opened the link of"
+	case "sign out":
+		what = "signed out"
+	}
+	if c.Outcome == audit.Refused && what != c.What {
+		what = "would have " + what
 	}
 	object := text(cmp.Or(c.Name, c.Service, shortID(c.Object)))
 	if strings.Contains(c.What, "/services/") || c.Service != "" && c.Name == "" {

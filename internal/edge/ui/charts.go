@@ -94,8 +94,7 @@ func sparkline(hour []float32) span {
 }
 
 // newChart draws the recent samples of a figure. It is scaled to the limit, or without one to the highest value.
-func newChart(name string, hour []float32, least, limit, reserved float64, format func(float64) string) chart {
-	samples := recent(hour)
+func newChart(name string, samples []float32, least, limit, reserved float64, format func(float64) string) chart {
 	top := cmp.Or(limit, 1.2*max(highest(samples), reserved, least))
 	c := chart{Name: name, Now: none().Text, Top: format(top), Span: fmt.Sprintf("%d min ago", len(samples)/perMinute)}
 	if len(samples) > 0 {
@@ -114,8 +113,11 @@ func newChart(name string, hour []float32, least, limit, reserved float64, forma
 	return c
 }
 
-// charts returns those of CPU, memory and network traffic.
-func charts(hour *skepv1.LoadHour, limit, reserved *skepv1.LoadAmounts) []chart {
+// charts returns those of CPU, memory and network traffic. They have at least window samples, so that the charts of a page
+// can share one time axis.
+func charts(hour *skepv1.LoadHour, limit, reserved *skepv1.LoadAmounts, window int) []chart {
+	window = max(window, len(recent(hour.GetMemoryBytes())))
+	last := func(samples []float32) []float32 { return samples[max(len(samples)-window, 0):] }
 	traffic, sent := slices.Clone(hour.GetReceivedBytesPerSecond()), hour.GetSentBytesPerSecond()
 	for i := range min(len(traffic), len(sent)) {
 		if traffic[i] >= 0 && sent[i] >= 0 {
@@ -123,9 +125,9 @@ func charts(hour *skepv1.LoadHour, limit, reserved *skepv1.LoadAmounts) []chart 
 		}
 	}
 	return []chart{
-		newChart("CPU", hour.GetCpus(), leastCPU, limit.GetCpus(), reserved.GetCpus(), cpuText),
-		newChart("Memory", hour.GetMemoryBytes(), 1<<20, limit.GetMemoryBytes(), reserved.GetMemoryBytes(), memoryText),
-		newChart("Network", traffic, 1000, 0, 0, rateText),
+		newChart("CPU", last(hour.GetCpus()), leastCPU, limit.GetCpus(), reserved.GetCpus(), cpuText),
+		newChart("Memory", last(hour.GetMemoryBytes()), 1<<20, limit.GetMemoryBytes(), reserved.GetMemoryBytes(), memoryText),
+		newChart("Network", last(traffic), 1000, 0, 0, rateText),
 	}
 }
 
@@ -146,7 +148,7 @@ func (u usage) chartsCard(list []chart) section {
 func (u usage) serviceCharts(name string) section {
 	for _, s := range u.Value.GetServices() {
 		if s.GetName() == name && highest(s.GetHour().GetMemoryBytes()) > 0 {
-			out := u.chartsCard(charts(s.GetHour(), s.GetLimit(), s.GetReserved()))
+			out := u.chartsCard(charts(s.GetHour(), s.GetLimit(), s.GetReserved(), 0))
 			out.More = link("By task", address("load", "service", name))
 			return out
 		}
@@ -159,7 +161,7 @@ func (u usage) nodeCharts(id string) section {
 	if n.GetHour() == nil {
 		return u.chartsCard(nil)
 	}
-	out := u.chartsCard(charts(n.GetHour(), n.GetHas(), n.GetReserved()))
+	out := u.chartsCard(charts(n.GetHour(), n.GetHas(), n.GetReserved(), 0))
 	out.More = link("By task", address("load", "node", n.GetName()))
 	return out
 }
@@ -192,11 +194,15 @@ func usagePage(v *view) []section {
 	slices.SortStableFunc(list, func(a, b subject) int { return strings.Compare(a.name, b.name) })
 	list, pager := pagedBy(v, "page", list, chartsPerPage)
 	all := section{ID: "all-charts", Plain: true}
+	window := 0
+	for _, s := range list {
+		window = max(window, len(recent(s.hour.GetMemoryBytes())))
+	}
 	for i, s := range list {
 		data := struct {
 			Name   string
 			Charts []chart
-		}{s.name, charts(s.hour, s.limit, s.reserved)}
+		}{s.name, charts(s.hour, s.limit, s.reserved, window)}
 		all.Blocks = append(all.Blocks, block{ID: fmt.Sprint("charts-", i), Template: "namedcharts", Data: data})
 	}
 	all.Blocks = append(all.Blocks, block{ID: "chart-pager", Template: "pager", Data: pager})

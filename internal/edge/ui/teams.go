@@ -7,7 +7,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/limits"
+	admissionrules "github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
+	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // policyEvery is how often the teams are fetched.
@@ -71,7 +73,7 @@ func (v *view) policyCards(own []*skepv1.TeamInfo) []section {
 	add := func(section, name, settings string) {
 		rules.add(section+" "+name, cell{text(capitalized(section))}, cell{text(name)}, prose(settings))
 	}
-	users := card("users-card", "")
+	accounts := card("users-card", "")
 	if v.needs("GET /skep/v1/policy") != "" {
 		rules.Empty = nothing("No rules apply to your teams", "Only admins and auditors can see the policy of the whole swarm.")
 		seen := map[string]bool{}
@@ -84,19 +86,29 @@ func (v *view) policyCards(own []*skepv1.TeamInfo) []section {
 			}
 		}
 	} else {
-		policy := swarmpolicy.Export(v.s)
-		users = v.usersCard(policy.GetUsers())
-		for _, e := range swarmpolicy.Entries(policy) {
+		accounts = v.usersCard(users.Users(v.s)) // the policy omits users with links
+		for _, e := range swarmpolicy.Entries(withDefaultRules(swarmpolicy.Export(v.s))) {
 			if e.Section != swarmpolicy.Teams && e.Section != swarmpolicy.Users {
 				add(e.Section, e.Name, e.Settings)
 			}
 		}
 	}
 	rules.Rows, rules.Pager = paged(v, "rules", rules.Rows)
-	return []section{users, card("rules-card", "Policy", rules.block("rules"))}
+	return []section{accounts, card("rules-card", "Policy", rules.block("rules"))}
 }
 
-func (v *view) usersCard(list []*skepv1.PolicyUser) section {
+// withDefaultRules adds the admission rules that are in effect without a setting to a policy.
+func withDefaultRules(p *skepv1.SwarmPolicy) *skepv1.SwarmPolicy {
+	rules := admissionrules.FromPolicy(p)
+	var all []*skepv1.RuleSetting
+	for _, r := range admissionrules.Rules() {
+		all = append(all, rules.Settings(r)...)
+	}
+	p.Admission = all
+	return p
+}
+
+func (v *view) usersCard(list []*skepv1.User) section {
 	t := table{
 		Columns: []column{{"User", names}, {Name: "Role"}, {"Scope", prosaic}},
 		Empty:   nothing("No users", "Add one with `skep user add NAME`, or with `skep ui link add NAME` for browser access."),
