@@ -103,4 +103,32 @@ func TestTeamLink(t *testing.T) {
 	if log := harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+d.Socket(), "audit", "ls"); !strings.Contains(log, "bob") {
 		t.Errorf("the audit log does not say who scaled the service:\n%s", log)
 	}
+
+	for stack, want := range map[string]int{"shop": http.StatusOK, "blog": http.StatusNotFound} {
+		d.Docker(t, "service", "create", "-d", "--name", stack+"_db", "--replicas", "0", "--env", "KEY=value-of-"+stack,
+			"--label", "com.docker.stack.namespace="+stack, testimage.V1)
+		for _, action := range []string{"edit", "environment", "removestack"} {
+			status, text := ask("POST", pages+"plan", url.Values{"action": {action}, "stack": {stack}, "service": {stack + "_db"}})
+			if status != want || strings.Contains(text, "value-of-blog") {
+				t.Errorf("%s in stack %s: %d %s", action, stack, status, text)
+			}
+		}
+	}
+	secret := url.Values{"action": {"newsecret"}, "name": {"shop_key"}, "value": {"x"}, "seen": {"shop_key"}}
+	if status, text := ask("POST", pages+"apply", secret); status != http.StatusOK || !strings.Contains(text, "shop_key") {
+		t.Errorf("create a secret: %d %s", status, text)
+	}
+
+	site := &url.URL{Scheme: "https", Host: page, Path: "/"}
+	session := cookies.Cookies(site)
+	if status, text := ask("POST", pages+"signout", nil); status != http.StatusOK {
+		t.Fatalf("sign out: %d %s", status, text)
+	}
+	cookies.SetCookies(site, session)
+	harness.Eventually(t, 10*time.Second, "a copy of the cookie is refused", func() error {
+		if status, text := ask("GET", pages+"wrong", nil); status != http.StatusForbidden || !strings.Contains(text, "You have no access") {
+			return harness.Unexpected(text, nil)
+		}
+		return nil
+	})
 }

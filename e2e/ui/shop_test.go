@@ -53,7 +53,7 @@ for n in itertools.count(1000):
     if n % 3 == 0:
         print(f"WARN \x1b[33mretrying\x1b[0m order \x1b[1;36m{n}\x1b[0m: the mail server is busy")
     if n % 5 == 0:
-        print(f"level=error order={n} msg='rejected the note <img src=x onerror=alert(1)>'")
+        print(f"level=error order={n} msg='payment declined by <billing@shop.example>'")
     time.sleep(3)
 `
 
@@ -78,7 +78,7 @@ var shopViews = [][3]string{
 	{"networks", "networks", "shop_default"},
 	{"images", "images", "Images on this manager"},
 	{"secrets", "secrets", "shop_db_password"},
-	{"config", "config?name=CONFIG", "<img src=x"},
+	{"config", "config?name=CONFIG", "<billing@shop.example>"},
 	{"logsources", "logs", "shop_web"},
 	{"logs", "logs?name=shop_worker", "invoice sent"},
 	{"events", "events", "shop_web"},
@@ -114,7 +114,7 @@ func TestShopViews(t *testing.T) {
 
 	s.open(t, "node?name=w1")
 	s.press(t, `[id^="do-drain"]`)
-	s.shows(t, 30*time.Second, "No other node can take the tasks of shop_db", "docker node update --availability drain w1")
+	s.shows(t, 30*time.Second, "No other node can take the tasks of shop_db", "skep drain w1")
 	s.inspect(t, "healthy-drain", screens...)
 
 	t.Setenv("RELEASE", "2")

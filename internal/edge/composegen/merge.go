@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// LoadName returns the name under which to load the files for Merge. Compose accepts fewer names than `docker stack deploy`.
+// LoadName returns the name under which to load files for Merge: Compose accepts fewer names than a swarm.
 func (s Stack) LoadName() string { return loader.NormalizeProjectName(s.Name) }
 
 // Merge turns edited into the stack to deploy: the current specs, with the changes that lead from base to edited. Both are

@@ -30,7 +30,8 @@ const header = `# Generated from the running services. Their networks, secrets a
 func (s Stack) Text() (string, error) {
 	f := &file{stack: s.Name, prefix: s.LoadName() + "_"}
 	var services mapping
-	for _, spec := range slices.SortedFunc(slices.Values(s.Services), func(a, b swarm.ServiceSpec) int { return cmp.Compare(a.Name, b.Name) }) {
+	byName := func(a, b swarm.ServiceSpec) int { return cmp.Compare(a.Name, b.Name) }
+	for _, spec := range slices.SortedFunc(slices.Values(s.Services), byName) {
 		if key, ok := s.key(spec); ok {
 			services.put(key, f.service(key, spec))
 		}

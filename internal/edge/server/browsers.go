@@ -267,11 +267,14 @@ func (b *browsers) Leave(ctx context.Context, session string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := leader.OpenLink(ctx, &skepv1.OpenLinkRequest{Name: u.GetName(), Link: link.GetLink(), Session: link.GetDigest()}); err != nil {
+	again := &skepv1.OpenLinkRequest{Name: u.GetName(), Link: link.GetLink(), Session: link.GetDigest()}
+	if _, err := leader.OpenLink(ctx, again); err != nil {
 		return wire.FromStatus(err)
 	}
 	if b.users.cfg.Audit != nil {
-		b.users.cfg.Audit.Add(audit.Record{Who: "user " + u.GetName(), Role: u.GetRole(), What: "sign out", Object: u.GetName(), Outcome: audit.Done})
+		b.users.cfg.Audit.Add(audit.Record{
+			Who: "user " + u.GetName(), Role: u.GetRole(), What: "sign out", Object: u.GetName(), Outcome: audit.Done,
+		})
 	}
 	return nil
 }

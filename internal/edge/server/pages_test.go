@@ -69,7 +69,10 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 			return new(skepv1.LoadResponse), nil
 		},
 		LoadCompose: func(ctx context.Context, file, name string, beside map[string][]byte) (*compose.Stack, error) {
-			dir := t.TempDir()
+			dir := filepath.Join(t.TempDir(), "_") // as in the sandbox, the directory gives the stack no name
+			if err := os.Mkdir(dir, 0o700); err != nil {
+				return nil, err
+			}
 			path := filepath.Join(dir, "compose.yaml")
 			if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 				return nil, err

@@ -44,7 +44,7 @@ func TestNodeActions(t *testing.T) {
 	awaitTasks(t, c, 2)
 	for _, want := range []struct{ action, labels, text string }{
 		{"labels", "zone=a b", "here: 2 tasks leave the node, and all would wait no suitable node (scheduling constraints not satisfied on 2 nodes)"},
-		{"drain", "", "here: 2 tasks leave the node, and all would wait no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node) Equivalent command docker node update --availability drain w1"},
+		{"drain", "", "here, 2 tasks: cannot move 2 tasks would have nowhere to go: no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node) Equivalent command skep drain w1"},
 		{"activate", "", "Nothing would change"},
 		{"promote", "", "role: worker → manager everywhere: 1 task starts Equivalent command docker node promote w1"},
 	} {

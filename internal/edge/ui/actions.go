@@ -62,6 +62,7 @@ func actions() []action {
 	return []action{
 		{"scale", "Scale", normal, update, planScale},
 		{"image", "Change image", normal, update, planImage},
+		{"environment", "Environment", normal, update, planEnvironment},
 		{"restart", "Restart", normal, update, planRestart},
 		{"undo", "Roll back", normal, update, planUndo},
 		{"hold", "Pause update", normal, pause, planPause("pause", "Pause the update of",
@@ -79,10 +80,13 @@ func actions() []action {
 		{"back", "Roll back", normal, "POST /skep/v1/services/{id}/return", planBack},
 		{"stackback", "Roll back", normal, "POST /skep/v1/stacks/{name}/return", planStackBack},
 		{"deploy", "Deploy a stack", primary, "POST /skep/v1/plan", planDeploy},
+		{"edit", "Edit", primary, update, planEdit},
+		{"removestack", "Remove", danger, "DELETE /services/{id}", planRemoveStack},
 		{"lines", "Last lines", normal, "GET /tasks/{id}/logs", showLines},
 
 		{"activate", "Activate", normal, updateNode, planNode("Activate", availability(swarm.NodeAvailabilityActive))},
-		{"drain", "Drain", danger, updateNode, planNode("Drain", availability(swarm.NodeAvailabilityDrain))},
+		{"drain", "Drain", danger, updateNode, planDrain},
+		{"forcedrain", "Stop remaining tasks", danger, updateNode, planForceDrain},
 		{"pause", "Pause scheduling", normal, updateNode, planNode("Pause scheduling on", availability(swarm.NodeAvailabilityPause))},
 		{"promote", "Promote", normal, updateNode, planNode("Promote", role(swarm.NodeRoleManager, "promote"))},
 		{"demote", "Demote", danger, updateNode, planNode("Demote", role(swarm.NodeRoleWorker, "demote"))},
@@ -97,6 +101,8 @@ func actions() []action {
 		{"revert", "Revert", danger, "POST /skep/v1/volumes/revert", planRevert},
 		{"cancel", "Cancel", normal, "POST /skep/v1/volumes/cancel", planCancel},
 
+		{"newsecret", "Create a secret", primary, "POST /secrets/create", planCreateSecret},
+		{"newconfig", "Create a config", normal, "POST /configs/create", planCreateConfig},
 		{"rotate", "Rotate", normal, "POST /skep/v1/secrets/{id}/rotate", planRotate},
 		{"unrotate", "Roll back", normal, "POST /skep/v1/secrets/{id}/rollback", planUnrotate},
 		{"renew", "Renew", normal, "POST /skep/v1/https/renew", planRenew},
@@ -130,6 +136,16 @@ type field struct {
 	// Type is that of HTML's input element, or "select" or "textarea". A "file" takes several, and has no value.
 	Type, Value string
 	Options     []string
+	// Rows is the height of a textarea, if it needs more than the default.
+	Rows int
+}
+
+// checked reports whether a checkbox is selected.
+func (f field) checked() bool { return f.Value != "" }
+
+// typed returns a text of a form. Browsers send its line breaks as CRLF.
+func typed(form url.Values, name string) string {
+	return strings.ReplaceAll(form.Get(name), "\r\n", "\n")
 }
 
 // pair is a hidden form field.
@@ -167,6 +183,12 @@ func (s span) as(label, place string) span {
 	if s.Button.Label = label; place != "" {
 		s.Button.ID += "-" + place
 	}
+	return s
+}
+
+// styled gives a button another emphasis.
+func (s span) styled(style buttonStyle) span {
+	s.Button.Style = style
 	return s
 }
 

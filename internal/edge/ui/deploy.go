@@ -23,16 +23,27 @@ import (
 // the files uploaded with it, by relative path.
 type LoadCompose func(ctx context.Context, file, name string, files map[string][]byte) (*compose.Stack, error)
 
+// editorRows is the height of the field for a compose file.
+const editorRows = 18
+
+func uploadField() field {
+	return field{Name: filesField, Label: "Referenced files, such as env files", Type: "file"}
+}
+
+func pruneField(form url.Values) field {
+	return field{Name: "prune", Label: "Remove services that are not in the file", Type: "checkbox", Value: form.Get("prune")}
+}
+
 // planDeploy deploys a compose file.
 func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) {
-	file, name := strings.ReplaceAll(form.Get("file"), "\r\n", "\n"), strings.TrimSpace(form.Get("name"))
+	file, name, prune := typed(form, "file"), strings.TrimSpace(form.Get("name")), pruneField(form)
 	p := &plan{Title: "Deploy a stack", Back: "stacks", Fields: []field{
 		{Name: "name", Label: "Stack name, if the file does not set one", Type: "text", Value: name},
 		{
 			Name: "file", Label: "Compose file: paste it here, or drop it with the files that it references, or drop their folder",
-			Type: "textarea", Value: file,
+			Type: "textarea", Value: file, Rows: editorRows,
 		},
-		{Name: filesField, Label: "Referenced files, such as env files", Type: "file"},
+		uploadField(), prune,
 	}}
 	if strings.TrimSpace(file) == "" {
 		p.Lines = []planfmt.Line{{Text: "The plan appears here as soon as there is a file."}}
@@ -42,24 +53,45 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, err
 	}
-	loaded, err := c.loadCompose(ctx, file, name, uploads)
+	loaded, err := c.loadCompose(ctx, file, "", uploads)
+	if err != nil && name != "" { // a given name would override the file's, so it is only the fallback
+		loaded, err = c.loadCompose(ctx, file, name, uploads)
+	}
 	if err != nil {
 		return p, model.Wrap(model.Invalid, err, "read the file")
 	}
+	p.Title, p.Back = "Deploy "+loaded.Name, address("stack", "name", loaded.Name)
+	if p.Command = "skep deploy --name " + loaded.Name + " compose.yaml"; prune.checked() {
+		p.Command += " --prune"
+	}
+	return p, c.planStack(ctx, p, loaded, uploads, deploy.Options{Prune: prune.checked()})
+}
+
+// planStack completes the plan that deploys a loaded stack.
+func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options) error {
 	var log strings.Builder
-	d := deploy.New(c.Client, c.skep, loaded, deploy.Options{NoBuild: true, Out: &log, Err: &log})
+	o.NoBuild, o.Out, o.Err = true, &log, &log
+	d := deploy.New(c.Client, c.skep, loaded, o)
 	if err := d.Prepare(ctx); err != nil {
-		return p, model.Wrap(model.Invalid, err, "read the file")
+		return model.Wrap(model.Invalid, err, "read the file")
 	}
 	stack, notes := d.Name(), slices.Concat(dependencyNotes(loaded), loaded.Notes, d.Warnings())
-	p.Title, p.Back, p.Command = "Deploy "+stack, "stack?name="+url.QueryEscape(stack), "skep deploy --name "+stack+" compose.yaml"
 	answer, err := d.Plan(ctx)
 	if err != nil {
-		return p, err
+		return err
+	}
+	for _, step := range answer.GetSteps() {
+		switch {
+		case step.GetAction() != model.PlanLeave:
+		case step.GetNote() == "": // the default names a flag
+			step.Note = "it is not in the file: to remove it, select the checkbox above"
+		case o.KeepImages:
+			step.Note = "the file cannot define it, so it is neither updated nor removed"
+		}
 	}
 	at, err := c.follow()
 	if err != nil {
-		return p, err
+		return err
 	}
 	waits, durable := len(dependencyNotes(loaded)) > 0, at.Snapshot().Allows(model.LevelEvents)
 	if waits && !durable {
@@ -84,13 +116,16 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if answer.GetSupersedes() && !planfmt.Refused(answer) {
 		p.Apply, notes = apply, append(notes, "this replaces the unfinished deployment of "+stack)
 	}
+	if len(p.Lines) == 0 && len(notes) > 0 && p.Apply == nil {
+		p.Lines = []planfmt.Line{{Text: "Nothing would change."}}
+	}
 	for _, n := range notes {
 		p.Lines = append(p.Lines, planfmt.Line{Text: n})
 	}
 	if len(uploads) > 0 {
 		p.Lines = append(p.Lines, planfmt.Line{Text: "read with " + strings.Join(slices.Sorted(maps.Keys(uploads)), ", ")})
 	}
-	return p, nil
+	return nil
 }
 
 // dependencyNotes describes which services wait for others.

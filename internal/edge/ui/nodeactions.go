@@ -200,7 +200,7 @@ func role(role swarm.NodeRole, command string) func(*swarm.NodeSpec, url.Values,
 // labels takes the labels that a form has, one a line.
 func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
 	had := spec.Labels
-	text := strings.ReplaceAll(form.Get("labels"), "\r\n", "\n")
+	text := typed(form, "labels")
 	if !form.Has("labels") {
 		var lines []string
 		for key, value := range had {

@@ -92,6 +92,10 @@ func nodePage(v *view) []section {
 	o, n := nodes[i], v.s.Node(nodes[i].GetId())
 	used := v.hourOf(load.Query{Node: n.GetId()})
 	head := summary{Status: cell{nodeBadge(o)}, Toolbar: v.nodeButtons(n)}
+	draining := v.drainNotice(n)
+	if len(draining) > 0 && n.GetStatus().GetState() == api.NodeStatus_READY {
+		head.Status = cell{badge(Changing, "Draining")}
+	}
 	head.Facts.add("Role", text(capitalized(v.roleOf(o))))
 	head.Facts.add("Address", text(o.GetAddress()))
 	head.Facts.add("Disk", used.node(n.GetId(), true)[2]...)
@@ -100,7 +104,7 @@ func nodePage(v *view) []section {
 	if len(records) > 0 {
 		data = card("volumes-card", "Volumes", v.volumeTable(records[:min(len(records), pageSize)], nil).block("volumes"))
 	}
-	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n))},
+	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n)), notices("drain", draining...)},
 		in(mainColumn, used.nodeCharts(n.GetId()), v.nodeTasks(n, used), data),
 		in(sideColumn, card("details-card", "Details", nodeDetails(n, o).block("details")),
 			v.recentEvents(timeline.Query{Node: model.NodeName(n)})))

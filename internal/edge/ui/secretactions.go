@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
@@ -22,7 +23,7 @@ func planRotate(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	}
 	name := found.Secret.Spec.Name
 	p.Title, p.Command = "New value for "+name, "skep secret rotate "+quoted(name)+" < FILE"
-	value := strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // as browsers send lines
+	value := typed(form, "value")
 	p.Lines = []planfmt.Line{{Text: name + " gets a new value; the current one is kept until the next rotation"}}
 	if strings.TrimSpace(value) == "" {
 		return p, nil
@@ -54,4 +55,41 @@ func planUnrotate(ctx context.Context, c *caller, form url.Values) (*plan, error
 		return "", err
 	})
 	return p, nil
+}
+
+// planCreateSecret creates a secret. No response contains its value.
+func planCreateSecret(_ context.Context, c *caller, form url.Values) (*plan, error) {
+	return planCreate("secret", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
+		_, err := c.SecretCreate(ctx, client.SecretCreateOptions{Spec: swarm.SecretSpec{Annotations: name, Data: data}})
+		return err
+	}), nil
+}
+
+// planCreateConfig creates a config.
+func planCreateConfig(_ context.Context, c *caller, form url.Values) (*plan, error) {
+	return planCreate("config", form, func(ctx context.Context, name swarm.Annotations, data []byte) error {
+		_, err := c.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: swarm.ConfigSpec{Annotations: name, Data: data}})
+		return err
+	}), nil
+}
+
+// planCreate returns the plan that creates a secret or a config from the name and the value in a form.
+func planCreate(kind string, form url.Values, create func(context.Context, swarm.Annotations, []byte) error) *plan {
+	name, value := strings.TrimSpace(form.Get("name")), typed(form, "value")
+	p := &plan{Title: "Create a " + kind, Back: "secrets", Fields: []field{
+		{Name: "name", Label: "Name", Type: "text", Value: name}, {Name: "value", Label: "Value", Type: "textarea"},
+	}}
+	if name == "" || value == "" {
+		p.Lines = []planfmt.Line{{Text: "The plan appears here as soon as there is a name and a value."}}
+		return p
+	}
+	p.Lines = []planfmt.Line{{Text: "create " + kind + " " + name + " with " + planfmt.Plural(len(value), "byte")}}
+	if strings.HasSuffix(value, "\n") && kind == "secret" {
+		p.Lines[0].More = []string{"the value ends with a line break, which is part of the secret"}
+	}
+	p.Command, p.Seen = "docker "+kind+" create "+quoted(name)+" FILE", name
+	p.Apply = func(ctx context.Context) (string, error) {
+		return "", create(ctx, swarm.Annotations{Name: name}, []byte(value))
+	}
+	return p
 }

@@ -35,7 +35,7 @@ func secretsPage(v *view) []section {
 	users := v.payloadUsers()
 	secrets := table{
 		Columns: []column{{"Name", names}, {"Used by", prosaic}, {Name: "Created"}, {"Actions", buttons}},
-		Empty:   nothing("No secrets", "Create one with `docker secret create NAME FILE`."),
+		Empty:   nothing("No secrets", "Create one here, or with `docker secret create NAME FILE`."),
 	}
 	var someSecrets []*api.Secret
 	someSecrets, secrets.Pager = paged(v, "page", slices.SortedFunc(v.s.Secrets(), byName))
@@ -49,7 +49,7 @@ func secretsPage(v *view) []section {
 	}
 	configs := table{
 		Columns: []column{{"Name", names}, {"Used by", prosaic}, {Name: "Created"}, {"Size", numeric}},
-		Empty:   nothing("No configs", "Create one with `docker config create NAME FILE`, or under `configs` in a compose file."),
+		Empty:   nothing("No configs", "Create one here, with `docker config create NAME FILE`, or under `configs` in a compose file."),
 	}
 	var someConfigs []*api.Config
 	someConfigs, configs.Pager = paged(v, "configs", slices.SortedFunc(v.s.Configs(), byName))
@@ -61,7 +61,10 @@ func secretsPage(v *view) []section {
 		configs.add(model.NameOf(c), name, linksTo("service", sortedSet(users[c.GetId()])),
 			cell{whenStamp(c.GetMeta().GetCreatedAt())}, cell{sizeSpan(int64(len(c.GetSpec().GetData())))})
 	}
-	return []section{card("secrets-card", "Secrets", secrets.block("secrets")), card("configs-card", "Configs", configs.block("configs"))}
+	return []section{
+		{ID: "actions", Plain: true, Blocks: []block{toolbar{v.button("newsecret"), v.button("newconfig")}.block("secret-actions")}},
+		card("secrets-card", "Secrets", secrets.block("secrets")), card("configs-card", "Configs", configs.block("configs")),
+	}
 }
 
 // configPage shows the content of a config, which every viewer in its scope may read through the API too.

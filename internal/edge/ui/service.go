@@ -11,9 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -40,56 +38,6 @@ func servicePage(v *view) []section {
 		in(sideColumn,
 			v.autoscalingCard(s), v.notesCard(s, explained), card("settings-card", "Settings", v.settings(s).block("settings")),
 			v.recentEvents(timeline.Query{Service: name})))
-}
-
-// updateNotice describes an update, a rollback or a canary release that has not ended.
-func (v *view) updateNotice(s *api.Service) []notice {
-	name, p := model.NameOf(s), health.ProgressOf(v.s, s, v.now)
-	r := p.GetRollout()
-	n := notice{State: Changing, Done: int(min(p.GetRunning(), p.GetWanted())), All: int(p.GetWanted())}
-	var actions []string
-	switch rollout.State(r) {
-	case api.UpdateStatus_UPDATING:
-		n.Title, actions = "Update in progress", []string{"hold", "undo"}
-	case api.UpdateStatus_PAUSED:
-		n.State, n.Title, actions = Warning, "Update paused", []string{"resume", "undo"}
-	case api.UpdateStatus_ROLLBACK_STARTED:
-		n.Title, actions = "Rollback in progress", []string{"hold"}
-	case api.UpdateStatus_ROLLBACK_PAUSED:
-		n.State, n.Title, actions = Warning, "Rollback paused", []string{"resume"}
-	default:
-		return nil
-	}
-	progress := fmt.Sprintf("%d of %d tasks are up to date. ", n.Done, n.All)
-	message := rollout.Message(r)
-	if rollout.HasCanaries(r) && !r.GetPaused() {
-		n.Title, actions = "Canary release in progress", []string{"undo"}
-		if rollout.Promotable(r) {
-			n.Title, actions = "Canary release is ready for promotion", []string{"promotecanary", "undo"}
-		}
-		n.Done, n.All = v.canaries(s)
-		progress, message = "", rollout.Details(r)
-	}
-	if !strings.EqualFold(message, n.Title) && !rollout.PausedByFailure(r) { // a problem describes that failure
-		n.Lines = append(n.Lines, prose(capitalized(message)))
-	}
-	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(r.GetStarted().AsTime()), text(".")})
-	for _, a := range actions {
-		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
-	}
-	return []notice{n}
-}
-
-// canaries counts the canaries of a service.
-func (v *view) canaries(s *api.Service) (running, all int) {
-	for t := range v.s.TasksByService(s.GetId()) {
-		if model.IsCanary(t) && wanted(t) {
-			if all++; taskState(t, v.s.Node(t.GetNodeId())) == OK {
-				running++
-			}
-		}
-	}
-	return running, all
 }
 
 func (v *view) autoscalingCard(s *api.Service) section {

@@ -36,7 +36,7 @@ func (v *view) serviceButtons(s *api.Service) toolbar {
 		names = []string{"scale", "image", "restart"}
 	}
 	list := toolbar{linkButton("Logs", address("logs", "name", name))}
-	for _, a := range append(names, "remove") {
+	for _, a := range append(names, "environment", "remove") {
 		list = append(list, v.button(a, "service", name))
 	}
 	return list

@@ -99,8 +99,11 @@ func stackPage(v *view) []section {
 		return v.notFound("stack")
 	}
 	head := summary{
-		Status:  cell{v.stackBadge(name, s)},
-		Toolbar: toolbar{linkButton("Logs", address("logs", "name", name)), v.button("deploy", "name", name).as("Deploy a new version", "")},
+		Status: cell{v.stackBadge(name, s)},
+		Toolbar: toolbar{
+			v.button("edit", "stack", name), v.button("deploy", "name", name).as("Deploy a file", "").styled(normal),
+			linkButton("Logs", address("logs", "name", name)), v.button("removestack", "stack", name),
+		},
 	}
 	head.Facts.add("Routes", v.routeLinks(s.names()...)...)
 	head.Facts.add("Ports", joined(", ", v.stackPorts(s))...)
@@ -126,7 +129,10 @@ func stackPage(v *view) []section {
 		data = card("volumes-card", "Volumes", v.volumeTable(records[:min(len(records), pageSize)], nil).block("volumes"))
 	}
 	return slices.Concat(
-		[]section{head.section(), v.problemsOf(ofServices(s.names()...)), notices("deployment", v.deploymentNotice(name)...)},
+		[]section{
+			head.section(), v.problemsOf(ofServices(s.names()...)), notices("deployment", v.deploymentNotice(name)...),
+			notices("releases", v.releaseNotices(list)...),
+		},
 		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),
 		in(sideColumn, v.recentEvents(timeline.Query{Stack: name})))
 }

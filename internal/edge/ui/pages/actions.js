@@ -15,6 +15,19 @@
   };
   confirmApplied();
 
+  // Typed text is discarded only with the user's consent. A result (#plan-text) means that it has been used.
+  const changed = (field) => field.value !== field.defaultValue;
+  const unsaved = () => dialog.open && !document.getElementById('plan-text') &&
+    [...dialog.querySelectorAll('textarea, input[type=text], input[type=number]')].some(changed);
+  const dismiss = (e) => {
+    e.preventDefault();
+    if (!unsaved() || confirm('Discard what you have typed?')) dialog.close();
+  };
+  // Browsers let a page prevent only the first cancel event, so the key is handled before it causes one.
+  document.addEventListener('keydown', (e) => { if (e.key === 'Escape' && dialog.open && !e.isComposing) dismiss(e); });
+  dialog.addEventListener('cancel', (e) => { if (e.target === dialog) dismiss(e); }); // file inputs fire it too
+  addEventListener('beforeunload', (e) => { if (unsaved()) e.preventDefault(); });
+
   const send = async (form, to, put) => {
     const mine = ++newest;
     const apply = document.getElementById('plan-apply');
@@ -30,6 +43,7 @@
       // Browsers abort requests when the network changes. Planning is safe to retry.
       answer = await ask().catch((e) => (to === 'plan' ? new Promise((r) => setTimeout(r, 500)).then(ask) : Promise.reject(e)));
       if (answer.headers.get('Content-Type')?.includes('json')) refusal = (await answer.json()).message;
+      else if (answer.status === 403 && answer.headers.get('Content-Type')?.includes('text/plain')) refusal = await answer.text();
       else next = new DOMParser().parseFromString(await answer.text(), 'text/html').getElementById('plan');
     } catch {
       next = null;
@@ -61,6 +75,7 @@
 
   document.addEventListener('submit', (e) => {
     const form = e.target;
+    if (form.id === 'signout' && !confirm('Sign out? You need a new link to sign in again.')) e.preventDefault();
     if (!form.matches('.act, #plan form')) return;
     e.preventDefault();
     if (!dialog.open) opener = e.submitter?.id;
@@ -113,9 +128,11 @@
       for (const is of ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']) main ||= await inFolder(dir, is);
     }
     if (main) {
+      if (changed(text) && text.value && !confirm('Replace what you have typed with ' + main.name + '?')) return;
       [files, folders] = [new Map(), []];
       text.value = await main.text();
-      if (dirs[0] && !/^name:/m.test(text.value)) name.value ||= dirs[0].name.toLowerCase().replace(/[^a-z0-9_-]|^[_-]+/g, ''); // as commands do
+      text.defaultValue = text.value; // it is in a file, so closing the dialog loses nothing
+      if (dirs[0] && name && !name.value && !/^name:/m.test(text.value)) name.value = name.defaultValue = dirs[0].name.toLowerCase().replace(/[^a-z0-9_-]|^[_-]+/g, ''); // as commands do
     }
     some.filter((f) => f !== main).forEach((f) => files.set(f.name, f));
     folders.push(...dirs);
@@ -134,11 +151,7 @@
     if (!document.getElementById('plan-file')) await send(button.form, 'plan', show);
     take(some, dirs);
   });
-  dialog.addEventListener('click', (e) => {
-    if (e.target.id !== 'plan-cancel') return;
-    e.preventDefault();
-    dialog.close();
-  });
+  dialog.addEventListener('click', (e) => { if (e.target.id === 'plan-cancel') dismiss(e); });
   dialog.addEventListener('close', () => {
     clearTimeout(typing);
     newest++;

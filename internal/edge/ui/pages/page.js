@@ -114,16 +114,18 @@
     });
   };
   let reason = ''; // why the manager or the proxy refuses the stream
+  let ended = false; // the session was revoked or has expired, so reconnecting cannot help
   const lost = () => {
     first = true; // what comes next replaces outdated data at once
     count('?');
-    status('down', 'Disconnected');
-    stale('The connection was lost at ' + clock(new Date(last)) + '. The data below is from that time. ' + (reason || 'Reconnecting…'));
+    status('down', ended ? 'Signed out' : 'Disconnected');
+    stale((ended ? 'Your session ended at ' : 'The connection was lost at ') + clock(new Date(last)) + '. The data below is from that time. ' + (reason || 'Reconnecting…'));
   };
   // The first stream leaves out what the page has.
   let have = (query ? '&' : '?') + 'have=' + [...document.querySelectorAll('[data-sum]')].map((s) => s.dataset.sum).join('.');
   const connect = () => {
     source?.close();
+    if (ended) return;
     source = new EventSource('live/' + page + query + have);
     have = '';
     source.addEventListener('beat', (e) => {
@@ -150,22 +152,27 @@
   let retried = 0;
   setInterval(async () => {
     const closed = source?.readyState === EventSource.CLOSED;
-    if (document.hidden || !closed && Date.now() - last < silence) return;
+    if (ended || document.hidden || !closed && Date.now() - last < silence) return;
     lost();
     if (Date.now() - Math.max(last, retried) < (closed ? 1000 : 4 * silence)) return; // a silent connection may recover
     retried = Date.now();
     connect();
     const answer = closed && await fetch('wrong').catch(() => null);
-    if (answer && !answer.ok) reason = (await answer.text()).replace(/^\{"message":"(.*)"\}\s*$/, '$1').slice(0, 300);
+    if (!answer || answer.ok) return;
+    reason = (await answer.text()).replace(/^\{"message":"(.*)"\}\s*$/, '$1').slice(0, 300);
+    if (![401, 403].includes(answer.status) || answer.headers.has('Retry-After')) return;
+    ended = true;
+    source.close();
+    lost();
   }, 500);
   addEventListener('offline', lost);
   // A browser opens few connections to one server: a hidden tab releases its own.
   document.addEventListener('visibilitychange', () => {
     if (document.hidden) source?.close();
-    else { [last, first] = [Date.now(), true]; connect(); }
+    else if (!ended) { [last, first] = [Date.now(), true]; connect(); }
   });
   setInterval(async () => {
-    if (!document.hidden) return;
+    if (ended || !document.hidden) return;
     count(await fetch('wrong').then(async (r) => (r.ok ? Number(await r.text()) : '?'), () => '?'));
   }, 60000);
 

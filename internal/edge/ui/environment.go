@@ -1,0 +1,105 @@
+package ui
+
+import (
+	"context"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// planEnvironment shows the environment variables of a service with their values, and changes them.
+func planEnvironment(ctx context.Context, c *caller, form url.Values) (*plan, error) {
+	s, p, err := c.serviceOf(ctx, form, "Environment of")
+	if err != nil {
+		return nil, err
+	}
+	container := s.Spec.TaskTemplate.ContainerSpec
+	if container == nil {
+		return p, model.Errorf(model.Invalid, "%s runs no containers", s.Spec.Name)
+	}
+	if !form.Has("base") {
+		form.Set("base", formatVariables(container.Env))
+		form.Set("variables", form.Get("base"))
+	}
+	text := typed(form, "variables")
+	p.Fields = []field{{Name: "variables", Label: "Variables, one NAME=VALUE per line", Type: "textarea", Value: text}}
+	base, err := parseVariables(typed(form, "base"))
+	if err != nil {
+		return p, err
+	}
+	edited, err := parseVariables(text)
+	if err != nil {
+		return p, err
+	}
+	var flags []string
+	if container.Env, flags = editVariables(container.Env, base, edited); len(flags) == 0 {
+		return p, nil
+	}
+	p.Command = "docker service update " + strings.Join(flags, " ") + " " + s.Spec.Name
+	return c.planUpdate(ctx, s, p)
+}
+
+// editVariables applies the changes from base to edited to the current variables, which another client may have changed.
+// It also returns the equivalent flags of `docker service update`.
+func editVariables(current, base, edited []string) (result, flags []string) {
+	sameName := func(a string) func(string) bool {
+		return func(b string) bool { return variableName(a) == variableName(b) }
+	}
+	result = slices.Clone(current)
+	for _, variable := range base {
+		if !slices.ContainsFunc(edited, sameName(variable)) {
+			result, flags = slices.DeleteFunc(result, sameName(variable)), append(flags, "--env-rm", quoted(variableName(variable)))
+		}
+	}
+	for _, variable := range edited {
+		if !slices.Contains(base, variable) {
+			result, flags = append(slices.DeleteFunc(result, sameName(variable)), variable), append(flags, "--env-add", quoted(variable))
+		}
+	}
+	if slices.IsSorted(current) { // as after a deployment, so that the next one finds no difference in the order
+		slices.Sort(result)
+	}
+	return result, flags
+}
+
+func variableName(variable string) string {
+	name, _, _ := strings.Cut(variable, "=")
+	return name
+}
+
+// formatVariables writes one variable per line. It quotes the values that parseVariables would otherwise misread.
+func formatVariables(variables []string) string {
+	var out strings.Builder
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(value, `"`) || strings.ContainsFunc(value, func(r rune) bool { return !strconv.IsPrint(r) }) {
+			variable = name + "=" + strconv.Quote(value)
+		}
+		out.WriteString(variable + "\n")
+	}
+	return out.String()
+}
+
+// parseVariables reads one variable per line. A value is literal, unless it begins with a double quote.
+func parseVariables(text string) (variables []string, err error) {
+	for i, line := range strings.Split(text, "\n") {
+		if line = strings.TrimLeft(line, " \t"); line == "" {
+			continue
+		}
+		name, value, _ := strings.Cut(line, "=")
+		if name == "" || strings.HasSuffix(name, " ") {
+			return nil, model.Invalidf("line %d is not of the form NAME=VALUE", i+1)
+		}
+		if strings.HasPrefix(value, `"`) {
+			if value, err = strconv.Unquote(strings.TrimSpace(value)); err != nil {
+				return nil, model.Invalidf(`line %d: end the value with a quote, and write \" and \\ for quotes and backslashes in it`, i+1)
+			}
+			line = name + "=" + value
+		}
+		variables = append(variables, line)
+	}
+	return variables, nil
+}

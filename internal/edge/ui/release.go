@@ -1,0 +1,85 @@
+package ui
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
+)
+
+// releaseNotices describes the unfinished rollouts of a stack's services.
+func (v *view) releaseNotices(services stack) (list []notice) {
+	for _, o := range services {
+		for _, n := range v.updateNotice(v.s.Service(o.GetId())) {
+			n.Title = o.GetName() + ": " + n.Title
+			list = append(list, n)
+		}
+	}
+	return list
+}
+
+// updateNotice describes an update, a rollback or a canary release that has not ended.
+func (v *view) updateNotice(s *api.Service) []notice {
+	name, p := model.NameOf(s), health.ProgressOf(v.s, s, v.now)
+	r := p.GetRollout()
+	n := notice{State: Changing, Done: int(min(p.GetRunning(), p.GetWanted())), All: int(p.GetWanted())}
+	var actions []string
+	switch rollout.State(r) {
+	case api.UpdateStatus_UPDATING:
+		n.Title, actions = "Update in progress", []string{"hold", "undo"}
+	case api.UpdateStatus_PAUSED:
+		n.State, n.Title, actions = Warning, "Update paused", []string{"resume", "undo"}
+	case api.UpdateStatus_ROLLBACK_STARTED:
+		n.Title, actions = "Rollback in progress", []string{"hold"}
+	case api.UpdateStatus_ROLLBACK_PAUSED:
+		n.State, n.Title, actions = Warning, "Rollback paused", []string{"resume"}
+	default:
+		if r.GetPhase() != rollout.Monitoring || r.GetStarted() == nil {
+			return nil
+		}
+		n.Title = capitalized(rollout.Noun(r)) + " is being monitored"
+	}
+	progress := fmt.Sprintf("%d of %d tasks are up to date. ", n.Done, n.All)
+	message := rollout.Message(r)
+	if r.GetPhase() == rollout.Monitoring {
+		message = "no task is left to replace, but not all have shown that they keep running"
+	}
+	if rollout.HasCanaries(r) && !r.GetPaused() {
+		n.Title, actions = "Canary release in progress", []string{"undo"}
+		if rollout.Promotable(r) {
+			n.Title, actions = "Canary release is ready for promotion", []string{"promotecanary", "undo"}
+		}
+		n.Done, n.All = v.canaries(s)
+		progress, message = "", rollout.Details(r)
+	}
+	if !strings.EqualFold(message, n.Title) && !rollout.PausedByFailure(r) { // a problem describes that failure
+		n.Lines = append(n.Lines, prose(capitalized(message)))
+	}
+	if waiting := p.GetWaiting(); waiting != "" && !r.GetPaused() {
+		n.Lines = append(n.Lines, cell{text("Waiting for a new task in the state " + waiting)})
+	}
+	if failures := int(r.GetFailures()); failures > 0 {
+		progress += planfmt.Plural(failures, "new task") + " failed. "
+	}
+	n.Lines = append(n.Lines, cell{text(progress + "Started "), ago(r.GetStarted().AsTime()), text(".")})
+	for _, a := range actions {
+		n.Toolbar = append(n.Toolbar, v.button(a, "service", name))
+	}
+	return []notice{n}
+}
+
+// canaries counts the canaries of a service.
+func (v *view) canaries(s *api.Service) (running, all int) {
+	for t := range v.s.TasksByService(s.GetId()) {
+		if model.IsCanary(t) && wanted(t) {
+			if all++; taskState(t, v.s.Node(t.GetNodeId())) == OK {
+				running++
+			}
+		}
+	}
+	return running, all
+}
