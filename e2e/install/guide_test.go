@@ -35,6 +35,9 @@ func TestGuide(t *testing.T) {
 	if words > 8000 {
 		t.Errorf("the guide has %d words, more than 8,000", words)
 	}
+	script += `! skep up; ! SKEP_HOST= skep ls; ! skep -H ssh://nobody@server1 ls; ! skep promote server2
+		echo x | skep secret create token; skep secret ls; skep secret rm token
+`
 	script += "export SKEP_HOST=ssh://root@server1 DB_PASSWORD=x; skep rm blog; mkdir ~/readme; cd ~/readme\n"
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
 	out, err := h.onLaptop(t, script)
@@ -44,9 +47,11 @@ func TestGuide(t *testing.T) {
 	}
 	rest := out
 	for _, want := range []string{
-		"Nothing is wrong.", "WordPress &rsaquo; Installation", "3 of 3 reachable", "WordPress &rsaquo; Installation",
+		"Nothing is wrong.", "WordPress &rsaquo; Installation", "3 of 3 reachable", "takes new tasks again",
+		"WordPress &rsaquo; Installation",
 		"Raise the memory limit", "rolled back", `"stack": "blog"`, "Release from CI", "is valid until", "node server3 is down",
-		"Nothing is wrong.", "route https://blog.localhost",
+		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: nobody@server1: Permission denied",
+		"docker node promote server2", "removed secret token", "route https://blog.localhost",
 	} {
 		_, after, found := strings.Cut(rest, want)
 		if !found {

@@ -44,6 +44,8 @@ func summary[M proto.Message](before, after M, network func(id string) string, s
 		}
 		text := visible.From + " → " + visible.To
 		switch {
+		case c.To == "" && c.What == "availability": // whose zero value has a name
+			text = "active"
 		case c.To == "":
 			text = "removed"
 		case c.From == "" && (!ok || visible.To == Hidden):

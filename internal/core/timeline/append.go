@@ -17,6 +17,8 @@ import (
 const (
 	// MaxEvents bounds the number of stored events.
 	MaxEvents = 2000
+	// MaxOfType bounds the events of one type and service, so that a service that is released often has a constant size.
+	MaxOfType = 250
 	// MaxBytes bounds their size, which also keeps a write within the size of a raft entry.
 	MaxBytes = 512 << 10
 	// RepeatWindow is how soon an event must occur again to count as a repeat.
@@ -66,7 +68,7 @@ func Append(tx *store.Tx, random io.Reader, entries []Entry, through uint64, lea
 	events := List(s, Query{})
 	slices.Reverse(events)
 	before := byChunk(events)
-	events = evict(s, coalesce(events, groupTasks(groupNodes(fresh))))
+	events = evict(s, trim(coalesce(events, groupTasks(groupNodes(fresh)))))
 	after := byChunk(events)
 	for _, number := range slices.Sorted(maps.Keys(before)) {
 		if r := chunks().Resource(s, key(number)); r != nil && after[number] == nil {

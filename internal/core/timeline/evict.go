@@ -12,6 +12,19 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
+// trim removes the oldest events of each service and type beyond MaxOfType. The events are ordered oldest first.
+func trim(events []*skepv1.Event) []*skepv1.Event {
+	key := func(e *skepv1.Event) [2]string { return [2]string{e.GetService(), e.GetType()} }
+	left := map[[2]string]int{}
+	for _, e := range events {
+		left[key(e)]++
+	}
+	return slices.DeleteFunc(events, func(e *skepv1.Event) bool {
+		left[key(e)]--
+		return e.GetService() != "" && left[key(e)] >= MaxOfType
+	})
+}
+
 // evict returns the events, oldest first, that fit the bounds. Each owner may keep the same number of bytes, and within
 // that each type of event, so a noisy one displaces only its own history. The newest event always stays.
 func evict(s *store.Snapshot, events []*skepv1.Event) []*skepv1.Event {

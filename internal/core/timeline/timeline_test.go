@@ -337,7 +337,14 @@ func TestBounds(t *testing.T) {
 		w := newWorld(t)
 		w.put(service("blog_web"))
 		w.flood("shop_web", 100, length)
-		w.flood("blog_web", 2*timeline.MaxEvents, length)
+		w.flood("blog_web", 2*timeline.MaxOfType, length)
+		if n := len(timeline.List(w.state, timeline.Query{Service: "blog_web"})); n != timeline.MaxOfType+1 {
+			t.Errorf("one service has %d events", n)
+		}
+		for i := range 2 * timeline.MaxEvents / timeline.MaxOfType {
+			w.put(service(fmt.Sprint("blog_worker", i)))
+			w.flood(fmt.Sprint("blog_worker", i), timeline.MaxOfType, length)
+		}
 		all, size := timeline.List(w.state, timeline.Query{}), 0
 		for _, e := range all {
 			size += proto.Size(e)

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -72,4 +73,40 @@ func understood(words []string) (*cobra.Command, error) {
 		return nil, err
 	}
 	return c, c.ValidateArgs(c.Flags().Args())
+}
+
+// TestFirstScreen checks that every command is in a group, and that a terminal of 24 lines shows the everyday ones.
+func TestFirstScreen(t *testing.T) {
+	var out strings.Builder
+	root := New(cmdutil.Env{Out: &out})
+	root.SetArgs([]string{"--help"})
+	if err := root.Execute(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range documented(root) {
+		if c.GroupID == "" {
+			t.Errorf("%s is in no group", c.Name())
+		}
+	}
+	screen := strings.Join(strings.Split(out.String(), "\n")[:23], "\n")
+	for name := range strings.FieldsSeq(groups()[0].commands) {
+		if !strings.Contains(screen, "\n  "+name+" ") {
+			t.Errorf("the first screen lacks %s:\n%s", name, screen)
+		}
+	}
+}
+
+// TestClientKnowsNodeCommands checks that the client-only program has a placeholder for each command that it lacks.
+func TestClientKnowsNodeCommands(t *testing.T) {
+	names := func(commands []*cobra.Command) (list []string) {
+		for _, c := range commands {
+			if !c.Hidden {
+				list = append(list, c.Name())
+			}
+		}
+		return slices.Sorted(slices.Values(list))
+	}
+	if got, want := names(needLinux()), names(nodeCommands(new(cmdutil.App))); !slices.Equal(got, want) {
+		t.Errorf("placeholders for %v, want %v", got, want)
+	}
 }

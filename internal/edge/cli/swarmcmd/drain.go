@@ -38,9 +38,10 @@ Nothing changes if a task has nowhere to go, or would leave its data behind. At 
 fails and names the tasks that are left; they keep running, and the drain goes on. With --force, the node
 is drained anyway, and the tasks that cannot move, or are left at the timeout, are stopped.
 
-docker node update --availability active NODE cancels a drain, or puts the node back into service.`,
+--undo cancels a drain, or puts the node back into service, as docker node update --availability active does.`,
 		Example: `  skep drain w1 --plan
-  skep drain w1 --timeout 30m`,
+  skep drain w1 --timeout 30m
+  skep drain w1 --undo`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			d.name = given[0]
@@ -51,16 +52,19 @@ docker node update --availability active NODE cancels a drain, or puts the node 
 	c.Flags().BoolVar(&d.force, "force", false, "stop the tasks that cannot move, and those left at the timeout")
 	c.Flags().BoolVarP(&d.detach, "detach", "d", false, "do not wait until the node is empty")
 	c.Flags().DurationVar(&d.timeout, "timeout", defaultDrainTimeout, "give up waiting after this time")
+	c.Flags().BoolVar(&d.undo, "undo", false, "let the node run tasks again")
 	c.MarkFlagsMutuallyExclusive("force", "detach")
+	c.MarkFlagsMutuallyExclusive("undo", "plan")
+	c.MarkFlagsMutuallyExclusive("undo", "force")
 	return c
 }
 
 // drain is one run of the command.
 type drain struct {
-	app                     *cmdutil.App
-	name                    string
-	planOnly, force, detach bool
-	timeout                 time.Duration
+	app                           *cmdutil.App
+	name                          string
+	planOnly, force, detach, undo bool
+	timeout                       time.Duration
 
 	docker *client.Client
 	nodeID string
@@ -71,6 +75,9 @@ type drain struct {
 func (d *drain) run(ctx context.Context) (err error) {
 	if d.docker, _, err = d.app.Manager(ctx); err != nil {
 		return err
+	}
+	if d.undo {
+		return d.activate(ctx)
 	}
 	blockers, err := d.plan(ctx)
 	switch {
@@ -97,10 +104,26 @@ func (d *drain) run(ctx context.Context) (err error) {
 		return err
 	case len(left) > 0:
 		return fmt.Errorf("node %s is not empty after %s:\n  %s\nthe drain goes on: wait with `skep drain %[1]s`, "+
-			"stop these tasks with --force, or cancel with `docker node update --availability active %[1]s`",
+			"stop these tasks with --force, or cancel with `skep drain %[1]s --undo`",
 			d.name, d.timeout, strings.Join(remaining(left), "\n  "))
 	}
 	return d.report(ctx)
+}
+
+// activate lets the node run tasks again.
+func (d *drain) activate(ctx context.Context) error {
+	if err := deploy.RetryConflict(ctx, func() error {
+		found, err := d.docker.NodeInspect(ctx, d.name, client.NodeInspectOptions{})
+		if err == nil {
+			found.Node.Spec.Availability = swarm.NodeAvailabilityActive
+			_, err = d.docker.NodeUpdate(ctx, found.Node.ID, client.NodeUpdateOptions{Version: found.Node.Version, Spec: found.Node.Spec})
+		}
+		return err
+	}); err != nil {
+		return fmt.Errorf("activate node %s: %w", d.name, err)
+	}
+	d.app.Infof("node %s takes new tasks again; `skep rebalance` moves running ones to it", d.name)
+	return nil
 }
 
 // report prints the end of a drain. It never calls a node empty that has the data of a service.
@@ -119,7 +142,7 @@ func (d *drain) report(ctx context.Context) error {
 	if len(held) > 0 {
 		state = "has no tasks left, but still has the data of " + strings.Join(held, ", ")
 	}
-	d.app.Infof("node %s %s; `docker node update --availability active %[1]s` puts it back into service", d.name, state)
+	d.app.Infof("node %s %s; `skep drain %[1]s --undo` puts it back into service", d.name, state)
 	return nil
 }
 
