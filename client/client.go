@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -34,11 +36,13 @@ type Client struct {
 	http *http.Client
 }
 
-// New returns a client of a daemon. Each call uses its own connection, so a Client needs no closing.
+// New returns a client of a daemon. It needs no closing: each call uses its own connection, except over SSH,
+// where a connection is slow to open and is kept for some seconds.
 func New(d Daemon) *Client {
 	dial := d.Dialer()
 	return NewWithTransport(d.DaemonHost(), &http.Transport{
-		DisableKeepAlives: true,
+		DisableKeepAlives: !strings.HasPrefix(d.DaemonHost(), "ssh://"),
+		IdleConnTimeout:   5 * time.Second,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 	})
 }

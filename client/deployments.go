@@ -20,6 +20,8 @@ type DeploymentRequest struct {
 	Overwrite bool `json:",omitempty"`
 	// Timeout limits each wait for a dependency. Zero means five minutes.
 	Timeout time.Duration `json:",omitempty"`
+	// Message is one line that the history of the stack records, such as a commit. It needs Skep 0.22.0 on all managers.
+	Message string `json:",omitempty"`
 }
 
 // DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.

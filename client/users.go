@@ -32,6 +32,11 @@ func (c *Client) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 	return call[skepv1.UserCertificateResponse](ctx, c, post("/users/"+url.PathEscape(req.GetName())+"/renew", nil, req))
 }
 
+// RenewOwnCertificate issues a new certificate to the calling user, if an admin has allowed that.
+func (c *Client) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCertificateRequest) (*skepv1.UserCertificateResponse, error) {
+	return call[skepv1.UserCertificateResponse](ctx, c, post("/whoami/renew", nil, req))
+}
+
 // RemoveUser removes a user and revokes all of the user's certificates.
 func (c *Client) RemoveUser(ctx context.Context, name string) (*skepv1.RemoveUserResponse, error) {
 	return call[skepv1.RemoveUserResponse](ctx, c, del("/users/"+url.PathEscape(name), nil))

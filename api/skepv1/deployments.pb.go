@@ -271,7 +271,9 @@ type DeploymentOptions struct {
 	// Replaces a service even if another client has changed it since the deployment was planned.
 	Overwrite bool `protobuf:"varint,3,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
 	// Limits each wait for a dependency. Zero means five minutes.
-	Timeout       *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// One line that the revisions of the deployment record, such as a commit. Requires feature level 14.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -332,6 +334,13 @@ func (x *DeploymentOptions) GetTimeout() *durationpb.Duration {
 		return x.Timeout
 	}
 	return nil
+}
+
+func (x *DeploymentOptions) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 type DeploymentMessage struct {
@@ -894,12 +903,13 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\aoptions\x18\v \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x126\n" +
 	"\bmessages\x18\f \x03(\v2\x1a.skep.v1.DeploymentMessageR\bmessages\"I\n" +
 	"\x10EndedDeployments\x125\n" +
-	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\x90\x01\n" +
+	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\xaa\x01\n" +
 	"\x11DeploymentOptions\x12\x14\n" +
 	"\x05prune\x18\x01 \x01(\bR\x05prune\x12\x12\n" +
 	"\x04keep\x18\x02 \x03(\tR\x04keep\x12\x1c\n" +
 	"\toverwrite\x18\x03 \x01(\bR\toverwrite\x123\n" +
-	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\xb5\x01\n" +
+	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\xb5\x01\n" +
 	"\x11DeploymentMessage\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.skep.v1.DeploymentMessage.KindR\x04kind\x12\x17\n" +
 	"\x04text\x18\x02 \x01(\tB\x03\x80\x01\x01R\x04text\"R\n" +

@@ -41,7 +41,9 @@ type ServiceRevision struct {
 	// True if this revision removed the service. The spec is then its last one.
 	Removed bool `protobuf:"varint,6,opt,name=removed,proto3" json:"removed,omitempty"`
 	// True if the revision was replaced or rolled back before its update succeeded. Requires feature level 5.
-	Incomplete    bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,7,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The message of the deployment that made the revision. Requires feature level 14.
+	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +125,13 @@ func (x *ServiceRevision) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *ServiceRevision) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 // StackHistory is the payload of a resource of kind skep.stack: an index of the revisions of a stack's services.
@@ -579,7 +588,9 @@ type RevisionInfo struct {
 	// True for the service's current revision.
 	Current bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
 	// True if the revision was replaced or rolled back before its update succeeded.
-	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The message of the deployment that made the revision.
+	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,6 +665,13 @@ func (x *RevisionInfo) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *RevisionInfo) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 type ReturnToRequest struct {
@@ -1002,7 +1020,9 @@ type StackRevisionInfo struct {
 	// True for the stack's current revision.
 	Current bool `protobuf:"varint,5,opt,name=current,proto3" json:"current,omitempty"`
 	// True if its deployment has not deployed all services, or the update of one has not succeeded.
-	Incomplete    bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// The message of its deployment.
+	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,6 +1097,13 @@ func (x *StackRevisionInfo) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *StackRevisionInfo) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 type ReturnStackToRequest struct {
@@ -1215,7 +1242,7 @@ var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xdc\x01\n" +
+	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xf6\x01\n" +
 	"\x0fServiceRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12*\n" +
@@ -1225,7 +1252,8 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\aremoved\x18\x06 \x01(\bR\aremoved\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
-	"incomplete\"\xc0\x02\n" +
+	"incomplete\x12\x18\n" +
+	"\amessage\x18\b \x01(\tR\amessage\"\xc0\x02\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1259,7 +1287,7 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\"\x80\x01\n" +
 	"\x15ListRevisionsResponse\x123\n" +
 	"\trevisions\x18\x01 \x03(\v2\x15.skep.v1.RevisionInfoR\trevisions\x122\n" +
-	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\xd0\x01\n" +
+	"\bcompared\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\bcompared\"\xea\x01\n" +
 	"\fRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1268,7 +1296,8 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incomplete\"\x8a\x01\n" +
+	"incomplete\x12\x18\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"\x8a\x01\n" +
 	"\x0fReturnToRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1291,7 +1320,7 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\x19ListStackRevisionsRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"V\n" +
 	"\x1aListStackRevisionsResponse\x128\n" +
-	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\xcf\x01\n" +
+	"\trevisions\x18\x01 \x03(\v2\x1a.skep.v1.StackRevisionInfoR\trevisions\"\xe9\x01\n" +
 	"\x11StackRevisionInfo\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1300,7 +1329,8 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\acurrent\x18\x05 \x01(\bR\acurrent\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
-	"incomplete\"v\n" +
+	"incomplete\x12\x18\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"v\n" +
 	"\x14ReturnStackToRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x17\n" +

@@ -142,7 +142,9 @@ type User struct {
 	// Who created the user, as named in the audit log.
 	MadeBy string `protobuf:"bytes,5,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	// Names of the teams whose stacks the user can access as well, sorted.
-	Teams         []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
+	Teams []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
+	// True if the user may renew a valid certificate without an admin. Requires feature level 14.
+	SelfRenew     bool `protobuf:"varint,7,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +219,13 @@ func (x *User) GetTeams() []string {
 		return x.Teams
 	}
 	return nil
+}
+
+func (x *User) GetSelfRenew() bool {
+	if x != nil {
+		return x.SelfRenew
+	}
+	return false
 }
 
 // UserCertificate is the swarm's record of a certificate issued to a user.
@@ -517,6 +526,7 @@ type AddUserRequest struct {
 	Stacks        []string               `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	Certificate   *CertificateRequest    `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	Teams         []string               `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
+	SelfRenew     bool                   `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +594,13 @@ func (x *AddUserRequest) GetTeams() []string {
 		return x.Teams
 	}
 	return nil
+}
+
+func (x *AddUserRequest) GetSelfRenew() bool {
+	if x != nil {
+		return x.SelfRenew
+	}
+	return false
 }
 
 // CertificateRequest specifies the certificate to issue to a user.
@@ -774,7 +791,9 @@ type ChangeUserRequest struct {
 	SetStacks bool     `protobuf:"varint,3,opt,name=set_stacks,json=setStacks,proto3" json:"set_stacks,omitempty"`
 	Stacks    []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
 	// With set_stacks, they replace the user's teams.
-	Teams         []string `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
+	Teams []string `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
+	// If set, whether the user may renew a valid certificate without an admin.
+	SelfRenew     *bool `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3,oneof" json:"self_renew,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -842,6 +861,13 @@ func (x *ChangeUserRequest) GetTeams() []string {
 		return x.Teams
 	}
 	return nil
+}
+
+func (x *ChangeUserRequest) GetSelfRenew() bool {
+	if x != nil && x.SelfRenew != nil {
+		return *x.SelfRenew
+	}
+	return false
 }
 
 type ChangeUserResponse struct {
@@ -958,6 +984,51 @@ func (x *RenewUserRequest) GetRevoke() bool {
 	return false
 }
 
+type RenewOwnCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in CertificateRequest. The certificate gets the lifetime, host and port of the one that the caller presents.
+	Csr           []byte `protobuf:"bytes,1,opt,name=csr,proto3" json:"csr,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewOwnCertificateRequest) Reset() {
+	*x = RenewOwnCertificateRequest{}
+	mi := &file_skep_v1_people_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewOwnCertificateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewOwnCertificateRequest) ProtoMessage() {}
+
+func (x *RenewOwnCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_people_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewOwnCertificateRequest.ProtoReflect.Descriptor instead.
+func (*RenewOwnCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RenewOwnCertificateRequest) GetCsr() []byte {
+	if x != nil {
+		return x.Csr
+	}
+	return nil
+}
+
 type OpenLinkRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -971,7 +1042,7 @@ type OpenLinkRequest struct {
 
 func (x *OpenLinkRequest) Reset() {
 	*x = OpenLinkRequest{}
-	mi := &file_skep_v1_people_proto_msgTypes[13]
+	mi := &file_skep_v1_people_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1054,7 @@ func (x *OpenLinkRequest) String() string {
 func (*OpenLinkRequest) ProtoMessage() {}
 
 func (x *OpenLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[13]
+	mi := &file_skep_v1_people_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1067,7 @@ func (x *OpenLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenLinkRequest.ProtoReflect.Descriptor instead.
 func (*OpenLinkRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OpenLinkRequest) GetName() string {
@@ -1030,7 +1101,7 @@ type OpenLinkResponse struct {
 
 func (x *OpenLinkResponse) Reset() {
 	*x = OpenLinkResponse{}
-	mi := &file_skep_v1_people_proto_msgTypes[14]
+	mi := &file_skep_v1_people_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1113,7 @@ func (x *OpenLinkResponse) String() string {
 func (*OpenLinkResponse) ProtoMessage() {}
 
 func (x *OpenLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[14]
+	mi := &file_skep_v1_people_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1126,7 @@ func (x *OpenLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenLinkResponse.ProtoReflect.Descriptor instead.
 func (*OpenLinkResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OpenLinkResponse) GetUsed() bool {
@@ -1075,7 +1146,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_skep_v1_people_proto_msgTypes[15]
+	mi := &file_skep_v1_people_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1158,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[15]
+	mi := &file_skep_v1_people_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1171,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RotateAuthorityRequest) GetDryRun() bool {
@@ -1122,7 +1193,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_skep_v1_people_proto_msgTypes[16]
+	mi := &file_skep_v1_people_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1205,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[16]
+	mi := &file_skep_v1_people_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1218,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RotateAuthorityResponse) GetAuthority() []byte {
@@ -1173,7 +1244,7 @@ type RemoveUserRequest struct {
 
 func (x *RemoveUserRequest) Reset() {
 	*x = RemoveUserRequest{}
-	mi := &file_skep_v1_people_proto_msgTypes[17]
+	mi := &file_skep_v1_people_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1256,7 @@ func (x *RemoveUserRequest) String() string {
 func (*RemoveUserRequest) ProtoMessage() {}
 
 func (x *RemoveUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[17]
+	mi := &file_skep_v1_people_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1269,7 @@ func (x *RemoveUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUserRequest.ProtoReflect.Descriptor instead.
 func (*RemoveUserRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveUserRequest) GetName() string {
@@ -1218,7 +1289,7 @@ type RemoveUserResponse struct {
 
 func (x *RemoveUserResponse) Reset() {
 	*x = RemoveUserResponse{}
-	mi := &file_skep_v1_people_proto_msgTypes[18]
+	mi := &file_skep_v1_people_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1301,7 @@ func (x *RemoveUserResponse) String() string {
 func (*RemoveUserResponse) ProtoMessage() {}
 
 func (x *RemoveUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[18]
+	mi := &file_skep_v1_people_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1314,7 @@ func (x *RemoveUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUserResponse.ProtoReflect.Descriptor instead.
 func (*RemoveUserResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveUserResponse) GetKept() []string {
@@ -1274,7 +1345,7 @@ type WhoAmI struct {
 
 func (x *WhoAmI) Reset() {
 	*x = WhoAmI{}
-	mi := &file_skep_v1_people_proto_msgTypes[19]
+	mi := &file_skep_v1_people_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1357,7 @@ func (x *WhoAmI) String() string {
 func (*WhoAmI) ProtoMessage() {}
 
 func (x *WhoAmI) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[19]
+	mi := &file_skep_v1_people_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1370,7 @@ func (x *WhoAmI) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmI.ProtoReflect.Descriptor instead.
 func (*WhoAmI) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WhoAmI) GetWho() string {
@@ -1358,14 +1429,16 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04task\x18\x0f \x01(\tR\x04task\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x10 \x01(\tR\n" +
-	"deployment\"\xb3\x01\n" +
+	"deployment\"\xd2\x01\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\x03 \x03(\tR\x06stacks\x12<\n" +
 	"\fcertificates\x18\x04 \x03(\v2\x18.skep.v1.UserCertificateR\fcertificates\x12\x17\n" +
 	"\amade_by\x18\x05 \x01(\tR\x06madeBy\x12\x14\n" +
-	"\x05teams\x18\x06 \x03(\tR\x05teams\"\xdd\x01\n" +
+	"\x05teams\x18\x06 \x03(\tR\x05teams\x12\x1d\n" +
+	"\n" +
+	"self_renew\x18\a \x01(\bR\tselfRenew\"\xdd\x01\n" +
 	"\x0fUserCertificate\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12.\n" +
 	"\x04ends\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x12\n" +
@@ -1382,13 +1455,15 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x05users\x18\x01 \x03(\v2\x11.skep.v1.UserInfoR\x05users\"c\n" +
 	"\bUserInfo\x12!\n" +
 	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x124\n" +
-	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xa5\x01\n" +
+	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xc4\x01\n" +
 	"\x0eAddUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\x03 \x03(\tR\x06stacks\x12=\n" +
 	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x14\n" +
-	"\x05teams\x18\x05 \x03(\tR\x05teams\"\xb0\x01\n" +
+	"\x05teams\x18\x05 \x03(\tR\x05teams\x12\x1d\n" +
+	"\n" +
+	"self_renew\x18\x06 \x01(\bR\tselfRenew\"\xb0\x01\n" +
 	"\x12CertificateRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\x12-\n" +
 	"\x04life\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04life\x12\x12\n" +
@@ -1402,21 +1477,26 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04info\x18\x03 \x01(\v2\x18.skep.v1.UserCertificateR\x04info\x12!\n" +
 	"\x04user\x18\x04 \x01(\v2\r.skep.v1.UserR\x04user\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04page\x18\x06 \x01(\tR\x04page\"\x88\x01\n" +
+	"\x04page\x18\x06 \x01(\tR\x04page\"\xbb\x01\n" +
 	"\x11ChangeUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
 	"\n" +
 	"set_stacks\x18\x03 \x01(\bR\tsetStacks\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x14\n" +
-	"\x05teams\x18\x05 \x03(\tR\x05teams\"K\n" +
+	"\x05teams\x18\x05 \x03(\tR\x05teams\x12\"\n" +
+	"\n" +
+	"self_renew\x18\x06 \x01(\bH\x00R\tselfRenew\x88\x01\x01B\r\n" +
+	"\v_self_renew\"K\n" +
 	"\x12ChangeUserResponse\x12!\n" +
 	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x12\x12\n" +
 	"\x04kept\x18\x02 \x03(\tR\x04kept\"}\n" +
 	"\x10RenewUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12=\n" +
 	"\vcertificate\x18\x02 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x16\n" +
-	"\x06revoke\x18\x03 \x01(\bR\x06revoke\"S\n" +
+	"\x06revoke\x18\x03 \x01(\bR\x06revoke\".\n" +
+	"\x1aRenewOwnCertificateRequest\x12\x10\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"S\n" +
 	"\x0fOpenLinkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04link\x18\x02 \x01(\tR\x04link\x12\x18\n" +
@@ -1438,7 +1518,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12.\n" +
 	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
-	"\x05teams\x18\x06 \x03(\tR\x05teams2\xae\x05\n" +
+	"\x05teams\x18\x06 \x03(\tR\x05teams2\xa7\x06\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12]\n" +
@@ -1448,7 +1528,9 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"ChangeUser\x12\x1a.skep.v1.ChangeUserRequest\x1a\x1b.skep.v1.ChangeUserResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12a\n" +
 	"\tRenewUser\x12\x19.skep.v1.RenewUserRequest\x1a .skep.v1.UserCertificateResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03\x12V\n" +
+	"\rswarm-manager\x18\x03\x12w\n" +
+	"\x13RenewOwnCertificate\x12#.skep.v1.RenewOwnCertificateRequest\x1a .skep.v1.UserCertificateResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12V\n" +
 	"\bOpenLink\x12\x18.skep.v1.OpenLinkRequest\x1a\x19.skep.v1.OpenLinkResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-manager\x12m\n" +
 	"\x0fRotateAuthority\x12\x1f.skep.v1.RotateAuthorityRequest\x1a .skep.v1.RotateAuthorityResponse\"\x17ʮ\xee\x98\x02\x11\n" +
@@ -1469,61 +1551,64 @@ func file_skep_v1_people_proto_rawDescGZIP() []byte {
 	return file_skep_v1_people_proto_rawDescData
 }
 
-var file_skep_v1_people_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_skep_v1_people_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_skep_v1_people_proto_goTypes = []any{
-	(*Person)(nil),                  // 0: skep.v1.Person
-	(*User)(nil),                    // 1: skep.v1.User
-	(*UserCertificate)(nil),         // 2: skep.v1.UserCertificate
-	(*UserAuthority)(nil),           // 3: skep.v1.UserAuthority
-	(*ListUsersRequest)(nil),        // 4: skep.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),       // 5: skep.v1.ListUsersResponse
-	(*UserInfo)(nil),                // 6: skep.v1.UserInfo
-	(*AddUserRequest)(nil),          // 7: skep.v1.AddUserRequest
-	(*CertificateRequest)(nil),      // 8: skep.v1.CertificateRequest
-	(*UserCertificateResponse)(nil), // 9: skep.v1.UserCertificateResponse
-	(*ChangeUserRequest)(nil),       // 10: skep.v1.ChangeUserRequest
-	(*ChangeUserResponse)(nil),      // 11: skep.v1.ChangeUserResponse
-	(*RenewUserRequest)(nil),        // 12: skep.v1.RenewUserRequest
-	(*OpenLinkRequest)(nil),         // 13: skep.v1.OpenLinkRequest
-	(*OpenLinkResponse)(nil),        // 14: skep.v1.OpenLinkResponse
-	(*RotateAuthorityRequest)(nil),  // 15: skep.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil), // 16: skep.v1.RotateAuthorityResponse
-	(*RemoveUserRequest)(nil),       // 17: skep.v1.RemoveUserRequest
-	(*RemoveUserResponse)(nil),      // 18: skep.v1.RemoveUserResponse
-	(*WhoAmI)(nil),                  // 19: skep.v1.WhoAmI
-	(*timestamppb.Timestamp)(nil),   // 20: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 21: google.protobuf.Duration
+	(*Person)(nil),                     // 0: skep.v1.Person
+	(*User)(nil),                       // 1: skep.v1.User
+	(*UserCertificate)(nil),            // 2: skep.v1.UserCertificate
+	(*UserAuthority)(nil),              // 3: skep.v1.UserAuthority
+	(*ListUsersRequest)(nil),           // 4: skep.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),          // 5: skep.v1.ListUsersResponse
+	(*UserInfo)(nil),                   // 6: skep.v1.UserInfo
+	(*AddUserRequest)(nil),             // 7: skep.v1.AddUserRequest
+	(*CertificateRequest)(nil),         // 8: skep.v1.CertificateRequest
+	(*UserCertificateResponse)(nil),    // 9: skep.v1.UserCertificateResponse
+	(*ChangeUserRequest)(nil),          // 10: skep.v1.ChangeUserRequest
+	(*ChangeUserResponse)(nil),         // 11: skep.v1.ChangeUserResponse
+	(*RenewUserRequest)(nil),           // 12: skep.v1.RenewUserRequest
+	(*RenewOwnCertificateRequest)(nil), // 13: skep.v1.RenewOwnCertificateRequest
+	(*OpenLinkRequest)(nil),            // 14: skep.v1.OpenLinkRequest
+	(*OpenLinkResponse)(nil),           // 15: skep.v1.OpenLinkResponse
+	(*RotateAuthorityRequest)(nil),     // 16: skep.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),    // 17: skep.v1.RotateAuthorityResponse
+	(*RemoveUserRequest)(nil),          // 18: skep.v1.RemoveUserRequest
+	(*RemoveUserResponse)(nil),         // 19: skep.v1.RemoveUserResponse
+	(*WhoAmI)(nil),                     // 20: skep.v1.WhoAmI
+	(*timestamppb.Timestamp)(nil),      // 21: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 22: google.protobuf.Duration
 }
 var file_skep_v1_people_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.User.certificates:type_name -> skep.v1.UserCertificate
-	20, // 1: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
-	20, // 2: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
+	21, // 1: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
+	21, // 2: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
 	6,  // 3: skep.v1.ListUsersResponse.users:type_name -> skep.v1.UserInfo
 	1,  // 4: skep.v1.UserInfo.user:type_name -> skep.v1.User
-	20, // 5: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
+	21, // 5: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
 	8,  // 6: skep.v1.AddUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	21, // 7: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
+	22, // 7: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
 	2,  // 8: skep.v1.UserCertificateResponse.info:type_name -> skep.v1.UserCertificate
 	1,  // 9: skep.v1.UserCertificateResponse.user:type_name -> skep.v1.User
 	1,  // 10: skep.v1.ChangeUserResponse.user:type_name -> skep.v1.User
 	8,  // 11: skep.v1.RenewUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	20, // 12: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
+	21, // 12: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
 	4,  // 13: skep.v1.People.ListUsers:input_type -> skep.v1.ListUsersRequest
 	7,  // 14: skep.v1.People.AddUser:input_type -> skep.v1.AddUserRequest
 	10, // 15: skep.v1.People.ChangeUser:input_type -> skep.v1.ChangeUserRequest
 	12, // 16: skep.v1.People.RenewUser:input_type -> skep.v1.RenewUserRequest
-	13, // 17: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
-	15, // 18: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
-	17, // 19: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
-	5,  // 20: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
-	9,  // 21: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
-	11, // 22: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
-	9,  // 23: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
-	14, // 24: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
-	16, // 25: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
-	18, // 26: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
-	20, // [20:27] is the sub-list for method output_type
-	13, // [13:20] is the sub-list for method input_type
+	13, // 17: skep.v1.People.RenewOwnCertificate:input_type -> skep.v1.RenewOwnCertificateRequest
+	14, // 18: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
+	16, // 19: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
+	18, // 20: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
+	5,  // 21: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
+	9,  // 22: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
+	11, // 23: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
+	9,  // 24: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
+	9,  // 25: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
+	15, // 26: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
+	17, // 27: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
+	19, // 28: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -1535,13 +1620,14 @@ func file_skep_v1_people_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_people_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_people_proto_rawDesc), len(file_skep_v1_people_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,13 +21,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	People_ListUsers_FullMethodName       = "/skep.v1.People/ListUsers"
-	People_AddUser_FullMethodName         = "/skep.v1.People/AddUser"
-	People_ChangeUser_FullMethodName      = "/skep.v1.People/ChangeUser"
-	People_RenewUser_FullMethodName       = "/skep.v1.People/RenewUser"
-	People_OpenLink_FullMethodName        = "/skep.v1.People/OpenLink"
-	People_RotateAuthority_FullMethodName = "/skep.v1.People/RotateAuthority"
-	People_RemoveUser_FullMethodName      = "/skep.v1.People/RemoveUser"
+	People_ListUsers_FullMethodName           = "/skep.v1.People/ListUsers"
+	People_AddUser_FullMethodName             = "/skep.v1.People/AddUser"
+	People_ChangeUser_FullMethodName          = "/skep.v1.People/ChangeUser"
+	People_RenewUser_FullMethodName           = "/skep.v1.People/RenewUser"
+	People_RenewOwnCertificate_FullMethodName = "/skep.v1.People/RenewOwnCertificate"
+	People_OpenLink_FullMethodName            = "/skep.v1.People/OpenLink"
+	People_RotateAuthority_FullMethodName     = "/skep.v1.People/RotateAuthority"
+	People_RemoveUser_FullMethodName          = "/skep.v1.People/RemoveUser"
 )
 
 // PeopleClient is the client API for People service.
@@ -42,6 +43,8 @@ type PeopleClient interface {
 	ChangeUser(ctx context.Context, in *ChangeUserRequest, opts ...grpc.CallOption) (*ChangeUserResponse, error)
 	// RenewUser issues another certificate to a user.
 	RenewUser(ctx context.Context, in *RenewUserRequest, opts ...grpc.CallOption) (*UserCertificateResponse, error)
+	// RenewOwnCertificate issues another certificate to the calling user, if an admin has allowed that.
+	RenewOwnCertificate(ctx context.Context, in *RenewOwnCertificateRequest, opts ...grpc.CallOption) (*UserCertificateResponse, error)
 	// OpenLink starts the browser session of a web UI link. If a second browser opens the link, both lose access.
 	OpenLink(ctx context.Context, in *OpenLinkRequest, opts ...grpc.CallOption) (*OpenLinkResponse, error)
 	// RotateAuthority replaces the user CA, which invalidates the context files of all users.
@@ -98,6 +101,16 @@ func (c *peopleClient) RenewUser(ctx context.Context, in *RenewUserRequest, opts
 	return out, nil
 }
 
+func (c *peopleClient) RenewOwnCertificate(ctx context.Context, in *RenewOwnCertificateRequest, opts ...grpc.CallOption) (*UserCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UserCertificateResponse)
+	err := c.cc.Invoke(ctx, People_RenewOwnCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peopleClient) OpenLink(ctx context.Context, in *OpenLinkRequest, opts ...grpc.CallOption) (*OpenLinkResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OpenLinkResponse)
@@ -140,6 +153,8 @@ type PeopleServer interface {
 	ChangeUser(context.Context, *ChangeUserRequest) (*ChangeUserResponse, error)
 	// RenewUser issues another certificate to a user.
 	RenewUser(context.Context, *RenewUserRequest) (*UserCertificateResponse, error)
+	// RenewOwnCertificate issues another certificate to the calling user, if an admin has allowed that.
+	RenewOwnCertificate(context.Context, *RenewOwnCertificateRequest) (*UserCertificateResponse, error)
 	// OpenLink starts the browser session of a web UI link. If a second browser opens the link, both lose access.
 	OpenLink(context.Context, *OpenLinkRequest) (*OpenLinkResponse, error)
 	// RotateAuthority replaces the user CA, which invalidates the context files of all users.
@@ -167,6 +182,9 @@ func (UnimplementedPeopleServer) ChangeUser(context.Context, *ChangeUserRequest)
 }
 func (UnimplementedPeopleServer) RenewUser(context.Context, *RenewUserRequest) (*UserCertificateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewUser not implemented")
+}
+func (UnimplementedPeopleServer) RenewOwnCertificate(context.Context, *RenewOwnCertificateRequest) (*UserCertificateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenewOwnCertificate not implemented")
 }
 func (UnimplementedPeopleServer) OpenLink(context.Context, *OpenLinkRequest) (*OpenLinkResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenLink not implemented")
@@ -270,6 +288,24 @@ func _People_RenewUser_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _People_RenewOwnCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewOwnCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).RenewOwnCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_RenewOwnCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).RenewOwnCertificate(ctx, req.(*RenewOwnCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _People_OpenLink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OpenLinkRequest)
 	if err := dec(in); err != nil {
@@ -346,6 +382,10 @@ var People_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewUser",
 			Handler:    _People_RenewUser_Handler,
+		},
+		{
+			MethodName: "RenewOwnCertificate",
+			Handler:    _People_RenewOwnCertificate_Handler,
 		},
 		{
 			MethodName: "OpenLink",

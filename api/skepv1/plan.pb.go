@@ -129,8 +129,10 @@ type StackPlan struct {
 	Supersedes bool `protobuf:"varint,3,opt,name=supersedes,proto3" json:"supersedes,omitempty"`
 	// True if the leader can run the deployment with all its options, and report its progress.
 	LeaderDeploys bool `protobuf:"varint,4,opt,name=leader_deploys,json=leaderDeploys,proto3" json:"leader_deploys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// True if the leader also records the message of a deployment.
+	RecordsMessage bool `protobuf:"varint,5,opt,name=records_message,json=recordsMessage,proto3" json:"records_message,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StackPlan) Reset() {
@@ -187,6 +189,13 @@ func (x *StackPlan) GetSupersedes() bool {
 func (x *StackPlan) GetLeaderDeploys() bool {
 	if x != nil {
 		return x.LeaderDeploys
+	}
+	return false
+}
+
+func (x *StackPlan) GetRecordsMessage() bool {
+	if x != nil {
+		return x.RecordsMessage
 	}
 	return false
 }
@@ -445,14 +454,15 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\fR\asecrets\x12\x18\n" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
-	"\binactive\x18\a \x03(\tR\binactive\"\x8e\x01\n" +
+	"\binactive\x18\a \x03(\tR\binactive\"\xb7\x01\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
 	"\n" +
 	"supersedes\x18\x03 \x01(\bR\n" +
 	"supersedes\x12%\n" +
-	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\"\xcc\x03\n" +
+	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
+	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\"\xcc\x03\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

@@ -1,16 +1,16 @@
 // Command skep is both a swarm node (`skep daemon`) and the CLI that starts, manages and
 // inspects a swarm. It only wires package cli to the process (streams, environment,
 // signals and exit code) and to package node, which is the daemon.
+//
+// On other systems than Linux, or with the build tag client, it is only the CLI.
 package main
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/signal"
-	"runtime"
 	"syscall"
 	"time"
 
@@ -19,15 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/node"
-	"github.com/skep-dev/skep/internal/node/recovery"
-	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
-	"github.com/skep-dev/skep/internal/worker/keeper"
 )
-
-// The main thread must stay in the process's original namespaces, because other processes treat its
-// namespaces as those of the whole process. Locking it keeps goroutines that switch namespaces off it.
-func init() { runtime.LockOSThread() } //nolint:gochecknoinits // main may run on another thread already
 
 func main() { os.Exit(run()) }
 
@@ -36,24 +28,21 @@ func main() { os.Exit(run()) }
 func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if len(os.Args) > 1 && os.Args[1] == keeper.Command {
-		if err := keeper.ServeArgs(ctx, os.Args[2:], slog.New(slog.NewTextHandler(os.Stderr, nil))); err != nil {
-			fmt.Fprintln(os.Stderr, "skep: "+err.Error())
-			return 1
-		}
+	if ran, err := runKeeper(ctx); err != nil {
+		fmt.Fprintln(os.Stderr, "skep: "+err.Error())
+		return 1
+	} else if ran {
 		return 0
 	}
 	executable, err := os.Executable()
 	if err != nil {
 		executable = os.Args[0]
 	}
-	root := cli.New(cmdutil.Env{
+	root := cli.New(withNode(cmdutil.Env{
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 		Getenv: os.Getenv, Environ: os.Environ, Executable: executable,
-		Version:  thisBuild().version,
-		Validate: judgeSettings, Checks: machineChecks,
-		Daemon: runDaemon, WireGuard: wireguard.ServeArgs, Examine: recovery.Examine, Lock: node.Lock, ClearNetwork: clearNetwork,
-	})
+		Version: thisBuild().version,
+	}))
 	root.SetArgs(os.Args[1:])
 	command, _, err := root.Find(os.Args[1:]) // before the command runs: both change its flags
 	endsItself := err == nil && cmdutil.HandlesShutdown(command)

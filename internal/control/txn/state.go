@@ -65,14 +65,16 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 		return err
 	}
 	person := wire.PrincipalOf(ctx)
-	digest, err := deployments.Record(tx, rand.Reader, deployments.Write{
+	deployment, err := deployments.Record(tx, rand.Reader, deployments.Write{
 		Who: author, Automatic: person == nil || author == follow.Author, Deployment: person.GetDeployment(),
 		Rollback: admission.IsRestoring(ctx),
 	})
 	if err != nil {
 		return err
 	}
-	return history.Record(tx, history.Author{Who: author, Deployment: digest, Restores: admission.IsRestoring(ctx)})
+	return history.Record(tx, history.Author{
+		Who: author, Deployment: deployment.GetDigest(), Message: deployment.GetOptions().GetMessage(), Restores: admission.IsRestoring(ctx),
+	})
 }
 
 // New returns the scoped access to a replicated state.

@@ -99,15 +99,13 @@ type Write struct {
 }
 
 // Record updates the deployments for the changes of a transaction, as part of it. A deployment's own write is refused
-// once it has ended, and otherwise marks the service as deployed, so that no leader repeats it. Record returns the digest
-// of that deployment, or "".
-func Record(tx *store.Tx, random io.Reader, w Write) (digest string, err error) {
+// once it has ended, and otherwise marks the service as deployed, so that no leader repeats it. Record returns that
+// deployment, or nil.
+func Record(tx *store.Tx, random io.Reader, w Write) (own *skepv1.Deployment, err error) {
 	if w.Deployment != "" {
-		own, err := Running(tx.Snapshot(), w.Deployment)
-		if err != nil {
-			return "", err
+		if own, err = Running(tx.Snapshot(), w.Deployment); err != nil {
+			return nil, err
 		}
-		digest = own.GetDigest()
 	}
 	for _, e := range slices.Clone(tx.Events()) {
 		d := Records().Get(tx.Snapshot(), stackOfEvent(e))
@@ -120,10 +118,10 @@ func Record(tx *store.Tx, random io.Reader, w Write) (digest string, err error) 
 			err = Put(tx, random, d)
 		}
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 	}
-	return digest, nil
+	return own, nil
 }
 
 // stackOfEvent returns the stack whose service an event changes, or whose network it removes; otherwise "".

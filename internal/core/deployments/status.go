@@ -6,7 +6,10 @@
 package deployments
 
 import (
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -18,7 +21,17 @@ const (
 	Max = 100
 	// MaxBytes bounds the services of one deployment.
 	MaxBytes = 512 << 10
+	// MaxMessage is the number of characters that the message of a deployment may have.
+	MaxMessage = 200
 )
+
+// CheckMessage validates the message of a deployment.
+func CheckMessage(text string) error {
+	if !utf8.ValidString(text) || utf8.RuneCountInString(text) > MaxMessage || strings.ContainsFunc(text, unicode.IsControl) {
+		return model.Invalidf("the message of a deployment must be one line of at most %d characters", MaxMessage)
+	}
+	return nil
+}
 
 // Records declares the deployments, by stack.
 func Records() store.Collection[*skepv1.Deployment] {

@@ -43,6 +43,8 @@ type Revision struct {
 	Spec   *api.ServiceSpec // without registry credentials
 	At     *timestamppb.Timestamp
 	Who    string // the author; "" if unknown
+	// Message is that of the deployment that made the revision.
+	Message string
 	// Incomplete is set if the revision was replaced or rolled back before its update had succeeded.
 	Incomplete bool
 	// Restores is set if the revision returned the service to an earlier one.
@@ -133,7 +135,8 @@ func decode(r *api.Resource) (Revision, bool) {
 	}
 	return Revision{
 		Number: stored.GetNumber(), Spec: spec, At: stored.GetAt(), Who: stored.GetWho(), Incomplete: stored.GetIncomplete(),
-		stack: stored.GetStackRevision(), removed: stored.GetRemoved(), Restores: r.GetAnnotations().GetLabels()[restoredLabel] != "",
+		Message: stored.GetMessage(), stack: stored.GetStackRevision(), removed: stored.GetRemoved(),
+		Restores: r.GetAnnotations().GetLabels()[restoredLabel] != "",
 	}, true
 }
 
@@ -152,8 +155,8 @@ func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
 // Author says who has made a change.
 type Author struct {
 	Who string
-	// Deployment is the digest of the deployment that the change is part of, if any.
-	Deployment string
+	// Deployment is the digest of the deployment that the change is part of, if any, and Message its message.
+	Deployment, Message string
 	// Restores is set if the change returns services to earlier revisions.
 	Restores bool
 }
@@ -229,6 +232,7 @@ func add(tx *store.Tx, before, after *api.Service, author Author) error {
 	}
 	return put(tx, after, Revision{
 		Number: newest + 1, Spec: after.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, Restores: author.Restores, stack: stack,
+		Message: author.Message,
 	})
 }
 
@@ -238,7 +242,7 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 		return model.Wrap(model.Invalid, err, "record service revision")
 	}
 	payload, err := anypb.New(&skepv1.ServiceRevision{
-		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete,
+		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete, Message: r.Message,
 	})
 	if err != nil {
 		return model.Wrap(model.Internal, err, "record service revision")

@@ -32,7 +32,9 @@ type StackRevision struct {
 	Number uint64
 	At     *timestamppb.Timestamp // of the last change that belongs to it
 	Who    string
-	Specs  []*api.ServiceSpec // sorted by name, without registry credentials
+	// Message is that of its deployment.
+	Message string
+	Specs   []*api.ServiceSpec // sorted by name, without registry credentials
 	// Incomplete is set if one of Specs never ran, or its deployment has not deployed all services.
 	Incomplete bool
 }
@@ -53,7 +55,9 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 		members = append(members, list)
 		for _, r := range list {
 			if n := numbers[r.stack]; n == nil || r.At.AsTime().After(n.At.AsTime()) {
-				numbers[r.stack] = &StackRevision{Number: r.stack, At: r.At, Who: r.Who, Incomplete: slices.Contains(record.GetPartial(), r.stack)}
+				numbers[r.stack] = &StackRevision{
+					Number: r.stack, At: r.At, Who: r.Who, Message: r.Message, Incomplete: slices.Contains(record.GetPartial(), r.stack),
+				}
 			}
 		}
 	}
@@ -205,6 +209,7 @@ func leave(tx *store.Tx, service *api.Service, author Author) error {
 	}
 	gone := Revision{
 		Number: known[0].Number + 1, Spec: service.GetSpec(), At: timestamppb.New(tx.Now()), Who: author.Who, stack: number, removed: true,
+		Message: author.Message,
 	}
 	if err := put(tx, service, gone); err != nil {
 		return err

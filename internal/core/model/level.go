@@ -45,9 +45,11 @@ const (
 	// LevelRoutes adds guards for paths, the judgment of routes by their responses, changes of the ACME account, and
 	// budgets for services and configs.
 	LevelRoutes Level = 13
+	// LevelPipelines adds the messages of deployments, and users who renew their own certificates.
+	LevelPipelines Level = 14
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelRoutes
+	LevelNewest = LevelPipelines
 )
 
 // LevelSpec lists what a level introduces.
@@ -117,6 +119,10 @@ func Levels() []LevelSpec {
 			"skep.v1.HTTPSSettings.public_port", "skep.v1.HTTPSSettings.trusted_headers", "skep.v1.HTTPSSettings.on_errors",
 			"skep.v1.EnableHTTPSRequest.public_port", "skep.v1.EnableHTTPSRequest.trusted_headers", "skep.v1.EnableHTTPSRequest.on_errors",
 			"skep.v1.Amounts.services", "skep.v1.Amounts.configs",
+		}},
+		{Level: LevelPipelines, Since: "0.22.0", Settings: []protoreflect.FullName{
+			"skep.v1.DeploymentOptions.message", "skep.v1.ServiceRevision.message", "skep.v1.User.self_renew",
+			"skep.v1.AddUserRequest.self_renew", "skep.v1.ChangeUserRequest.self_renew", "skep.v1.RenewOwnCertificateRequest.csr",
 		}},
 	}
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,11 +13,9 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/accesscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/cli/devcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/httpscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/importcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/netcmd"
-	"github.com/skep-dev/skep/internal/edge/cli/nodecmd"
 	"github.com/skep-dev/skep/internal/edge/cli/plugincmd"
 	"github.com/skep-dev/skep/internal/edge/cli/policycmd"
 	"github.com/skep-dev/skep/internal/edge/cli/servicecmd"
@@ -25,7 +24,7 @@ import (
 
 // New returns the root command.
 func New(env cmdutil.Env) *cobra.Command {
-	a := &cmdutil.App{Env: env}
+	a := &cmdutil.App{Env: env, ClientOnly: clientOnly}
 	root := &cobra.Command{
 		Use:   "skep",
 		Short: "A container orchestrator for the docker client",
@@ -33,8 +32,9 @@ func New(env cmdutil.Env) *cobra.Command {
 
 Every command talks to one daemon. It takes the first of these that is set: --host, SKEP_HOST,
 DOCKER_HOST, the current docker context (DOCKER_CONTEXT or docker context use). Otherwise it uses
-` + daemonconfig.DefaultHost + `. TLS files come from the context or from DOCKER_CERT_PATH.
-Commands about the swarm need a daemon that is a manager.
+` + daemonconfig.DefaultHost + `. A host is ssh://USER@SERVER, a file from skep user add,
+unix:///PATH, or tcp://HOST:PORT with the TLS files in DOCKER_CERT_PATH. Commands about the swarm
+need a daemon that is a manager.
 
 With --json a command prints JSON and nothing else. Errors go to standard error. The exit code is
 0 for success, 1 for an error, and 130 if an interrupt or SIGTERM ended the command.`,
@@ -58,26 +58,12 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)
 	a.AddFlags(root)
-	root.AddGroup(
-		&cobra.Group{ID: "node", Title: "This machine:"},
-		&cobra.Group{ID: "swarm", Title: "The swarm:"},
-		&cobra.Group{ID: "service", Title: "Services:"},
-	)
-	group := func(id string, commands ...*cobra.Command) {
-		for _, c := range commands {
-			if !c.Hidden {
-				c.GroupID = id
-			}
-			root.AddCommand(c)
-		}
-	}
-	group("node", nodecmd.Commands(a)...)
-	group("node", devcmd.Command(a), importcmd.Command(a))
-	group("swarm", swarmcmd.Commands(a)...)
-	group("swarm", netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a))
-	group("swarm", accesscmd.Commands(a)...)
-	group("swarm", policycmd.Commands(a)...)
-	group("service", servicecmd.Commands(a)...)
+	root.AddCommand(slices.Concat(
+		nodeCommands(a), swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a),
+		[]*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
+	)...)
+	arrange(root)
+	listCommandsFirst(root)
 	a.CompleteArgs(root)
 	a.DisconnectAfter(root)
 	for _, c := range root.Commands() {

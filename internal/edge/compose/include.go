@@ -11,14 +11,12 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
-	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
 // includes supports included compose files and their env files in any encoding. The loader reads included files
-// directly, and env files only as UTF-8, so it is given UTF-8 copies and compose files that reference them. The
-// copies are in memory because env files contain passwords.
+// directly, and env files only as UTF-8, so it is given UTF-8 copies and compose files that reference them.
 type includes struct {
 	copies map[string]*os.File // by the path of the original
 	known  map[string]string   // replacement path of each visited compose file
@@ -31,11 +29,9 @@ func newIncludes() *includes {
 // close removes the copies.
 func (c *includes) close() {
 	for _, f := range c.copies {
-		_ = f.Close() // released at process exit in any case
+		discard(f)
 	}
 }
-
-func pathOf(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
 // named replaces the paths of copies in a loader error with the original file names.
 func (c *includes) named(err error) error {
@@ -158,16 +154,15 @@ func (c *includes) envFile(name string) (string, error) {
 	return c.copied(name, plain)
 }
 
-// copied returns the path of a file in memory.
+// copied returns the path of a private copy of a file.
 func (c *includes) copied(name string, data []byte) (string, error) {
 	if f, ok := c.copies[name]; ok {
 		return pathOf(f), nil
 	}
-	fd, err := unix.MemfdCreate("compose", unix.MFD_CLOEXEC)
+	f, err := privateFile()
 	if err != nil {
 		return "", fmt.Errorf("convert %s to UTF-8: %w", name, err)
 	}
-	f := os.NewFile(uintptr(fd), name)
 	c.copies[name] = f
 	if _, err := f.Write(data); err != nil {
 		return "", fmt.Errorf("convert %s to UTF-8: %w", name, err)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,6 +58,10 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	case types.VolumeTypeCluster:
 		m.Source, m.ClusterOptions, err = clusterSource(p, at, v)
 	case types.VolumeTypeBind:
+		if isWindowsPath(v.Source) {
+			return m, fmt.Errorf("%s: %s is a path on Windows, but a bind mount is a directory of the Linux node: "+
+				"use a config for a file, a named volume for data, or an absolute path of the node", at, v.Source)
+		}
 		m.BindOptions, err = bindOptions(at, v.Bind)
 	case types.VolumeTypeVolume:
 		m.Source, m.VolumeOptions, err = s.volume(p, at, v)
@@ -74,6 +79,27 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	}
 	return m, err
 }
+
+// isWindowsPath reports whether a path begins with a drive letter or a backslash.
+func isWindowsPath(p string) bool {
+	return strings.HasPrefix(p, `\`) || len(p) > 1 && p[1] == ':' && p[0] != '/'
+}
+
+// LocalBinds returns the sources of the bind mounts that are within the directory of the compose file.
+func (s *Stack) LocalBinds() (sources []string) {
+	for _, one := range s.Services {
+		for _, m := range one.Spec.TaskTemplate.ContainerSpec.Mounts {
+			if rel, err := filepath.Rel(s.dir, m.Source); m.Type == mount.TypeBind && err == nil && filepath.IsLocal(rel) && s.dir != "/" {
+				sources = append(sources, m.Source)
+			}
+		}
+	}
+	slices.Sort(sources)
+	return slices.Compact(sources)
+}
+
+// Dir returns the directory of the first compose file.
+func (s *Stack) Dir() string { return s.dir }
 
 // relabelled returns the entries of model.RelabelLabel for a service's bind mounts.
 func relabelled(c types.ServiceConfig) []string {

@@ -123,7 +123,7 @@ func hooks(given []types.ServiceHook) string {
 // device formats a device for `docker run --device`. CDI devices have a name and no path.
 func device(d types.DeviceMapping) string {
 	switch {
-	case !filepath.IsAbs(d.Source):
+	case !strings.HasPrefix(d.Source, "/"):
 		return d.Source
 	case d.Permissions != "" && d.Permissions != "rwm":
 		return d.Source + ":" + d.Target + ":" + d.Permissions

@@ -151,7 +151,7 @@ func packContext(b *compose.Build) (packed io.ReadCloser, dockerfile string, err
 			return nil, "", fmt.Errorf("read the Dockerfile: %w", err)
 		}
 		if filepath.IsLocal(b.Dockerfile) {
-			dockerfile = filepath.Clean(b.Dockerfile)
+			dockerfile = filepath.ToSlash(filepath.Clean(b.Dockerfile))
 		}
 		ignoreFiles = append([]string{path + ".dockerignore"}, ignoreFiles...)
 	}

@@ -48,6 +48,8 @@ type Options struct {
 	DryRun bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout.
 	Timeout time.Duration
+	// Message is recorded with the revisions of the deployment, if RecordsMessage reports that the swarm can do so.
+	Message string
 
 	// Out receives a line for each change. Err receives warnings and the output of builds.
 	Out, Err io.Writer
@@ -70,8 +72,8 @@ type Deployment struct {
 	planned string
 	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
 	supersedes bool
-	// leaderDeploys is set if the plan found that the leader can run the deployment.
-	leaderDeploys bool
+	// leaderDeploys is set if the plan found that the leader can run the deployment, and recordsMessage if it keeps its message.
+	leaderDeploys, recordsMessage bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
 	// waited are the watches of Wait, in the order of deployment.

@@ -43,7 +43,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("plan the deployment: %w", err)
 	}
-	p.supersedes, p.leaderDeploys = plan.GetSupersedes(), plan.GetLeaderDeploys()
+	p.supersedes, p.leaderDeploys, p.recordsMessage = plan.GetSupersedes(), plan.GetLeaderDeploys(), plan.GetRecordsMessage()
 	unchanged := map[string]bool{}
 	for _, step := range plan.GetSteps() {
 		if step.GetUnchanged() {

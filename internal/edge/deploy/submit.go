@@ -27,6 +27,9 @@ func (p *Deployment) LeaderDeploys() bool {
 	return p.leaderDeploys && len(p.stack.Services) > 0 && len(data) <= deployments.MaxBytes/2
 }
 
+// RecordsMessage reports whether the history will have the message of the deployment.
+func (p *Deployment) RecordsMessage() bool { return p.recordsMessage && p.LeaderDeploys() }
+
 // Submit is like Apply, but leaves the services to the leader, which calls Resume.
 func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDeploymentResponse, error) {
 	if err := p.objects(ctx); err != nil {
@@ -45,6 +48,9 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(1, p.o.Timeout)}
+	if p.recordsMessage {
+		req.Message = p.o.Message
+	}
 	for _, s := range p.stack.Services {
 		ready := p.ready[s.Key]
 		req.Services = append(req.Services, skepclient.DeploymentService{

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -68,10 +69,12 @@ func (a *API) startDeployment(
 ) (*skepv1.StartDeploymentResponse, error) {
 	req := &skepv1.StartDeploymentRequest{
 		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From,
-		Options: &skepv1.DeploymentOptions{Prune: body.Prune, Keep: body.Keep, Overwrite: body.Overwrite, Timeout: durationpb.New(body.Timeout)},
+		Options: &skepv1.DeploymentOptions{
+			Prune: body.Prune, Keep: body.Keep, Overwrite: body.Overwrite, Timeout: durationpb.New(body.Timeout), Message: body.Message,
+		},
 	}
 	names, err := checkDeployment(req.GetStack(), body)
-	if err != nil {
+	if err = cmp.Or(err, deployments.CheckMessage(body.Message), a.checkSettings(req)); err != nil {
 		return nil, err
 	}
 	authz.SetChange(r, "services: "+strings.Join(names, ", "))

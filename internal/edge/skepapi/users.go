@@ -40,6 +40,11 @@ func (a *API) userEndpoints() []Endpoint {
 			Doc: "Returns the caller's identity and permissions.",
 		}, whoami),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/whoami/renew", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, MaxBody: mediumBody,
+			Summary: "renewed their own certificate",
+			Doc:     "Issues a new certificate to the calling user, if an admin has allowed that.",
+		}, skepv1.NewPeopleClient, skepv1.PeopleClient.RenewOwnCertificate, nil),
+		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/users", Role: users.Auditor,
 			Summary: "listed the users",
 			Doc:     "Lists the users of the swarm.",

@@ -53,12 +53,15 @@ func revisionColumns() []column {
 	return []column{{Name: "Revision"}, {"Changed", names}, {"Changes", prosaic}, {"Actions", buttons}}
 }
 
-// author shows when and by whom a revision was made.
-func author(at span, who string) cell {
-	if who == "" {
-		return cell{at}
+// author shows when and by whom a revision was made, and its message.
+func author(at span, who, message string) cell {
+	out := cell{at}
+	for _, line := range []string{model.CallerName(who), message} {
+		if line != "" {
+			out = append(out, detail(text(line)))
+		}
 	}
-	return cell{at, detail(text(model.CallerName(who)))}
+	return out
 }
 
 func (v *view) revisionsCard(s *api.Service) section {
@@ -88,7 +91,7 @@ func (v *view) revisionsCard(s *api.Service) section {
 		if r.Incomplete {
 			first = append(first, text(" "), tag("incomplete"))
 		}
-		t.add(n, first, author(whenStamp(r.At), r.Who), changes, action)
+		t.add(n, first, author(whenStamp(r.At), r.Who, r.Message), changes, action)
 	}
 	out := card("revisions-card", "Revisions", t.block("revisions"))
 	if len(list) > 1 {

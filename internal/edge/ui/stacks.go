@@ -180,7 +180,7 @@ func (v *view) stackRevisions(name string) section {
 				first = append(first, text(" "), tag("incomplete"))
 			}
 		}
-		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho()), changes, action)
+		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho(), r.GetMessage()), changes, action)
 	}
 	return card("revisions-card", "Revisions", t.block("revisions"))
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // Write replaces the file at path with data, and returns when the change is durable.
@@ -58,6 +59,9 @@ func Replace(from, path string) error {
 
 // SyncDir makes the creation, renaming and removal of a directory's entries durable.
 func SyncDir(dir string) error {
+	if runtime.GOOS == "windows" { // which cannot sync a directory
+		return nil
+	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return fmt.Errorf("sync %s: %w", dir, err)

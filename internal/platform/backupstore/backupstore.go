@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"filippo.io/age"
-	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
@@ -65,17 +64,6 @@ func (s Store) Put(kind, note string, now time.Time, data []byte, keep int, to .
 		err = errors.Join(err, os.Remove(filepath.Join(s.Dir, old)))
 	}
 	return path, err
-}
-
-func (s Store) checkRoom(size int) error {
-	var free unix.Statfs_t
-	if err := unix.Statfs(s.Dir, &free); err != nil {
-		return fmt.Errorf("check free space in %s: %w", s.Dir, err)
-	}
-	if free.Bavail*uint64(free.Bsize) < uint64(size)+room {
-		return fmt.Errorf("there is too little space for a backup in %s: %w", s.Dir, unix.ENOSPC)
-	}
-	return nil
 }
 
 // Newest returns when the newest backup of a kind was made, the zero time if there is none.

@@ -74,7 +74,7 @@ func (o *Server) ListUsers(ctx context.Context, _ *skepv1.ListUsersRequest) (*sk
 func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skepv1.UserCertificateResponse, error) {
 	u := &skepv1.User{
 		Name: req.GetName(), Role: cmp.Or(req.GetRole(), users.Viewer.String()), Stacks: req.GetStacks(), Teams: req.GetTeams(),
-		MadeBy: policyedit.Author(ctx),
+		MadeBy: policyedit.Author(ctx), SelfRenew: req.GetSelfRenew(),
 	}
 	if err := users.Check(u); err != nil {
 		return nil, wire.ToStatus(err)
@@ -84,7 +84,7 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 		if err := removeEndedLinks(tx); err != nil {
 			return err
 		}
-		if err := checkScope(tx.Snapshot(), u); err != nil {
+		if err := cmp.Or(checkScope(tx.Snapshot(), u), checkSelfRenew(tx.Snapshot(), u, req.GetCertificate().GetLink() != "")); err != nil {
 			return err
 		}
 		owners, had := teams.Of(tx.Snapshot()), users.Find(tx.Snapshot(), u.GetName())
@@ -125,10 +125,13 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 		if err := checkNotSelf(ctx, u.GetName(), "demote"); err != nil && u.GetRole() != users.Admin.String() {
 			return err
 		}
+		if req.SelfRenew != nil {
+			u.SelfRenew = req.GetSelfRenew()
+		}
 		if req.GetSetStacks() {
 			u.Stacks, u.Teams = req.GetStacks(), req.GetTeams()
 		}
-		if err := cmp.Or(users.Check(u), checkScope(tx.Snapshot(), u)); err != nil {
+		if err := cmp.Or(users.Check(u), checkScope(tx.Snapshot(), u), checkSelfRenew(tx.Snapshot(), u, users.LinkOf(u) != nil)); err != nil {
 			return err
 		}
 		resp.User = u

@@ -65,6 +65,11 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 		if err := featurelevel.Require(s, model.LevelEvents, "deployments that the leader runs"); err != nil {
 			return err
 		}
+		if req.GetOptions().GetMessage() != "" {
+			if err := featurelevel.Require(s, model.LevelPipelines, "messages of deployments"); err != nil {
+				return err
+			}
+		}
 		if !deployments.HasRoom(s, stack) {
 			return model.Errorf(model.Precondition, "stack %s: the swarm already has %d running or failed deployments: "+
 				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, deployments.Max)

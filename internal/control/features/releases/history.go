@@ -41,7 +41,7 @@ func (h *History) ListRevisions(ctx context.Context, req *skepv1.ListRevisionsRe
 	current := history.Current(service, list)
 	resp := new(skepv1.ListRevisionsResponse)
 	for i, r := range list {
-		info := &skepv1.RevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Current: i == current, Incomplete: r.Incomplete}
+		info := &skepv1.RevisionInfo{Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Current: i == current, Incomplete: r.Incomplete}
 		if i+1 < len(list) {
 			info.Changes = settingChanges(s, list[i+1].Spec, r.Spec)
 		}

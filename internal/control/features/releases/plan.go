@@ -80,7 +80,8 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	t.warnOfAnonymous(p.MeasureAnonymous)
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
-		LeaderDeploys: !rollback && req.GetStack() != "" && state.Allows(model.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
+		LeaderDeploys:  !rollback && req.GetStack() != "" && state.Allows(model.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
+		RecordsMessage: state.Allows(model.LevelPipelines),
 	}, nil
 }
 

@@ -1,5 +1,5 @@
-// Package accesscmd implements the commands for access to the swarm and to registries: user, whoami, ui and registry.
-// Private keys are generated here and never sent; authorization is left to the daemon.
+// Package accesscmd implements the commands for access to the swarm and to registries: user, whoami, ui, audit and
+// registry. Private keys are generated here and never sent; authorization is left to the daemon.
 package accesscmd
 
 import (
@@ -11,6 +11,7 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
+		auditCommand(a),
 		registryCommand(a),
 		uiCommand(a),
 		userCommand(a),

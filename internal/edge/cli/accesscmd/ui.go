@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -113,10 +114,14 @@ func serveUI(ctx context.Context, a *cmdutil.App, dialers []uigate.Dial, port ui
 
 // openBrowser opens a link if there is a display. The link is printed in any case.
 func openBrowser(ctx context.Context, a *cmdutil.App, link string) {
-	if a.Getenv("DISPLAY") == "" && a.Getenv("WAYLAND_DISPLAY") == "" {
+	command := []string{"xdg-open", link}
+	switch {
+	case runtime.GOOS == "darwin":
+		command = []string{"open", link}
+	case runtime.GOOS == "windows":
+		command = []string{"rundll32", "url.dll,FileProtocolHandler", link}
+	case a.Getenv("DISPLAY") == "" && a.Getenv("WAYLAND_DISPLAY") == "":
 		return
 	}
-	if path, err := exec.LookPath("xdg-open"); err == nil {
-		_ = exec.CommandContext(ctx, path, link).Start() // the user notices if no browser opens
-	}
+	_ = exec.CommandContext(ctx, command[0], command[1:]...).Start() // the user notices if no browser opens
 }

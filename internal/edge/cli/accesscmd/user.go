@@ -77,6 +77,8 @@ func printKept(a *cmdutil.App, kept []string) {
 	}
 }
 
+const selfRenewHelp = "let the user renew a valid certificate without an admin"
+
 const rolesHelp = `
   viewer    reads objects and their state, including logs
   operator  also changes services, networks, secrets and configs: deploys stacks
@@ -93,12 +95,13 @@ func userAddCommand(a *cmdutil.App) *cobra.Command {
 		file            userFile
 		role            string
 		stacks, inTeams []string
-		dry             bool
+		dry, selfRenew  bool
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a user and write their Docker context file",
-		Long: `Add a user of the swarm, and write a file for docker context import on the user's machine. Roles:
+		Long: `Add a user of the swarm, and write a file for the user's machine. skep takes it as --host or SKEP_HOST,
+and docker imports it as a context. Roles:
 ` + rolesHelp + `
 
 The file contains one manager address. For failover, pass --manager a DNS name that resolves to all
@@ -117,13 +120,14 @@ managers: docker tries them in turn.`,
 			}
 			return file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
 				return cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{
-					Name: given[0], Role: role, Stacks: stacks, Teams: inTeams, Certificate: cert,
+					Name: given[0], Role: role, Stacks: stacks, Teams: inTeams, Certificate: cert, SelfRenew: selfRenew,
 				})
 			})
 		},
 	}
 	c.Flags().StringVar(&role, "role", "viewer", "role of the user: viewer, operator, auditor or admin")
 	scopeFlags(c, &inTeams, &stacks)
+	c.Flags().BoolVar(&selfRenew, "self-renew", false, selfRenewHelp)
 	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
 	file.flags(c)
 	return c
@@ -215,6 +219,8 @@ func describeExpiry(u *skepv1.User, now time.Time) string {
 		return "no file yet: skep user renew " + u.GetName()
 	case !ends.After(now):
 		return text + " (ended: skep user renew " + u.GetName() + ")"
+	case u.GetSelfRenew() && !users.EndsSoon(u, now):
+		return text + " (may renew)"
 	case users.EndsSoon(u, now):
 		return text + " (soon: skep user renew " + u.GetName() + ")"
 	}
@@ -223,9 +229,9 @@ func describeExpiry(u *skepv1.User, now time.Time) string {
 
 func userSetCommand(a *cmdutil.App) *cobra.Command {
 	var (
-		role            string
-		stacks, inTeams []string
-		whole           bool
+		role             string
+		stacks, inTeams  []string
+		whole, selfRenew bool
 	)
 	c := &cobra.Command{
 		Use:   "set USER",
@@ -241,12 +247,18 @@ stays valid, but open connections are closed. --team and --stack replace the who
 			if changed && whole {
 				return errors.New("--whole-swarm and a scope (--stack, --team) exclude each other")
 			}
-			if role == "" && !changed && !whole {
-				return errors.New("nothing to change: use --role, --team, --stack or --whole-swarm")
+			if role == "" && !changed && !whole && !c.Flags().Changed("self-renew") {
+				return errors.New("nothing to change: use --role, --team, --stack, --whole-swarm or --self-renew")
 			}
 			req := &skepv1.ChangeUserRequest{Name: given[0], Role: role, SetStacks: changed || whole, Stacks: stacks, Teams: inTeams}
+			if c.Flags().Changed("self-renew") {
+				req.SelfRenew = &selfRenew
+			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeUser, req), func(answer *skepv1.ChangeUserResponse) error {
 				a.Infof("User %s is %s.", answer.GetUser().GetName(), describeAccess(answer.GetUser()))
+				if answer.GetUser().GetSelfRenew() {
+					a.Infof("The user may renew a valid certificate with `skep user renew`.")
+				}
 				printKept(a, answer.GetKept())
 				return nil
 			})
@@ -254,6 +266,7 @@ stays valid, but open connections are closed. --team and --stack replace the who
 	}
 	c.Flags().StringVar(&role, "role", "", "role of the user: viewer, operator, auditor or admin")
 	scopeFlags(c, &inTeams, &stacks)
+	c.Flags().BoolVar(&selfRenew, "self-renew", false, selfRenewHelp+"; --self-renew=false ends that")
 	c.Flags().BoolVar(&whole, "whole-swarm", false, "let the user see and change all stacks")
 	return c
 }
@@ -264,16 +277,30 @@ func userRenewCommand(a *cmdutil.App) *cobra.Command {
 		revoke bool
 	)
 	c := &cobra.Command{
-		Use:   "renew USER",
-		Short: "Write a new Docker context file for a user",
-		Long: `Write a new file for a user, who imports it under a new name or after docker context rm. Earlier files
-stay valid until they expire. If one was lost or stolen, --revoke revokes them all immediately.`,
+		Use:   "renew [USER]",
+		Short: "Write a new Docker context file for a user, or renew your own certificate",
+		Long: `With a name, write a new file for that user, who imports it under a new name or after docker context rm.
+Earlier files stay valid until they expire. If one was lost or stolen, --revoke revokes them all
+immediately, with the certificates that the user has renewed.
+
+Without a name, renew your own certificate, in the file or docker context that you connect with. It must
+still be valid, and an admin must have allowed this with skep user set USER --self-renew. The new
+certificate is valid for as long as the old one was.`,
 		Example: `  skep user renew alice
+
+  # Renew your own certificate
+  skep user renew
 
   # Her laptop was stolen
   skep user renew alice --revoke`,
-		Args: cmdutil.Args(1, 1),
+		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if len(given) == 0 {
+				if slices.ContainsFunc([]string{"revoke", "output", "manager", "port", "days"}, c.Flags().Changed) {
+					return errors.New("your own certificate is renewed as it is: remove the flags, or name a user")
+				}
+				return renewOwn(c.Context(), a)
+			}
 			return file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
 				return cmdutil.With((*skepclient.Client).RenewUser, &skepv1.RenewUserRequest{Name: given[0], Revoke: revoke, Certificate: cert})
 			})

@@ -1,12 +1,10 @@
 package accesscmd
 
 import (
-	"archive/tar"
 	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -22,44 +20,6 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 )
-
-// contextFile is what `docker context import` reads: a docker context with its certificates, as `docker
-// context export` writes it.
-func contextFile(now time.Time, meta cmdutil.DockerMeta, ca, cert, key []byte) ([]byte, error) {
-	described, err := json.Marshal(meta)
-	if err != nil {
-		return nil, fmt.Errorf("make docker context: %w", err)
-	}
-	var out bytes.Buffer
-	archive := tar.NewWriter(&out)
-	for _, f := range []struct {
-		name    string
-		mode    int64
-		content []byte
-	}{
-		{"meta.json", 0o644, described},
-		{"tls/", 0o700, nil},
-		{"tls/docker/", 0o700, nil},
-		{"tls/docker/ca.pem", 0o600, ca},
-		{"tls/docker/cert.pem", 0o600, cert},
-		{"tls/docker/key.pem", 0o600, key},
-	} {
-		h := &tar.Header{Name: f.name, Mode: f.mode, Size: int64(len(f.content)), ModTime: now, Typeflag: tar.TypeReg}
-		if f.content == nil {
-			h.Typeflag = tar.TypeDir
-		}
-		if err := archive.WriteHeader(h); err != nil {
-			return nil, fmt.Errorf("make docker context: %w", err)
-		}
-		if _, err := archive.Write(f.content); err != nil {
-			return nil, fmt.Errorf("make docker context: %w", err)
-		}
-	}
-	if err := archive.Close(); err != nil {
-		return nil, fmt.Errorf("make docker context: %w", err)
-	}
-	return out.Bytes(), nil
-}
 
 // userFile holds the options for writing a user's file, for a new user or a renewal.
 type userFile struct {
@@ -120,10 +80,11 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 		return err
 	}
 	user, host := answer.GetUser(), "tcp://"+net.JoinHostPort(answer.GetInfo().GetHost(), strconv.Itoa(int(answer.GetInfo().GetPort())))
-	data, err := contextFile(time.Now(), cmdutil.DockerMeta{
+	file := &cmdutil.ContextFile{CA: answer.GetAuthority(), Cert: answer.GetCertificate(), Key: keyPEM, Meta: cmdutil.DockerMeta{
 		Metadata:  map[string]any{"Description": fmt.Sprintf("Skep swarm, as user %s (%s)", user.GetName(), describeAccess(user))},
 		Endpoints: map[string]cmdutil.DockerEndpoint{"docker": {Host: host}},
-	}, answer.GetAuthority(), answer.GetCertificate(), keyPEM)
+	}}
+	data, err := file.Encode(time.Now())
 	if err != nil {
 		return err
 	}
@@ -147,8 +108,8 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 			"warnings": append([]string{}, answer.GetWarnings()...),
 		})
 	}
-	a.Infof("User %s is %s, until %s.\n\n%s holds a private key: give it to %s alone, who then runs:\n\n    docker context "+
-		"import swarm %s\n    docker --context swarm service ls\n",
-		user.GetName(), describeAccess(user), ends.Local().Format(time.DateOnly), out, user.GetName(), out)
+	a.Infof("User %s is %s, until %s.\n\n%s holds a private key: give it to %s alone, who then runs:\n\n"+
+		"    skep --host %[4]s ls\n\nor, for the docker client:\n\n    docker context import swarm %[4]s\n    docker --context swarm service ls\n",
+		user.GetName(), describeAccess(user), ends.Local().Format(time.DateOnly), out, user.GetName())
 	return nil
 }

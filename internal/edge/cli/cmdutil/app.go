@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/platform/checks"
 )
 
 // Env is what the commands need of the process that runs them.
@@ -41,8 +40,7 @@ type Env struct {
 	Lock func(dataRoot, execRoot string) (release func(), err error)
 	// ClearNetwork removes the links, namespaces and firewall rules that an exited daemon left on the host.
 	ClearNetwork func(ctx context.Context, dataRoot, execRoot string) error
-	// Checks returns the preflight checks for a node with this data root.
-	Checks func(s checks.System, dataRoot string) []checks.Check
+	Checks       Checks
 }
 
 // HandlesSignals is the annotation of a command that runs until it is signaled and then handles its own shutdown.
@@ -78,6 +76,8 @@ type App struct {
 	// Host and JSON are the values of --host and --json.
 	Host string
 	JSON bool
+	// ClientOnly is set in the program that cannot run a node.
+	ClientOnly bool
 
 	conn *client.Client
 }
@@ -85,8 +85,8 @@ type App struct {
 // AddFlags declares the global flags on the root command.
 func (a *App) AddFlags(root *cobra.Command) {
 	root.PersistentFlags().StringVarP(&a.Host, "host", "H", "",
-		"daemon to talk to: unix:///PATH or tcp://HOST:PORT (default $SKEP_HOST, $DOCKER_HOST, the current docker context, or "+
-			daemonconfig.DefaultHost+")")
+		"daemon to talk to: ssh://USER@SERVER, a file from skep user add, unix:///PATH or tcp://HOST:PORT "+
+			"(default $SKEP_HOST, $DOCKER_HOST, the current docker context, or "+daemonconfig.DefaultHost+")")
 	root.PersistentFlags().BoolVar(&a.JSON, "json", false, "print JSON")
 }
 

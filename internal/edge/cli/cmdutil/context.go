@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 )
@@ -37,6 +38,9 @@ func (a *App) dockerDir() (string, error) {
 		return dir, nil
 	}
 	home := a.Getenv("HOME")
+	if runtime.GOOS == "windows" { // as the docker client, also in shells that set HOME
+		home = a.Getenv("USERPROFILE")
+	}
 	if home == "" { // e.g. when started by cloud-init or systemd
 		u, err := user.Current()
 		if err != nil || u.HomeDir == "" {
@@ -93,7 +97,7 @@ func (a *App) ReadContext(name string) (Endpoint, error) {
 		return Endpoint{}, fmt.Errorf("docker context %q names no docker endpoint", name)
 	}
 	if err := CheckClientHost(e.Host); err != nil {
-		return Endpoint{}, fmt.Errorf("use docker context %q: %w", name, err)
+		return Endpoint{}, fmt.Errorf("use docker context %q: %w: %s", name, err, selectSwarm)
 	}
 	tls := filepath.Join(dir, "contexts", "tls", ContextID(name), "docker")
 	for file, field := range map[string]*string{"ca.pem": &e.ca, "cert.pem": &e.cert, "key.pem": &e.key} {

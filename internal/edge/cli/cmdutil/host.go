@@ -4,31 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 
-	"github.com/docker/cli/cli/connhelper"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 )
 
 // Endpoint is the address of a daemon's API and its connection settings.
 type Endpoint struct {
-	Host          string
+	Host string
+	// Engine is set if the daemon is a Docker Engine, which is reached over SSH through the docker client.
+	Engine bool
+
 	ca, cert, key string // TLS files of a context; empty means none
+	file          *ContextFile
+	path          string // of file
 }
+
+// selectSwarm tells the user of another machine how to reach a swarm.
+const selectSwarm = "set SKEP_HOST or --host to ssh://USER@SERVER, or to the file that `skep user add` wrote"
 
 // resolveHost decides which daemon to talk to: -H, SKEP_HOST, DOCKER_HOST, the docker
 // context in use, the default.
 func (a *App) resolveHost() (Endpoint, error) {
 	for _, h := range []string{a.Host, a.Getenv("SKEP_HOST"), a.Getenv("DOCKER_HOST")} {
-		if h != "" {
-			if err := CheckClientHost(h); err != nil {
-				return Endpoint{}, err
-			}
-			return Endpoint{Host: h}, nil
+		switch {
+		case h == "":
+		case !strings.Contains(h, "://"):
+			return fileEndpoint(h)
+		default:
+			return Endpoint{Host: h}, CheckClientHost(h)
 		}
 	}
 	name, err := a.currentContext()
@@ -36,6 +46,9 @@ func (a *App) resolveHost() (Endpoint, error) {
 		return Endpoint{}, err
 	}
 	if name == "" || name == "default" {
+		if a.ClientOnly && !localfile.Exists(strings.TrimPrefix(daemonconfig.DefaultHost, "unix://")) {
+			return Endpoint{}, errors.New("no swarm is selected: " + selectSwarm)
+		}
 		return Endpoint{Host: daemonconfig.DefaultHost}, nil
 	}
 	return a.ReadContext(name)
@@ -73,30 +86,36 @@ func (a *App) disconnect() {
 // CheckClientHost refuses addresses that no daemon can be reached at.
 func CheckClientHost(host string) error {
 	if strings.HasPrefix(host, sshScheme) {
-		_, err := connhelper.GetConnectionHelper(host)
+		_, _, err := sshCommand(Endpoint{Host: host})
 		return err
 	}
 	return daemonconfig.CheckHost(host)
 }
 
-const sshScheme = "ssh://"
-
 // Dial returns a client of a daemon. The caller closes it.
 func Dial(e Endpoint) (*client.Client, error) {
-	opts := []client.Opt{client.WithHost(e.Host), client.WithUserAgent("skep")}
+	opts := []client.Opt{client.WithHost(e.Host)}
 	switch {
-	case strings.HasPrefix(e.Host, sshScheme): // ssh runs `docker system dial-stdio` there
-		helper, err := connhelper.GetConnectionHelper(e.Host)
-		if err != nil {
-			return nil, fmt.Errorf("connect to %s: %w", e.Host, err)
+	case strings.HasPrefix(e.Host, sshScheme):
+		var err error
+		if opts, err = overSSH(e); err != nil {
+			return nil, err
 		}
-		opts = append(opts, client.WithHost(helper.Host), client.WithDialContext(helper.Dialer))
+	case e.file != nil:
+		config, err := e.file.tlsConfig()
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", e.path, err)
+		}
+		opts = []client.Opt{
+			client.WithHTTPClient(&http.Client{Transport: &http.Transport{TLSClientConfig: config}, CheckRedirect: client.CheckRedirect}),
+			client.WithHost(e.Host),
+		}
 	case e.ca != "" || e.cert != "":
 		opts = append(opts, client.WithTLSClientConfig(e.ca, e.cert, e.key))
 	case strings.HasPrefix(e.Host, "tcp://"):
 		opts = append(opts, client.WithTLSClientConfigFromEnv())
 	}
-	c, err := client.New(opts...)
+	c, err := client.New(append(opts, client.WithUserAgent("skep"))...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", e.Host, err)
 	}
@@ -114,8 +133,11 @@ func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 		return nil, swarm.Info{}, Unreachable(c, err)
 	}
 	s := info.Info.Swarm
+	inactive := s.LocalNodeState == swarm.LocalNodeStateInactive || s.LocalNodeState == ""
 	switch {
-	case s.LocalNodeState == swarm.LocalNodeStateInactive || s.LocalNodeState == "":
+	case inactive && a.ClientOnly:
+		return nil, s, fmt.Errorf("the daemon at %s is in no swarm: run `skep up` on a server, and %s", c.DaemonHost(), selectSwarm)
+	case inactive:
 		return nil, s, errors.New("this node is in no swarm: create one with `skep up` or `docker swarm init`, " +
 			"or join one with `skep up --join TOKEN ADDR`")
 	case s.LocalNodeState == swarm.LocalNodeStateLocked:
@@ -130,6 +152,9 @@ func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 
 // Unreachable replaces a connection error with advice, and returns other errors unchanged.
 func Unreachable(c *client.Client, err error) error {
+	if strings.HasPrefix(c.DaemonHost(), sshScheme) {
+		return sshError(c.DaemonHost(), err)
+	}
 	if errors.Is(err, os.ErrPermission) || client.IsErrConnectionFailed(err) && strings.Contains(err.Error(), "permission denied") {
 		return fmt.Errorf("no permission for %s: run the command with sudo, or add your user to the group docker or skep, "+
 			"which gives it root access to this machine", c.DaemonHost())
@@ -137,6 +162,9 @@ func Unreachable(c *client.Client, err error) error {
 	var sys *os.SyscallError
 	if !client.IsErrConnectionFailed(err) && !errors.As(err, &sys) {
 		return err
+	}
+	if strings.HasPrefix(c.DaemonHost(), "tcp://") && strings.Contains(err.Error(), "tls: ") {
+		return fmt.Errorf("connect to %s: %w", c.DaemonHost(), err)
 	}
 	return fmt.Errorf("no daemon answers at %s: start one with `skep up`, or choose another with -H or SKEP_HOST", c.DaemonHost())
 }

@@ -413,7 +413,7 @@ func systemDirs() []string {
 func CheckHost(host string) error {
 	scheme, rest, ok := strings.Cut(host, "://")
 	switch {
-	case ok && scheme == "unix" && filepath.IsAbs(rest):
+	case ok && scheme == "unix" && strings.HasPrefix(rest, "/"):
 		if len(rest) > 107 {
 			return fmt.Errorf("socket path %s is longer than the 107 characters that the kernel allows", rest)
 		}

@@ -210,6 +210,7 @@ func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *ta
 	if err != nil {
 		return nil, nil, err
 	}
+	source.Engine = true
 	target := a.Host
 	for _, other := range []string{a.Getenv("SKEP_HOST"), daemonconfig.DefaultHost} { // DOCKER_HOST and contexts may mean Docker here
 		if target == "" {

@@ -10,8 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 )
@@ -26,7 +25,7 @@ func Write(path string, perm os.FileMode, fresh bool, content io.Reader) (int64,
 	}
 	if fd, own := ownDescriptor(target); own {
 		// Reopening the path would write at the start of a file that `>>` appends to.
-		if fd, err = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err != nil {
+		if fd, err = duplicate(fd); err != nil {
 			return 0, fmt.Errorf("write %s: %w", path, err)
 		}
 		return writeStream(os.NewFile(uintptr(fd), path), content)
@@ -76,7 +75,7 @@ func resolveLinks(path string) (string, error) {
 		}
 		path = next
 	}
-	return "", unix.ELOOP
+	return "", syscall.ELOOP
 }
 
 // ownDescriptor returns the number of the open file of this process that a path in /proc names.

@@ -1,6 +1,6 @@
-// Package nodecmd implements the commands that manage the node on this host: up, down, restart, daemon, check, recover,
-// audit, load and system. `skep up` records the installation in the data root, where the other commands find it. The
-// daemon itself is supplied by cmdutil.Env.
+// Package nodecmd implements the commands that manage the node on this host: up, down, restart, daemon, check and
+// recover. `skep up` records the installation in the data root, where the other commands find it. The daemon itself is
+// supplied by cmdutil.Env. The client-only program does not contain this package.
 package nodecmd
 
 import (
@@ -12,15 +12,12 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
-		auditCommand(a),
 		checkCommand(a),
 		daemonCommand(a),
 		downCommand(a),
-		loadCommand(a),
 		readComposeCommand(a),
 		recoverCommand(a),
 		restartCommand(a),
-		systemCommand(a),
 		upCommand(a),
 		wireGuardCommand(a),
 	}

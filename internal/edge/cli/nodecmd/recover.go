@@ -1,7 +1,9 @@
 package nodecmd
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -34,6 +36,10 @@ input with --unlock-key -.`,
 			dir := daemonconfig.DefaultDataRoot
 			if len(given) > 0 {
 				dir = given[0]
+			}
+			if len(given) > 0 && !isDir(dir) {
+				return fmt.Errorf("%s is not a directory, and `skep recover` only inspects the data root of a node: "+
+					"to restore a volume, see `skep volume restore --help`, and for the swarm's state, `skep backup restore --help`", dir)
 			}
 			key, err := a.ReadKey(keyFile)
 			if err != nil {
@@ -147,4 +153,9 @@ func logRows(l *rescue.Log) [][]string {
 		rows = append(rows, []string{"State", strings.Join(kinds, ", ") + " at the newest snapshot"})
 	}
 	return rows
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir() || errors.Is(err, os.ErrPermission)
 }

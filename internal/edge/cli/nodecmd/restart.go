@@ -3,6 +3,7 @@ package nodecmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"time"
 
@@ -29,7 +30,13 @@ working during the restart. The packages run this after each upgrade.
 If no node runs here, the command changes nothing.`,
 		Example: `  # After replacing the binaries
   skep restart`,
-		Args: cmdutil.Args(0, 0),
+		Args: func(_ *cobra.Command, given []string) error {
+			if len(given) > 0 {
+				return fmt.Errorf("`skep restart` restarts this node's daemon, and takes no name: to restart the tasks of a service, "+
+					"run `docker service update --force %s`", given[0])
+			}
+			return nil
+		},
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := cmdutil.RequireRoot("restarting a node"); err != nil {
 				return err

@@ -15,6 +15,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		execCommand(a),
 		explainCommand(a),
 		historyCommand(a),
+		loadCommand(a),
 		logsCommand(a),
 		lsCommand(a),
 		pauseCommand(a),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -51,6 +52,8 @@ Services are created in depends_on order: each waits until its dependencies are 
 they have a health check) or complete (if they are jobs). If a dependency fails, a plain depends_on or
 one with required: false continues with a warning; a condition such as service_healthy stops the
 deployment.
+
+The history of the stack records --message, or else the git commit of the compose file's directory.
 
 The leader deploys the services. If you interrupt the command, it cancels the steps that have not begun.
 If the same files, images and secrets are already being deployed, the command joins that deployment, and
@@ -90,6 +93,7 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
 	c.Flags().BoolVarP(&o.wait, "wait", "w", false, "wait until all tasks run, and fail if they do not")
 	c.Flags().StringVar(&o.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
+	c.Flags().StringVarP(&o.Message, "message", "m", "", "line to record in the history (default: the git commit of the file's directory)")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove services of the stack that are not in the files")
 	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
@@ -115,10 +119,21 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if !slices.Contains([]deploy.Resolve{deploy.ResolveAlways, deploy.ResolveChanged, deploy.ResolveNever, deploy.ResolveAuto}, o.Resolve) {
 		return fmt.Errorf("--resolve-image %q must be always, changed, never or auto", o.Resolve)
 	}
+	if err := deployments.CheckMessage(o.Message); err != nil {
+		return fmt.Errorf("--message: %w", err)
+	}
 	o.compose.Build = o.Build
 	stack, err := compose.Load(ctx, o.compose)
 	if err != nil {
 		return err
+	}
+	if host, binds := a.RemoteHost(), stack.LocalBinds(); host != "" && len(binds) > 0 {
+		stack.Notes = append(stack.Notes, fmt.Sprintf("bind mounts do not copy files to %s, so the node must have %s: "+
+			"use a config for a file, or a named volume for data", host, strings.Join(binds, ", ")))
+	}
+	given := o.Message != ""
+	if !given && !o.DryRun {
+		o.Message = describeCommit(ctx, stack.Dir())
 	}
 	for _, text := range stack.Notes {
 		_, _ = fmt.Fprintln(a.Err, "note: "+text) // a write error cannot be reported
@@ -155,6 +170,9 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		if err := dep.Check(plan, o.planID); err != nil {
 			return err
 		}
+	}
+	if given && !dep.RecordsMessage() {
+		_, _ = fmt.Fprintln(a.Err, "warning: the message is not recorded: a manager is older than Skep 0.22.0, or the stack is too large")
 	}
 	err = dep.Run(ctx, o.planID)
 	if err == nil && o.wait {

@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/pkg/stdcopy"
@@ -222,24 +220,26 @@ func followSize(ctx context.Context, d *client.Client, exec string, screen *os.F
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	changes := make(chan os.Signal, 1)
-	signal.Notify(changes, syscall.SIGWINCH)
+	changes, ignore := resizes()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for {
+		for sent := sizeOf(screen); ; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-changes:
-				size := sizeOf(screen)
+			}
+			if size := sizeOf(screen); size != sent {
 				// The command may have exited or not started yet; the next resize sends the size again.
-				_, _ = d.ExecResize(ctx, exec, client.ExecResizeOptions(size))
+				if _, err := d.ExecResize(ctx, exec, client.ExecResizeOptions(size)); err == nil {
+					sent = size
+				}
 			}
 		}
 	}()
 	return func() {
-		signal.Stop(changes)
+		ignore()
 		cancel()
 		<-done
 	}

@@ -2,6 +2,7 @@ package servicecmd
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -19,8 +20,9 @@ func historyCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "history SERVICE|STACK [FROM TO]",
 		Short: "Show what changed in a service or stack, when, and by whom",
 		Long: `Show the recent changes to a service: when each was made, by whom, and which settings it changed. Values of
-environment variables are not shown. The swarm keeps ten revisions of each service, once all its managers
-run Skep 0.5.0. Given two revision numbers of a service, the command shows their differences.
+environment variables are not shown. A revision that skep deploy made has its message or git commit. The
+swarm keeps ten revisions of each service. Given two revision numbers of a service, the command shows
+their differences.
 
 For a stack, a revision is one deployment, or one user's consecutive changes to its services. It is kept
 as long as the revisions of all its services are.
@@ -114,9 +116,23 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		if r.GetAt() != nil {
 			when = cmdutil.Ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), planfmt.ShortDigests(changes)})
+		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), planfmt.ShortDigests(changes), r.GetMessage()})
 	}
-	return a.Table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
+	return printRevisions(a, rows)
+}
+
+// printRevisions prints a table of revisions. The last cell of a row is its message, whose column is left out if empty.
+func printRevisions(a *cmdutil.App, rows [][]string) error {
+	header := []string{"REVISION", "CHANGED", "BY", "WHAT", "MESSAGE"}
+	last := len(header) - 1
+	if !slices.ContainsFunc(rows, func(row []string) bool { return row[last] != "" }) {
+		header = header[:last]
+	}
+	for i, row := range rows {
+		row[last] = cmdutil.OrDash(row[last])
+		rows[i] = row[:len(header)]
+	}
+	return a.Table(header, rows)
 }
 
 func changeTexts(changes []*skepv1.SettingChange) string {

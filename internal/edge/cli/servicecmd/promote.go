@@ -2,8 +2,10 @@ package servicecmd
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
@@ -29,6 +31,10 @@ run skep rollback.`,
 			}
 			promoted, err := cmdutil.Send(c.Context(), d, cmdutil.With((*skepclient.Client).Promote, given[0]))
 			if err != nil {
+				if _, noNode := d.NodeInspect(c.Context(), given[0], client.NodeInspectOptions{}); noNode == nil {
+					return fmt.Errorf("%s is a node, and `skep promote` promotes the canaries of a service: "+
+						"to make the node a manager, run `docker node promote %[1]s`", given[0])
+				}
 				return err
 			}
 			a.Infof("service %s: promoted", given[0])

@@ -3,7 +3,6 @@ package servicecmd
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -19,13 +18,13 @@ import (
 func secretCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "secret",
-		Short: "Replace the value of a secret while services use it",
-		Long: `Replace the value of a secret while services use it, or restore its previous value. To create, list
-and remove secrets, use docker secret.`,
-		Example: `  skep secret rotate db_password < new-password.txt
+		Short: "Create, list, rotate and remove secrets",
+		Long:  `Manage secrets as docker secret does, and replace the value of a secret while services use it.`,
+		Example: `  skep secret create db_password < password.txt
+  skep secret rotate db_password < new-password.txt
   skep secret rollback db_password`,
 	}
-	c.AddCommand(secretRotateCommand(a), secretRollbackCommand(a))
+	c.AddCommand(secretCreateCommand(a), secretLsCommand(a), secretRmCommand(a), secretRotateCommand(a), secretRollbackCommand(a))
 	return c
 }
 
@@ -51,18 +50,27 @@ the next rotation, so that skep secret rollback can restore it.`,
 			if w.plan {
 				return rotateSecret(c.Context(), a, w, given[0], skepclient.RotationRequest{})
 			}
-			data, err := io.ReadAll(io.LimitReader(a.In, model.MaxSecret+2))
+			data, err := readSecret(a, c, given[0])
 			if err != nil {
-				return fmt.Errorf("read the new value: %w", err)
-			}
-			if len(bytes.TrimSpace(data)) == 0 {
-				return errors.New("standard input is empty: run `skep secret rotate " + given[0] + " < FILE`")
+				return err
 			}
 			return rotateSecret(c.Context(), a, w, given[0], skepclient.RotationRequest{Data: data})
 		},
 	}
 	w.flags(c)
 	return c
+}
+
+// readSecret reads the value of a secret from standard input.
+func readSecret(a *cmdutil.App, c *cobra.Command, name string) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(a.In, model.MaxSecret+2))
+	if err != nil {
+		return nil, fmt.Errorf("read the value: %w", err)
+	}
+	if len(bytes.TrimSpace(data)) == 0 {
+		return nil, fmt.Errorf("standard input is empty: run `%s %s < FILE`", c.CommandPath(), name)
+	}
+	return data, nil
 }
 
 func secretRollbackCommand(a *cmdutil.App) *cobra.Command {

@@ -53,8 +53,8 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			if r.GetIncomplete() && !r.GetCurrent() {
 				what += " (did not complete)"
 			}
-			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), what})
+			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), what, r.GetMessage()})
 		}
-		return a.Table([]string{"REVISION", "CHANGED", "BY", "WHAT"}, rows)
+		return printRevisions(a, rows)
 	})
 }

@@ -1,5 +1,5 @@
 // Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, events, top, name,
-// nodes, drain, rebalance, token, notify, backup, lock and unlock. The commands keep no state between runs.
+// nodes, drain, rebalance, token, notify, backup, lock, unlock and system. The commands keep no state between runs.
 package swarmcmd
 
 import (
@@ -20,6 +20,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		notifyCommand(a),
 		rebalanceCommand(a),
 		statusCommand(a),
+		systemCommand(a),
 		tokenCommand(a),
 		topCommand(a),
 		unlockCommand(a),

@@ -23,11 +23,17 @@ func lockCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lock",
 		Short: "Choose who can unlock restarted managers",
-		Long: `Choose how a restarted manager can be unlocked: by users who together hold enough shares of the
-unlock key, or by the other managers. This applies only to a swarm with autolock, which docker swarm
-update --autolock=true enables.`,
+		Long: `This command locks nothing. To lock managers when they restart, run docker swarm update --autolock=true.
+
+Then choose here how a restarted manager can be unlocked: by users who together hold enough shares of the
+unlock key, or by the other managers.`,
 		Example: `  skep lock share --shares 5 --threshold 3
   skep lock peers on`,
+		Args: cobra.ArbitraryArgs, DisableFlagsInUseLine: true,
+		RunE: func(c *cobra.Command, given []string) error {
+			return cmdutil.Hint(cmdutil.RequireSubcommand(c, given),
+				"`skep lock` locks nothing: to lock managers when they restart, run `docker swarm update --autolock=true`")
+		},
 	}
 	c.AddCommand(lockShare(a), lockPeers(a))
 	return c

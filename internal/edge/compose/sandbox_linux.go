@@ -15,8 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // SandboxCommand is the subcommand with which a Sandbox re-executes the program.
@@ -90,11 +88,10 @@ func inMemory(files map[string][]byte) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd, err := unix.MemfdCreate("compose", unix.MFD_CLOEXEC)
+	f, err := privateFile()
 	if err != nil {
 		return nil, err
 	}
-	f := os.NewFile(uintptr(fd), "compose")
 	if _, err := f.WriteAt(data, 0); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

@@ -1,4 +1,4 @@
-package nodecmd
+package servicecmd
 
 import (
 	"github.com/spf13/cobra"

@@ -1,4 +1,4 @@
-package nodecmd_test
+package swarmcmd_test
 
 import (
 	"bytes"

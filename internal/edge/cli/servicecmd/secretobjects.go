@@ -1,0 +1,98 @@
+package servicecmd
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+// This file has the commands of docker secret, for machines without the docker client.
+
+func secretCreateCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "create SECRET < FILE",
+		Short:   "Create a secret",
+		Long:    `Create a secret with the value on standard input. A compose file uses it with external: true.`,
+		Example: `  skep secret create shop_db_password < password.txt`,
+		Args:    cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			d, _, err := a.Manager(c.Context())
+			if err != nil {
+				return err
+			}
+			spec := swarm.SecretSpec{Annotations: swarm.Annotations{Name: given[0]}}
+			if spec.Data, err = readSecret(a, c, given[0]); err != nil {
+				return err
+			}
+			created, err := d.SecretCreate(c.Context(), client.SecretCreateOptions{Spec: spec})
+			if err != nil {
+				return err
+			}
+			if a.JSON {
+				return a.PrintJSON(map[string]string{"id": created.ID, "name": given[0]})
+			}
+			a.Infof("created secret %s", given[0])
+			return nil
+		},
+	}
+}
+
+func secretLsCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "ls",
+		Short:   "List secrets",
+		Long:    `List the secrets of the swarm. No command shows their values.`,
+		Example: `  skep secret ls`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			d, _, err := a.Manager(c.Context())
+			if err != nil {
+				return err
+			}
+			list, err := d.SecretList(c.Context(), client.SecretListOptions{})
+			if err != nil {
+				return err
+			}
+			slices.SortFunc(list.Items, func(x, y swarm.Secret) int { return strings.Compare(x.Spec.Name, y.Spec.Name) })
+			if a.JSON {
+				return a.PrintJSON(append([]swarm.Secret{}, list.Items...))
+			}
+			var rows [][]string
+			for _, s := range list.Items {
+				rows = append(rows, []string{s.Spec.Name, cmdutil.Ago(s.CreatedAt)})
+			}
+			return a.Table([]string{"SECRET", "CREATED"}, rows)
+		},
+	}
+}
+
+func secretRmCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "rm SECRET…",
+		Short:   "Remove secrets",
+		Long:    `Remove secrets that no service uses.`,
+		Example: `  skep secret rm shop_db_password`,
+		Args:    cmdutil.Args(1, -1),
+		RunE: func(c *cobra.Command, given []string) error {
+			d, _, err := a.Manager(c.Context())
+			if err != nil {
+				return err
+			}
+			var errs []error
+			for _, name := range given {
+				if _, err := d.SecretRemove(c.Context(), name, client.SecretRemoveOptions{}); err != nil {
+					errs = append(errs, err)
+					continue
+				}
+				a.Infof("removed secret %s", name)
+			}
+			return errors.Join(errs...)
+		},
+	}
+}
