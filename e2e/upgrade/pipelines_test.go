@@ -39,8 +39,7 @@ func TestUpgradeToPipelines(t *testing.T) {
 	as := func(file, command, want string) {
 		t.Helper()
 		harness.Eventually(t, time.Minute, command, func() error {
-			out, _ := harness.Try(t, time.Minute, u.now,
-				append([]string{"dev", "exec", "--name", u.Name, "m2", u.now, "-H", file}, strings.Fields(command)...)...)
+			out, _ := harness.Try(t, time.Minute, "sh", "-c", fmt.Sprintf("%s dev exec --name %s m2 %[1]s -H %[3]s %s 2>&1", u.now, u.Name, file, command))
 			return harness.Contains(out, want)
 		})
 	}

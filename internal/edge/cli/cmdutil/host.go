@@ -152,7 +152,7 @@ func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 
 // Unreachable replaces a connection error with advice, and returns other errors unchanged.
 func Unreachable(c *client.Client, err error) error {
-	if strings.HasPrefix(c.DaemonHost(), sshScheme) {
+	if err != nil && strings.HasPrefix(c.DaemonHost(), sshScheme) {
 		return sshError(c.DaemonHost(), err)
 	}
 	if errors.Is(err, os.ErrPermission) || client.IsErrConnectionFailed(err) && strings.Contains(err.Error(), "permission denied") {
