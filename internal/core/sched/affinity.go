@@ -21,10 +21,10 @@ func (s *State) affinities(t *api.Task) []filter {
 	var out []filter
 	rule := s.affinity[t.GetServiceId()]
 	for _, p := range rule.With {
-		reason := plural("service " + p.Name + " (label " + model.WithLabel + ") has no task on %s")
+		reason := plural("service " + p.Name + ", named in label " + model.WithLabel + ", has no task on %s")
 		if p.ID == "" {
 			reason = func(int) string {
-				return "service " + p.Name + " (label " + model.WithLabel + ") does not exist in this stack"
+				return "service " + p.Name + ", named in label " + model.WithLabel + ", does not exist in this stack"
 			}
 		}
 		out = append(out, filter{"With", reason, func(n *node) bool { return p.ID != "" && n.serves(p.ID) }})
@@ -33,7 +33,7 @@ func (s *State) affinities(t *api.Task) []filter {
 		if p.ID == "" {
 			continue
 		}
-		service, theirs, own := "service "+p.Name+" (label "+model.ApartLabel+")", s.dataNodes(p.ID), s.dataNodes(t.GetServiceId())
+		service, theirs, own := "service "+p.Name+", named in label "+model.ApartLabel+",", s.dataNodes(p.ID), s.dataNodes(t.GetServiceId())
 		out = append(out,
 			filter{"Apart", plural(service + " has a task on %s"), func(n *node) bool { return n.byService[p.ID]+n.stopping[p.ID] == 0 }},
 			// Otherwise a pending task would take the node during a restart of the other, and lock it out of its data.
