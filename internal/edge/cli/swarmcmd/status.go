@@ -274,16 +274,32 @@ func printStatus(a *cmdutil.App, s status) error {
 		}
 		return nil
 	}
-	a.Infof("\nWrong:")
+	a.Infof("\nProblems:")
+	details := s.overview.GetDetails()
 	for _, p := range s.Problems {
-		for _, detail := range s.overview.GetDetails() {
-			if detail.GetText() == p {
-				p += origin(detail)
-			}
+		if i := slices.IndexFunc(details, func(d *skepv1.Problem) bool { return cmdutil.ErrorText(d.GetText()) == p }); i >= 0 {
+			p = entry(details[i])
 		}
 		a.Infof("  - %s", strings.ReplaceAll(p, "\n", "\n    "))
 	}
 	return nil
+}
+
+// entry returns the lines of a problem: its sentence, its consequences, its origin and the next step.
+func entry(p *skepv1.Problem) string {
+	sentence, consequences := p.GetText(), ""
+	if p.GetCause() != "" { // older managers report only the whole text
+		sentence = p.GetCause()
+		for _, c := range p.GetConsequences() {
+			consequences += "\n  - " + strings.ReplaceAll(cmdutil.ErrorText(c.GetText()), "\n", "\n    ")
+		}
+	}
+	lines := cmdutil.ErrorText(sentence) + cmdutil.Prefixed("\nas a result:", consequences) + origin(p)
+	namesCommand := strings.Contains(sentence, "`skep ") || strings.Contains(sentence, "`docker ") || p.GetChange().GetRollbackTo() != 0
+	if p.GetCommand() != "" && !namesCommand {
+		lines += "\nnext step: run `" + p.GetCommand() + "`"
+	}
+	return lines
 }
 
 // origin returns the lines that say when a problem began, and which change may have caused it.

@@ -32,3 +32,23 @@ func TestGlobalServiceWithoutNodeIsANote(t *testing.T) {
 		t.Errorf("the swarm is %s; notes: %s", s.health(), diff)
 	}
 }
+
+func TestProblemEntry(t *testing.T) {
+	const whole = "node n2 is down; as a result, service db is down; service web is degraded"
+	hit := []*skepv1.Problem{{Text: "service db is down"}, {Text: "service web is degraded"}}
+	for name, c := range map[string]struct {
+		problem *skepv1.Problem
+		want    string
+	}{
+		"consequences": {
+			&skepv1.Problem{Text: whole, Cause: "node n2 is down", Consequences: hit, Command: "skep explain db"},
+			"node n2 is down\nas a result:\n  - service db is down\n  - service web is degraded\nnext step: run `skep explain db`",
+		},
+		"older manager":       {&skepv1.Problem{Text: whole, Consequences: hit}, whole},
+		"command in the text": {&skepv1.Problem{Text: "run `skep resume web`", Command: "skep explain web"}, "run `skep resume web`"},
+	} {
+		if diff := cmp.Diff(c.want, entry(c.problem)); diff != "" {
+			t.Errorf("%s: %s", name, diff)
+		}
+	}
+}
