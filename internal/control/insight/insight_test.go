@@ -134,13 +134,14 @@ func TestOverview(t *testing.T) {
 		Level: &skepv1.LevelOverview{Level: 1, Newest: 1},
 		Problems: []string{
 			"node hostn2 (n2) is down: heartbeat failure",
-			"2 of 3 managers are reachable: losing one more stops all changes; bring managers back or demote the lost ones",
+			"2 of 3 managers are reachable: losing one more stops all changes, so bring managers back or demote the lost ones",
 		},
 	}
 	want.Details = []*skepv1.Problem{
 		{Code: "node-down", Severity: skepv1.Severity_SEVERITY_DOWN, Kind: "node", Names: []string{"hostn2 (n2)"}, Text: want.GetProblems()[0]},
 		{Code: "quorum-at-risk", Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[1]},
 	}
+	want.Details[0].Command, want.Details[1].Command = "docker node ps hostn2", "docker node ls"
 	for _, p := range want.GetDetails() {
 		p.Cause = p.GetText() // neither has consequences
 	}

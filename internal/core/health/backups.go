@@ -28,7 +28,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	for _, v := range e.services {
 		if backups.Labeled(v.record) {
-			list = append(list, serviceBackupProblems(e.State, v.record, e.now)...)
+			list = append(list, e.serviceBackupProblems(v.record)...)
 			e.lasted(e.now, time.Minute) // time alone makes backups late
 		}
 	}
@@ -38,8 +38,8 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	}
 	for _, target := range backups.Targets(e.State) {
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
-			list = append(list, Type{"backup-failed", Soon, OfSwarm}.Plain(
-				"the leader could not store the swarm's own backup on target "+target.GetName()+": "+last.GetError())...)
+			list = append(list, withCommand("skep volume target ls", Type{"backup-failed", Soon, OfSwarm}.Plain(
+				"the leader could not store the swarm's own backup on target "+target.GetName()+": "+last.GetError()))...)
 		}
 	}
 	return list
@@ -57,19 +57,19 @@ func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	return notes
 }
 
-func serviceBackupProblems(s *store.Snapshot, service *api.Service, now time.Time) []*skepv1.Problem {
+func (e *evaluation) serviceBackupProblems(service *api.Service) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	gaps := backups.Gaps(s, service.GetSpec())
+	gaps := backups.Gaps(e.State, service.GetSpec())
 	for _, gap := range gaps {
 		list = append(list, &skepv1.Problem{
 			Code: "backup-incomplete", Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: gap.String(),
 			Command: "skep volume ls",
 		})
 	}
-	for _, slot := range backups.Slots(s, service) {
+	for _, slot := range backups.Slots(e.State, service) {
 		hasGap := slices.ContainsFunc(gaps, func(g backups.Gap) bool { return g.Slot.GetSlot() == slot.Record.GetSlot() })
 		if !slot.Surplus {
-			list = slices.Concat(list, attemptProblem(slot, hasGap, now), repositoryProblem(slot), testProblem(slot, now))
+			list = slices.Concat(list, e.attemptProblem(slot, hasGap), repositoryProblem(slot), testProblem(slot, e.now))
 		}
 	}
 	return list
@@ -94,19 +94,23 @@ func failure(slot backups.Slot, r *skepv1.BackupResult) string {
 }
 
 // attemptProblem reports a last backup that has failed or is late. A gap is reported by itself.
-func attemptProblem(slot backups.Slot, hasGap bool, now time.Time) []*skepv1.Problem {
+func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Problem {
 	name := volumes.SlotName(slot.Record)
-	switch last, late := slot.Status.GetLast(), slot.LateSince(now); {
+	switch last, late := slot.Status.GetLast(), slot.LateSince(e.now); {
 	case slot.Err != nil:
 		return slotProblem(slot, "backup-failed", time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
 	case hasGap && last.GetSnapshot() != "":
 		return nil
 	case last.GetError() != "":
-		return slotProblem(slot, "backup-failed", slot.FailingSince(now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
+		return slotProblem(slot, "backup-failed", slot.FailingSince(e.now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
 	case !late.IsZero():
-		return slotProblem(slot, "backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
+		list := slotProblem(slot, "backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
 			"node %s must be reachable, and no move or restore in progress",
 			name, late.UTC().Format(time.RFC3339), slot.Record.GetCurrent().GetHostname()))
+		if n := e.State.Node(slot.Record.GetCurrent().GetNodeId()); !e.nodeSince(n).After(late) { // a later loss is not the cause
+			e.needs[list[0]] = n.GetId()
+		}
+		return list
 	case last.GetWarning() != "":
 		return slotProblem(slot, "backup-not-pruned", timeOf(last.GetEndedAt()), "backups",
 			"the last backup of "+name+" succeeded, but "+last.GetWarning())
@@ -193,9 +197,10 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 }
 
 // backupNotes describes the backups of a service.
-func backupNotes(s *store.Snapshot, service *api.Service, now time.Time) []string {
+func (e *evaluation) backupNotes(service *api.Service) []string {
+	s, now := e.State, e.now
 	var notes []string
-	for _, p := range slices.Concat(serviceBackupProblems(s, service, now), serviceBackupRemarks(s, service)) {
+	for _, p := range slices.Concat(e.serviceBackupProblems(service), serviceBackupRemarks(s, service)) {
 		notes = append(notes, p.GetText())
 	}
 	for _, slot := range backups.Slots(s, service) {

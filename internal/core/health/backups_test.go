@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -30,7 +29,7 @@ func TestBackupProblems(t *testing.T) {
 		swarm            string
 		edit             func(*skepv1.BackupStatus)
 		mount            *api.Mount
-		note             bool
+		note, nodeDown   bool
 		code, text       string
 	}{
 		"healthy": {last: recent, good: recent, test: recent},
@@ -38,7 +37,10 @@ func TestBackupProblems(t *testing.T) {
 			last: result(10*day, "the dump command exited with status 1: private", ""), good: old, test: recent,
 			code: "backup-failed", text: "the last backup of web.1 failed: the dump command exited with status 1",
 		},
-		"late":     {last: old, good: old, test: recent, code: "backup-late", text: "node n1 must be reachable"},
+		"late": {last: old, good: old, test: recent, code: "backup-late", text: "node n1 must be reachable"},
+		"late on a lost node": {
+			last: old, good: old, test: recent, nodeDown: true, code: "node-down", text: "web.1 has had no backup since",
+		},
 		"shrunk":   {last: result(10*day, "", "it is small"), good: recent, test: recent, code: "backup-not-pruned", text: "but it is small"},
 		"damaged":  {last: recent, good: recent, test: result(10*day, "damaged", ""), code: "backup-test-failed", text: "backup 4f2a91c7 of web.1"},
 		"untested": {last: recent, good: recent, test: old, code: "backup-untested", text: "more than a day late"},
@@ -106,7 +108,10 @@ func TestBackupProblems(t *testing.T) {
 				t.Fatal(err)
 			}
 			w.state = tx.Commit(w.state.Index() + 1)
-			overview := health.Evaluate(w.input(10*day), at(10*day))
+			if tt.nodeDown {
+				w.node(1, "n1", inState(api.NodeStatus_DOWN))
+			}
+			overview := evaluate(w.T, w.input(10*day), at(10*day))
 			problems := overview.GetDetails()
 			if tt.note {
 				problems = append(problems, slices.DeleteFunc(overview.GetNotes(), func(p *skepv1.Problem) bool {

@@ -38,11 +38,11 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	describe := func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep https ls"}
 	}
 	var account []*skepv1.Problem
 	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() && routes.Settings().Get(e.State).GetEnabled() {
-		account = Type{"certificate-account", Soon, OfSwarm}.Plain("the ACME account has not been changed: " + why)
+		account = withCommand("skep https ls", Type{"certificate-account", Soon, OfSwarm}.Plain("the ACME account has not been changed: "+why))
 	}
 	return slices.Concat(
 		account,

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -124,7 +123,7 @@ func TestChangeBehindProblem(t *testing.T) {
 			w := newWorld(t, nil)
 			w.add(1, 1, "n1", running, running)
 			c.story(w)
-			problems := health.Evaluate(w.input(9100), at(9100)).GetDetails()
+			problems := evaluate(w.T, w.input(9100), at(9100)).GetDetails()
 			if len(problems) == 0 {
 				t.Fatal("the story has no problem")
 			}

@@ -22,7 +22,7 @@ func claimProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	return services.Problems(Type{"claim-conflict", Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "docker service inspect " + names[0]}
 	})
 }
 

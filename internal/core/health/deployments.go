@@ -23,7 +23,7 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		if len(d.Remaining) > 0 {
 			text += "; not deployed: " + FewOf(d.Remaining)
 		}
-		return &skepv1.Problem{Text: text + "; deploy the stack again, roll it back or remove it", Command: "skep deploy --name " + stack}
+		return &skepv1.Problem{Text: text + ". Deploy the stack again, or roll it back", Command: "skep deploy --name " + stack}
 	})
 }
 

@@ -76,11 +76,19 @@ type evaluation struct {
 	findings   []volumes.Finding
 
 	unreadyNodes []*api.Node // see unready
+
+	nodeDown map[string]*skepv1.Problem // the problem of each node that is down, by node ID
+	needs    map[*skepv1.Problem]string // the ID of the node whose loss would explain a problem
+}
+
+func newEvaluation(in Input, now time.Time) *evaluation {
+	return &evaluation{Input: in, now: now, nodeDown: map[string]*skepv1.Problem{}, needs: map[*skepv1.Problem]string{}}
 }
 
 // Evaluate reports the health of a swarm at a time.
 func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
-	e := &evaluation{Input: in, now: now, findings: volumes.Findings(in.State)}
+	e := newEvaluation(in, now)
+	e.findings = volumes.Findings(in.State)
 	for v := range in.State.Services() {
 		e.services = append(e.services, e.service(v))
 	}
@@ -101,6 +109,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	r.Details = append(r.Details, in.Extra...)
 	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
 	e.degrade(r.GetDetails())
+	r.Details = e.attachToNodes(r.GetDetails())
 	for _, p := range r.GetDetails() {
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 		if !in.AllNames {
@@ -118,10 +127,10 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 
 // Notes describes the health of one service in sentences, the most important first.
 func Notes(in Input, v *api.Service, now time.Time) []string {
-	e := &evaluation{Input: in, now: now}
+	e := newEvaluation(in, now)
 	s := e.service(v)
 	return slices.Concat(s.notes(), e.failingNotes(v, ""), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
-		transferNotes(in.State, s.GetName()), backupNotes(in.State, v, now), e.clusterVolumeNotes(v))
+		transferNotes(in.State, s.GetName()), e.backupNotes(v), e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

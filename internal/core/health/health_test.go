@@ -3,6 +3,7 @@ package health_test
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -123,10 +124,24 @@ func (w *world) input(second int) health.Input {
 	return health.Input{State: w.state, Members: w.voters, Voters: w.voters, Observed: w.observer.Observations(at(second))}
 }
 
+var nestedParentheses = regexp.MustCompile(`\([^)]*\(`)
+
+// evaluate is health.Evaluate, and fails the test if a problem or a note nests parentheses.
+func evaluate(t *testing.T, in health.Input, now time.Time) *skepv1.OverviewResponse {
+	t.Helper()
+	r := health.Evaluate(in, now)
+	for _, p := range slices.Concat(r.GetDetails(), r.GetNotes()) {
+		if nestedParentheses.MatchString(p.GetText()) {
+			t.Errorf("%s nests parentheses: %s", p.GetCode(), p.GetText())
+		}
+	}
+	return r
+}
+
 // want checks the service's health and the problems at a time. Each problem is given as "code: part of its text".
 func (w *world) want(second int, service string, problems ...string) *skepv1.OverviewResponse {
 	w.Helper()
-	r := health.Evaluate(w.input(second), at(second))
+	r := evaluate(w.T, w.input(second), at(second))
 	matches := slices.EqualFunc(r.GetDetails(), problems, func(p *skepv1.Problem, want string) bool {
 		code, text, _ := strings.Cut(want, ": ")
 		return p.GetCode() == code && strings.Contains(p.GetText(), text)
@@ -415,10 +430,10 @@ func TestLostNodeIsOneProblem(t *testing.T) {
 	w.voters = []*api.RaftMember{voter("n1", true), voter("n2", false), voter("n3", true)}
 	w.add(0, 1, "n2", running, running)
 	w.node(1000, "n2", inState(api.NodeStatus_DOWN))
-	w.set(1000, w.add(1000, 1, "", running, pending), running, pending, "its data is on node n2")
+	w.set(1000, w.add(1000, 1, "", running, pending), running, pending, "no suitable node (its data is on node n2)")
 	w.node(1040, "n2", func(n *api.Node) { n.Status.Message += "; its fenced tasks have stopped" })
 	r := w.want(1050, health.Down, "node-down: node n2 (n2) is down: heartbeat failure; as a result, service web is down "+
-		"(runs 0 of 1 tasks: its data is on node n2); 2 of 3 managers are reachable")
+		"(runs 0 of 1 tasks): no suitable node (its data is on node n2); 2 of 3 managers are reachable")
 	w.wantSince(r, 1000)
 	if got := r.GetServices()[0].GetShortSince().AsTime(); !got.Equal(at(1000)) {
 		t.Errorf("the service is down since %v", got)
@@ -435,6 +450,17 @@ func TestUnknownNode(t *testing.T) {
 	w.want(210, health.Unknown, "node-unknown: node n2")
 	w.node(215, "n2", inState(api.NodeStatus_DOWN))
 	w.wantSince(w.want(216, health.Down, "node-down: service web is down"), 200)
+}
+
+func TestSeveralNodesAreOneProblem(t *testing.T) {
+	w := newWorld(t, func(s *api.ServiceSpec) { s.GetReplicated().Replicas = 0 })
+	for state, want := range map[api.NodeStatus_State]string{
+		api.NodeStatus_UNKNOWN: "node-unknown: nodes n1 (n1), n2 (n2)", api.NodeStatus_DOWN: "node-down: nodes n1 (n1), n2 (n2) are down",
+	} {
+		w.node(100, "n1", inState(state))
+		w.node(100, "n2", inState(state))
+		w.want(200, health.Idle, want)
+	}
 }
 
 func TestManagerWithoutVote(t *testing.T) {
@@ -533,7 +559,7 @@ func TestFailedRotation(t *testing.T) {
 	w.want(120, health.Degraded, "update-paused: run `skep secret rollback password`")
 
 	change(130, using("old"), nil) // the service was rolled back, not the secret
-	if got := health.Evaluate(w.input(140), at(140)).GetDetails(); len(got) != 1 || got[0].GetCode() != "secret-rotation-undone" {
+	if got := evaluate(w.T, w.input(140), at(140)).GetDetails(); len(got) != 1 || got[0].GetCode() != "secret-rotation-undone" {
 		t.Errorf("problems %v", got)
 	}
 }
@@ -545,7 +571,7 @@ func TestOutageAfterAbandonedUpdate(t *testing.T) {
 	w.set(110, w.add(100, 1, "", ready, pending), shutdown, shutdown, "")
 	w.set(300, old, shutdown, failed, "exit 1")
 	w.set(300, w.add(300, 1, "", running, pending), running, pending, "no suitable node")
-	r := health.Evaluate(w.input(330), at(330))
+	r := evaluate(w.T, w.input(330), at(330))
 	if len(r.GetDetails()) != 1 {
 		t.Fatalf("problems %v", r.GetDetails())
 	}

@@ -53,11 +53,11 @@ func (e *evaluation) quorumRisk() []*skepv1.Problem {
 	case q.GetReachable() == q.GetVoters() || q.GetReachable() > q.GetNeeded():
 		return nil
 	case q.GetReachable() == q.GetNeeded():
-		return Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached +
-			"losing one more stops all changes; bring managers back or demote the lost ones")
+		return withCommand("docker node ls", Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached+
+			"losing one more stops all changes, so bring managers back or demote the lost ones"))
 	default:
-		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes; bring managers back, or see `skep recover`; " +
-			"if their addresses have changed, run `skep net find ADDRESS`")
+		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
+			"Bring managers back, with `skep net find ADDRESS` if their addresses have changed, or see `skep recover`")
 	}
 }
 
@@ -105,10 +105,8 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	list := unreachable.Problems(Type{"manager-unreachable", Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
-		if len(names) == 1 {
-			return &skepv1.Problem{Text: fmt.Sprintf("manager %s is unreachable: check the host and port 2377", names[0])}
-		}
-		return &skepv1.Problem{Text: fmt.Sprintf("%d managers are unreachable: %s: check the hosts and port 2377", len(names), FewOf(names))}
+		state := pick(len(names), " is unreachable: check the host", " are unreachable: check the hosts")
+		return &skepv1.Problem{Text: listed("manager", names) + state + " and port 2377", Command: "docker node ls"}
 	})
 	switch {
 	case e.firstLostVoter() != nil: // nodeProblems reports the risk
@@ -118,14 +116,14 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		list = e.quorumRisk()
 	}
 	if q := e.quorum(); q.GetVoters() == 2 && q.GetReachable() == 2 {
-		list = append(list,
-			Type{"two-managers", Soon, OfSwarm}.Plain("two managers: losing either stops all changes; add a third manager or demote one")...)
+		list = append(list, withCommand("docker node promote NODE", Type{"two-managers", Soon, OfSwarm}.Plain(
+			"two managers: losing either stops all changes, so add a third manager or demote one"))...)
 	}
 	return append(list, promoted.Problems(Type{"manager-without-vote", Impaired, OfManagers},
 		func(addr string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{
 				Text: fmt.Sprintf("%s has the manager role but no vote: check that the other managers can reach %s over TCP, "+
-					"and `skep status` on that node; `docker node demote` undoes the promotion", subject("node", names), addr),
+					"or undo the promotion with `docker node demote`", subject("node", names), addr),
 				Command: "docker node demote " + names[0],
 			}
 		})...)
@@ -139,8 +137,6 @@ func distanceProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	command := fmt.Sprint("skep net distance ", min(model.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
-	list := Type{"managers-distant", Soon, OfSwarm}.Plain(
-		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command))
-	list[0].Command = command
-	return list
+	return withCommand(command, Type{"managers-distant", Soon, OfSwarm}.Plain(
+		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command)))
 }

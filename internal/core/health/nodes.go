@@ -102,18 +102,35 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	list := down.Problems(Type{"node-down", Outage, OfNodes}, func(why string, names []string) *skepv1.Problem {
-		p := &skepv1.Problem{Severity: Outage, Text: fmt.Sprintf("%d nodes are down: %s: %s", len(names), why, FewOf(names))}
-		if len(names) == 1 {
-			p.Text = fmt.Sprintf("node %s is down: %s", names[0], why)
+		p := &skepv1.Problem{Severity: Outage, Text: listed("node", names) + pick(len(names), " is", " are") + " down: " + why}
+		services := e.servicesHitBy(lost[why])
+		if len(services) == 0 { // otherwise the command is that of the worst service
+			p.Command = "docker node ps " + model.NodeName(lost[why][0])
 		}
-		attach(p, slices.Concat(e.servicesHitBy(lost[why]), e.managersAmong(lost[why])))
+		attach(p, slices.Concat(services, e.managersAmong(lost[why])))
+		for _, n := range lost[why] {
+			e.nodeDown[n.GetId()] = p
+		}
 		return p
 	})
 	return append(list, unknown.Problems(Type{"node-unknown", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text: fmt.Sprintf("the state of %s and of the tasks there is unknown: no contact with the current leader yet", subject("node", names)),
+			Text:    fmt.Sprintf("the state of %s and of the tasks there is unknown: no contact with the current leader yet", listed("node", names)),
+			Command: "docker node ls",
 		}
 	})...)
+}
+
+// attachToNodes attaches each problem that needs a node which is down to that node's problem, and returns the others.
+func (e *evaluation) attachToNodes(problems []*skepv1.Problem) (rest []*skepv1.Problem) {
+	for _, p := range problems {
+		if cause := e.nodeDown[e.needs[p]]; cause != nil {
+			attach(cause, []*skepv1.Problem{p})
+		} else {
+			rest = append(rest, p)
+		}
+	}
+	return rest
 }
 
 // machineProblems reports unmet host requirements.

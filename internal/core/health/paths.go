@@ -55,8 +55,8 @@ func pathText(s *store.Snapshot, f *skepv1.PathFault, pairs, networkIDs []string
 			"in the firewalls of the hosts and of the network between them",
 			networks, FewOf(pairs), transportOf(f))
 	}
-	return fmt.Sprintf("large packets of %s are lost between %s on %s: %d bytes pass, but the MTU is %d; "+
-		"set the MTU of the hosts' interfaces to that of the path, "+
+	return fmt.Sprintf("large packets of %s are lost between %s on %s: %d bytes pass, but the MTU is %d. "+
+		"Set the MTU of the hosts' interfaces to that of the path, "+
 		"or recreate the network with --opt com.docker.network.driver.mtu=%[4]d",
 		networks, FewOf(pairs), transportOf(f), f.GetLargest(), f.GetMtu())
 }

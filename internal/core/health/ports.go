@@ -30,7 +30,7 @@ func portModeProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return groups.Problems(Type{"port-without-task", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text: subject("service", names) + ": " + text + "; complete the update, or roll it back", Command: "skep explain " + names[0],
+			Text: subject("service", names) + ": " + text + ". Complete the update, or roll it back", Command: "skep explain " + names[0],
 		}
 	})
 }

@@ -116,19 +116,32 @@ func subject(noun string, names []string) string {
 	return fmt.Sprintf("%s (%s)", count(len(names), noun), FewOf(names))
 }
 
-// attach makes problems the consequences of a cause, and adds them to its text.
+// listed is like subject, for names that contain parentheses, as in "nodes a (ID), b (ID)".
+func listed(noun string, names []string) string {
+	return noun + pick(len(names), " ", "s ") + FewOf(names)
+}
+
+// withCommand sets the command of problems, and returns them.
+func withCommand(command string, list []*skepv1.Problem) []*skepv1.Problem {
+	for _, p := range list {
+		p.Command = command
+	}
+	return list
+}
+
+// attach adds problems to the consequences of a cause, and to its text.
 func attach(cause *skepv1.Problem, consequences []*skepv1.Problem) {
 	cause.Cause = cmp.Or(cause.GetCause(), cause.GetText())
-	for i, c := range consequences {
+	for _, c := range consequences {
 		c.Cause = cmp.Or(c.GetCause(), c.GetText())
 		joint := "; "
-		if i == 0 {
+		if len(cause.GetConsequences()) == 0 {
 			joint = "; as a result, "
 		}
 		c.Names = c.GetNames()[:min(len(c.GetNames()), MaxNamed)]
 		cause.Text += joint + c.GetText()
 		cause.Severity = min(cause.GetSeverity(), c.GetSeverity())
 		cause.Command = cmp.Or(cause.GetCommand(), c.GetCommand())
+		cause.Consequences = append(cause.Consequences, c)
 	}
-	cause.Consequences = consequences
 }

@@ -21,7 +21,7 @@ const maxFailures = 16
 
 // ProgressOf returns the progress of a service towards its current spec, with its current rollout.
 func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skepv1.RolloutProgress {
-	e := &evaluation{Input: Input{State: state}, now: now}
+	e := newEvaluation(Input{State: state}, now)
 	v, spec := e.service(record), record.GetSpec()
 	canary, _ := model.CanaryOf(spec.GetAnnotations())
 	r := &skepv1.RolloutProgress{

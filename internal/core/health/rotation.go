@@ -20,7 +20,7 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 	}
 	issuer := pki.IssuerOf(root.Certs[0])
 	var waiting []string
-	total := 0
+	total, failure := 0, ""
 	for n := range s.Nodes() {
 		if total++; issuer.Issued(n) {
 			continue
@@ -28,13 +28,13 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 		name := model.NodeName(n)
 		if state := n.GetStatus().GetState(); state != api.NodeStatus_READY {
 			name += " (" + strings.ToLower(state.String()) + ")"
-		} else if reason := n.GetCertificate().GetStatus().GetErr(); reason != "" {
-			name += " (" + reason + ")"
+		} else if reason := n.GetCertificate().GetStatus().GetErr(); reason != "" && failure == "" {
+			failure = ". Node " + name + " has no new certificate: " + reason
 		}
 		waiting = append(waiting, name)
 	}
 	have := total - len(waiting)
 	return Type{"root-rotation", Soon, OfSwarm}.Plain(fmt.Sprintf("the root certificate is being replaced: %d of %d nodes have "+
-		"a new certificate; it waits for %s: start those that are down, or remove them with `docker node rm --force`",
-		have, total, FewOf(waiting)))
+		"a new certificate, and it waits for %s%s. Start those that are down, or remove them with `docker node rm --force`",
+		have, total, FewOf(waiting), failure))
 }

@@ -27,7 +27,7 @@ func RoutesOfStack(in Input, stack string, now time.Time) *skepv1.ListRoutesResp
 }
 
 func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRoutesResponse {
-	e, settings := &evaluation{Input: in, now: now}, routes.Settings().Get(in.State)
+	e, settings := newEvaluation(in, now), routes.Settings().Get(in.State)
 	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled()}
 	claims := routes.ClaimsOf(in.State, sites)
 	for _, site := range sites {
@@ -84,7 +84,7 @@ func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []route
 // ExplainRoute describes how requests for a host and path are served at a time, or why they are not. A route outside
 // the scope of the input is described as if it did not exist.
 func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRouteResponse {
-	e, settings, sites := &evaluation{Input: in, now: now}, routes.Settings().Get(in.State), routes.Sites(in.State)
+	e, settings, sites := newEvaluation(in, now), routes.Settings().Get(in.State), routes.Sites(in.State)
 	site, r, ok := routes.Match(sites, host, path)
 	if !ok || !settings.GetEnabled() {
 		return &skepv1.ExplainRouteResponse{Notes: whyNoRoute(settings, sites, host, path)}

@@ -21,7 +21,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	var refused, empty, deaf, failing Groups
-	sites, commands := routes.Sites(e.State), map[string]string{}
+	sites, commands, lostNode := routes.Sites(e.State), map[string]string{}, map[string]string{}
 	for _, site := range sites {
 		name, changed := site.Name(), timeOf(site.Service.GetMeta().GetUpdatedAt())
 		commands[name] = "skep https ls"
@@ -35,6 +35,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		v := e.service(site.Service)
 		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && e.lasted(since, Grace) {
 			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
+			lostNode[name] = v.down.GetId()
 		}
 		for _, f := range e.failingRoutes(site.Service) {
 			failing.Add(e.failingText(f), name, timeOf(f.GetSince()))
@@ -51,7 +52,11 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return slices.Concat(
 		refused.Problems(Type{"route-not-served", Outage, OfServices}, describe),
-		empty.Problems(Type{"route-without-task", Outage, OfServices}, describe),
+		empty.Problems(Type{"route-without-task", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
+			p := describe(text, names)
+			e.needs[p] = lostNode[names[0]]
+			return p
+		}),
 		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
 		failing.Problems(Type{"route-failing", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep logs --https " + names[0]}
@@ -98,7 +103,7 @@ func noTaskText(v *service) string {
 	if v.GetDesired() > 0 {
 		return "the service " + v.counts()
 	}
-	return "the service is not meant to run any; scale it up, or remove the label " + routes.Label
+	return "the service is not meant to run any. Scale it up, or remove the label " + routes.Label
 }
 
 // routeURL returns the URL at which clients reach a route.
@@ -117,7 +122,7 @@ func (e *evaluation) routerProblems(settings *skepv1.HTTPSSettings, sites []rout
 	}
 	nodes := e.routingNodes(settings)
 	if len(nodes) == 0 {
-		return Type{"router-missing", Outage, OfSwarm}.Plain(noRouterText(settings))
+		return withCommand("skep https ls", Type{"router-missing", Outage, OfSwarm}.Plain(noRouterText(settings)))
 	}
 	var failed Groups
 	for _, n := range nodes {
@@ -126,14 +131,14 @@ func (e *evaluation) routerProblems(settings *skepv1.HTTPSSettings, sites []rout
 		}
 	}
 	return failed.Problems(Type{"router-error", Impaired, OfNodes}, func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: "the HTTPS router on " + subject("node", names) + " " + text}
+		return &skepv1.Problem{Text: "the HTTPS router on " + subject("node", names) + " " + text, Command: "skep https ls"}
 	})
 }
 
 func noRouterText(settings *skepv1.HTTPSSettings) string {
 	if c := settings.GetConstraints(); len(c) > 0 {
 		return "no node serves the HTTPS routes: none that has the router matches " + strings.Join(c, ", ") +
-			"; label a node, or run `skep https enable` with another --constraint"
+			". Label a node, or run `skep https enable` with another --constraint"
 	}
 	return "no node serves the HTTPS routes: install the program skep-router beside skep, and restart the daemon"
 }
@@ -158,7 +163,7 @@ func (e *evaluation) routerFault(n *api.Node, sites []routes.Site) (text string,
 		network := routes.NetworkOf(e.State, site.Service)
 		if !slices.ContainsFunc(links, func(l *skepv1.RouterLink) bool { return l.GetNetworkId() == network.GetId() }) {
 			return fmt.Sprintf("has no address in network %s: the network needs a free one for each routing node, so give it a larger subnet "+
-					"or route on fewer nodes (skep https enable --constraint)", model.NameOf(network)),
+					"or route on fewer nodes with `skep https enable --constraint`", model.NameOf(network)),
 				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(site.Service.GetMeta().GetUpdatedAt()))
 		}
 	}

@@ -48,7 +48,7 @@ func (w *world) setHTTPS(settings *skepv1.HTTPSSettings) {
 func (w *world) wantRoute(second int, problem, note string) *skepv1.ExplainRouteResponse {
 	w.Helper()
 	var got string
-	for _, p := range health.Evaluate(w.input(second), at(second)).GetDetails() {
+	for _, p := range evaluate(w.T, w.input(second), at(second)).GetDetails() {
 		if strings.HasPrefix(p.GetCode(), "route") {
 			got += p.GetCode() + ": " + p.GetText()
 		}
@@ -97,4 +97,10 @@ func TestRouterFaults(t *testing.T) {
 	w.wantRoute(52, "router-missing: matches node.labels.edge==true", "no node serves")
 	w.setHTTPS(new(skepv1.HTTPSSettings))
 	w.wantRoute(53, "route-not-served: HTTPS is disabled", "not enabled")
+}
+
+func TestRouteOfLostNodeIsAConsequence(t *testing.T) {
+	w, _ := newRouteWorld(t)
+	w.node(100, "n1", inState(api.NodeStatus_DOWN))
+	w.want(200, health.Down, "node-down: https://shop.test/api has no ready task")
 }

@@ -42,7 +42,7 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return stale.Problems(Type{"secret-rotation-undone", Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one: to prevent that, "+
+			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one. To prevent that, "+
 				"run `skep secret rollback %[2]s`",
 				subject("service", names), secret),
 			Command: "skep secret rollback " + secret,

@@ -314,7 +314,7 @@ func (e *evaluation) servicesHitBy(down []*api.Node) []*skepv1.Problem {
 			return text
 		}
 		if _, blocked, ok := strings.Cut(v.GetReason(), "; "); ok {
-			return fmt.Sprintf("%s (%s: %s)", text, v.counts(), blocked)
+			return fmt.Sprintf("%s (%s): %s", text, v.counts(), blocked)
 		}
 		return fmt.Sprintf("%s (%s)", text, v.counts())
 	})

@@ -21,7 +21,10 @@ func labelProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	list := services.Problems(Type{"invalid-label", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: fmt.Sprintf("%s: %s; the label may have no effect until you correct it", subject("service", names), text)}
+		return &skepv1.Problem{
+			Text:    fmt.Sprintf("%s: %s; the label may have no effect until you correct it", subject("service", names), text),
+			Command: "docker service inspect " + names[0],
+		}
 	})
 	var networks []string
 	for n := range e.State.Networks() {
@@ -44,7 +47,10 @@ func portProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	return services.Problems(Type{"reserved-port", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: fmt.Sprintf("%s: %s; nodes that need the port do not publish it", subject("service", names), text)}
+		return &skepv1.Problem{
+			Text:    fmt.Sprintf("%s: %s; nodes that need the port do not publish it", subject("service", names), text),
+			Command: "docker service inspect " + names[0],
+		}
 	})
 }
 
@@ -57,6 +63,6 @@ func bindingProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	return services.Problems(Type{"port-address-absent", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: subject("service", names) + ": " + text}
+		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "docker service inspect " + names[0]}
 	})
 }

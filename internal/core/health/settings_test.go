@@ -44,7 +44,7 @@ func TestDistantManagers(t *testing.T) {
 		w.put(0, cluster)
 		in, commands := w.input(1), ""
 		in.Observed.ManagerRoundTripMs = c.trip
-		for _, p := range health.Evaluate(in, at(1)).GetDetails() {
+		for _, p := range evaluate(w.T, in, at(1)).GetDetails() {
 			commands += p.GetCommand()
 		}
 		if commands != c.commands {
@@ -89,7 +89,7 @@ func TestSubnetOverlap(t *testing.T) {
 		w.node(0, "n1", func(n *api.Node) {
 			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.SubnetsLabel: c.subnets}}
 		})
-		got := health.Evaluate(w.input(1), at(1)).GetDetails()
+		got := evaluate(w.T, w.input(1), at(1)).GetDetails()
 		if (len(got) == 1 && got[0].GetCode() == "subnet-overlap") != c.found {
 			t.Errorf("%+v: %v", c, got)
 		}

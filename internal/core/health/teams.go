@@ -42,7 +42,8 @@ func teamProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return services.Problems(Type{"team-nodes", Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text:    fmt.Sprintf("%s: %s; an admin can label the node or change the team (skep team set --node)", subject("service", names), text),
+			Text: fmt.Sprintf("%s: %s. An admin can label the node, or change the team with `skep team set --node`",
+				subject("service", names), text),
 			Command: "skep team show " + owners.Team(names[0]).GetName(),
 		}
 	})

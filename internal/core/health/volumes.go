@@ -38,10 +38,13 @@ func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
 		}
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
 			if code, text := waitsForData(e.State, t); text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
-				list = append(list, &skepv1.Problem{
+				p := &skepv1.Problem{
 					Code: code, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)), Text: text,
 					Command: "skep volume ls " + v.GetName(),
-				})
+				}
+				if list = append(list, p); code == waiting {
+					e.needs[p] = volumes.Locate(e.State, t).NodeID
+				}
 			}
 		}
 	}
@@ -59,7 +62,12 @@ func sortedBySlot(s *store.Snapshot, serviceID string) []*api.Task {
 	return slices.CompactFunc(tasks, func(a, b *api.Task) bool { return a.GetSlot() == b.GetSlot() })
 }
 
-const undecided = "volume-undecided"
+// The codes of the problems of tasks that wait for their data.
+const (
+	undecided   = "volume-undecided"
+	waiting     = "volume-waiting"
+	nodeMissing = "volume-node-missing"
+)
 
 // waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
 func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
@@ -84,23 +92,21 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "" || record.GetCurrent() != nil && node == nil:
 		return "", "" // the last is reported with the record
 	case node == nil:
-		step = "let that host join again"
+		step = "let that host join again. " + ifLost(s, record, at.Volume)
 	case isDown(node):
-		step = "bring the node back"
+		step = "bring the node back. " + ifLost(s, record, at.Volume)
 	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
 		return "", ""
 	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		step = fmt.Sprintf("run `docker node update --availability active %s`, move the data with `skep volume move %s`",
+		step = fmt.Sprintf("run `docker node update --availability active %s`, or move the data with `skep volume move %s`",
 			at.Hostname, cmp.Or(at.Volume, name))
 	case node.GetStatus().GetState() != api.NodeStatus_READY:
 		return "", ""
 	default:
-		return "volume-waiting", fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations, "+
-			"move the data with `skep volume move %s`, or give it a separate copy with the label %s=false", name, at.Hostname,
-			cmp.Or(at.Volume, name), model.StayLabel)
+		return waiting, fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations, "+
+			"or move the data with `skep volume move %s`", name, at.Hostname, cmp.Or(at.Volume, name))
 	}
-	return "volume-waiting", fmt.Sprintf("%s waits for node %s, which has its data: %s, %s", name, at.Hostname, step,
-		otherwise(s, record, at.Volume))
+	return waiting, fmt.Sprintf("%s waits for node %s, which has its data: %s", name, at.Hostname, step)
 }
 
 // movesOff reports whether a drain moves a volume off a node.
@@ -115,14 +121,19 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	var notes []string
 	for _, record := range volumes.List(s, model.NameOf(service)) {
 		for _, p := range slotVolumeProblems(s, record) {
-			notes = append(notes, p.GetText())
+			if notes = append(notes, p.GetText()); p.GetCode() == nodeMissing {
+				notes = append(notes, alternatives(record))
+			}
 		}
 	}
 	if !volumes.Tracked(service.GetSpec()) {
 		return notes[:min(len(notes), MaxNamed)]
 	}
 	for _, t := range sortedBySlot(s, service.GetId()) {
-		if _, text := waitsForData(s, t); text != "" {
+		switch code, text := waitsForData(s, t); code {
+		case waiting:
+			notes = append(notes, text, alternatives(&skepv1.Slot{Service: model.NameOf(service), Slot: t.GetSlot()}))
+		case undecided:
 			notes = append(notes, text)
 		}
 	}
@@ -134,9 +145,16 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	return notes[:min(len(notes), MaxNamed)]
 }
 
-// otherwise returns advice on the commands that let a slot start without its node. The backups of volume, which may be
-// "", may be those of another service.
-func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string {
+// alternatives lists the ways to start a slot on another node. A problem names only the best one.
+func alternatives(slot volumes.Slot) string {
+	return fmt.Sprintf("to start %s elsewhere, name another node that has the data with `skep volume assign %[1]s NODE`, "+
+		"start without the data with `skep volume release %[1]s`, or allow a separate copy with the label %[2]s=false",
+		volumes.SlotName(slot), model.StayLabel)
+}
+
+// ifLost returns a sentence on how a slot can start without its node and lose the least data. The backups of volume,
+// which may be "", may be those of another service.
+func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string {
 	backedUp := func(slot volumes.Slot) bool {
 		return backups.Labeled(volumes.Service(s, slot)) || backups.Status(s, slot).GetGood() != nil
 	}
@@ -144,20 +162,19 @@ func otherwise(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) str
 	if !backedUp(owner) {
 		owner, _ = volumes.Resolve(s, volume) // nil after an error
 	}
+	step := "start without the data with `skep volume release " + volumes.SlotName(record) + "`"
 	if owner != nil && backedUp(owner) {
-		return fmt.Sprintf("%s, %sor start without the data with `skep volume release %s`", backups.RestoreAdvice(s, owner), revert,
-			volumes.SlotName(record))
+		step = backups.RestoreAdvice(s, owner)
 	}
-	return fmt.Sprintf("name another node that has the data with `skep volume assign %s NODE`, %s"+
-		"or start without the data with `skep volume release %[1]s`", volumes.SlotName(record), revert)
+	return "If it is lost for good, " + revert + step
 }
 
-// revertAdvice offers the old copy of a slot's last transfer, and ends with a comma. It is "" if there is none.
+// revertAdvice offers the old copy of a slot's last transfer, and ends with ", or ". It is "" if there is none.
 func revertAdvice(s *store.Snapshot, record *skepv1.SlotVolumes) string {
 	if transfers.Revertible(s, record) == nil {
 		return ""
 	}
-	return "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, "
+	return "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, or "
 }
 
 func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
@@ -171,8 +188,8 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 	}
 	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil &&
 		volumes.Undecided(s, record) == "" {
-		add("volume-node-missing", current, "the data of %s is on node %s, which is not in the swarm: let that host join again, %s",
-			slot, current.GetHostname(), otherwise(s, record, ""))
+		add(nodeMissing, current, "the data of %s is on node %s, which is not in the swarm: let that host join again. %s",
+			slot, current.GetHostname(), ifLost(s, record, ""))
 	}
 	for _, c := range record.GetOthers() {
 		switch {
@@ -183,7 +200,8 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 				volumes.Names(c), slot, c.GetHostname())
 		case s.Node(c.GetNodeId()) == nil:
 			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: "+
-				"let that host join again and run `skep volume assign %[1]s %[4]s`, %[5]sor accept the loss with `skep volume dismiss %[1]s`",
+				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
+				"accept the loss with `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revertAdvice(s, record))
 		default:
 			add("volume-left-behind", c,

@@ -128,7 +128,11 @@ func (o *oracle) checkBackups() {
 			continue
 		}
 		overview := health.Evaluate(health.Input{State: s}, o.clock())
-		if !slices.ContainsFunc(slices.Concat(overview.GetDetails(), overview.GetNotes()), func(p *skepv1.Problem) bool {
+		problems := slices.Concat(overview.GetDetails(), overview.GetNotes())
+		for _, p := range overview.GetDetails() {
+			problems = append(problems, p.GetConsequences()...)
+		}
+		if !slices.ContainsFunc(problems, func(p *skepv1.Problem) bool {
 			return slices.Contains(p.GetNames(), k.service) && (strings.HasPrefix(p.GetCode(), "backup-") || strings.HasPrefix(p.GetCode(), "volume-"))
 		}) {
 			o.fail("the write %d of %s.%d to %s is in no backup, and status says:\n%s", w.number, k.service, k.slot, k.volume, o.status())
