@@ -38,7 +38,7 @@ func TestGuide(t *testing.T) {
 	script += `! skep up; ! SKEP_HOST= skep ls; ! skep -H ssh://nobody@server1 ls; ! skep promote server2
 		echo x | skep secret create token; skep secret ls; skep secret rm token
 `
-	script += "export SKEP_HOST=ssh://root@server1 DB_PASSWORD=x; skep rm blog; mkdir ~/readme; cd ~/readme\n"
+	script += "export DB_PASSWORD=x; mkdir ~/readme; cd ~/readme\n"
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
 	out, err := h.onLaptop(t, script)
 	t.Log(out)
@@ -49,8 +49,8 @@ func TestGuide(t *testing.T) {
 	for _, want := range []string{
 		"Nothing is wrong.", "WordPress &rsaquo; Installation", "3 of 3 reachable", "takes new tasks again",
 		"WordPress &rsaquo; Installation",
-		"Raise the memory limit", "rolled back", `"stack": "blog"`, "Release from CI", "is valid until", "is down",
-		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: nobody@server1: Permission denied",
+		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until", "is down",
+		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
 		"docker node promote server2", "removed secret token", "route https://blog.localhost",
 	} {
 		_, after, found := strings.Cut(rest, want)

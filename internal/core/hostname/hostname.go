@@ -1,4 +1,5 @@
-// Package hostname normalizes the host names of HTTPS routes. It keeps no state.
+// Package hostname normalizes the host names of HTTPS routes. It keeps no state, and leaves the routes
+// themselves to core/routes.
 package hostname
 
 import (

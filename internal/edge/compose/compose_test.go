@@ -347,7 +347,7 @@ func TestOtherFiles(t *testing.T) {
 			"CRLF": strings.ReplaceAll(clean[name], "\n", "\r\n"), "CR": strings.ReplaceAll(clean[name], "\n", "\r"),
 		} {
 			got, err := load(map[string]string{name: text})
-			if diff := cmp.Diff(want, got, cmpopts.EquateComparable(netip.Addr{})); err != nil || diff != "" {
+			if diff := cmp.Diff(want, got, sameAnywhere()); err != nil || diff != "" {
 				t.Errorf("%s as %s: %v\n%s", name, form, err, diff)
 			}
 		}
@@ -414,7 +414,7 @@ func TestIncludedFiles(t *testing.T) {
 			},
 			"CR": func(text string) []byte { return []byte(strings.ReplaceAll(text, "\n", "\r")) },
 		} {
-			if diff := cmp.Diff(want, load(change, name), cmpopts.EquateComparable(netip.Addr{})); diff != "" {
+			if diff := cmp.Diff(want, load(change, name), sameAnywhere()); diff != "" {
 				t.Errorf("%s as %s:\n%s", name, form, diff)
 			}
 		}
@@ -566,4 +566,9 @@ func FuzzTmpfs(f *testing.F) {
 			t.Errorf("%q gives target %q", text, m.Target)
 		}
 	})
+}
+
+// sameAnywhere compares stacks that were loaded from different directories.
+func sameAnywhere() cmp.Option {
+	return cmp.Options{cmpopts.EquateComparable(netip.Addr{}), cmpopts.IgnoreFields(Stack{}, "Dir")}
 }

@@ -89,7 +89,7 @@ func isWindowsPath(p string) bool {
 func (s *Stack) LocalBinds() (sources []string) {
 	for _, one := range s.Services {
 		for _, m := range one.Spec.TaskTemplate.ContainerSpec.Mounts {
-			if rel, err := filepath.Rel(s.dir, m.Source); m.Type == mount.TypeBind && err == nil && filepath.IsLocal(rel) && s.dir != "/" {
+			if rel, err := filepath.Rel(s.Dir, m.Source); m.Type == mount.TypeBind && err == nil && filepath.IsLocal(rel) && s.Dir != "/" {
 				sources = append(sources, m.Source)
 			}
 		}
@@ -97,9 +97,6 @@ func (s *Stack) LocalBinds() (sources []string) {
 	slices.Sort(sources)
 	return slices.Compact(sources)
 }
-
-// Dir returns the directory of the first compose file.
-func (s *Stack) Dir() string { return s.dir }
 
 // relabelled returns the entries of model.RelabelLabel for a service's bind mounts.
 func relabelled(c types.ServiceConfig) []string {

@@ -61,8 +61,8 @@ type Stack struct {
 	// nil if the files do not load under it.
 	FormerName string `json:",omitempty"`
 	Former     *Stack `json:",omitempty"`
-
-	dir string
+	// Dir is the directory of the first compose file.
+	Dir string `json:"-"`
 }
 
 // Service is one service. The references to secrets and configs in Spec have names but
@@ -242,7 +242,7 @@ func driven(secrets any) {
 }
 
 func stackOf(p *types.Project) (*Stack, error) {
-	s := &Stack{Name: p.Name, dir: p.WorkingDir}
+	s := &Stack{Name: p.Name, Dir: p.WorkingDir}
 	s.skipInactive(p)
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {

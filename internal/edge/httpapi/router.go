@@ -160,9 +160,6 @@ func (rt *Router) serve(
 ) (leave func(int, error), err error) {
 	v := ParseVersion(MaxVersion)
 	if versioned {
-		if err := checkVersion(version); err != nil {
-			return nil, err
-		}
 		v = ParseVersion(version)
 	}
 	r = r.WithContext(context.WithValue(r.Context(), versionKey{}, v))
@@ -173,6 +170,10 @@ func (rt *Router) serve(
 		if r, leave, err = rt.config.Gate(r, &found.Route); err != nil {
 			return leave, err
 		}
+	}
+	// A denial comes first: a client whose ping was denied cannot negotiate, and uses its newest version.
+	if err := checkVersion(version); versioned && err != nil {
+		return leave, err
 	}
 	return leave, found.Handler(w, r)
 }

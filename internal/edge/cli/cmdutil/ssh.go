@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/docker/cli/cli/connhelper/commandconn"
@@ -51,7 +52,8 @@ func overSSH(e Endpoint) ([]client.Opt, error) {
 // unchanged.
 func sshError(host string, err error) error {
 	if _, printed, failed := strings.Cut(err.Error(), "stderr="); failed {
-		return fmt.Errorf("connect to %s: %s", host, strings.TrimPrefix(strings.TrimSpace(printed), "skep: "))
+		lines := slices.Compact(strings.FieldsFunc(printed, func(r rune) bool { return r == '\r' || r == '\n' }))
+		return fmt.Errorf("connect to %s: %s", host, strings.TrimPrefix(strings.Join(lines, "\n"), "skep: "))
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	}
 	given := o.Message != ""
 	if !given && !o.DryRun {
-		o.Message = describeCommit(ctx, stack.Dir())
+		o.Message = describeCommit(ctx, stack.Dir)
 	}
 	for _, text := range stack.Notes {
 		_, _ = fmt.Fprintln(a.Err, "note: "+text) // a write error cannot be reported

@@ -116,21 +116,23 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		if r.GetAt() != nil {
 			when = cmdutil.Ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), planfmt.ShortDigests(changes), r.GetMessage()})
+		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), r.GetMessage(), planfmt.ShortDigests(changes)})
 	}
 	return printRevisions(a, rows)
 }
 
-// printRevisions prints a table of revisions. The last cell of a row is its message, whose column is left out if empty.
+// printRevisions prints a table of revisions. It leaves out the column of messages if that is empty.
 func printRevisions(a *cmdutil.App, rows [][]string) error {
-	header := []string{"REVISION", "CHANGED", "BY", "WHAT", "MESSAGE"}
-	last := len(header) - 1
-	if !slices.ContainsFunc(rows, func(row []string) bool { return row[last] != "" }) {
-		header = header[:last]
-	}
+	header := []string{"REVISION", "CHANGED", "BY", "MESSAGE", "WHAT"}
+	at := slices.Index(header, "MESSAGE")
+	empty := !slices.ContainsFunc(rows, func(row []string) bool { return row[at] != "" })
 	for i, row := range rows {
-		row[last] = cmdutil.OrDash(row[last])
-		rows[i] = row[:len(header)]
+		if row[at] = cmdutil.OrDash(row[at]); empty {
+			rows[i] = slices.Delete(row, at, at+1)
+		}
+	}
+	if empty {
+		header = slices.Delete(header, at, at+1)
 	}
 	return a.Table(header, rows)
 }

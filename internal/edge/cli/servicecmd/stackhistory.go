@@ -53,7 +53,7 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			if r.GetIncomplete() && !r.GetCurrent() {
 				what += " (did not complete)"
 			}
-			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), what, r.GetMessage()})
+			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), r.GetMessage(), what})
 		}
 		return printRevisions(a, rows)
 	})

@@ -332,7 +332,7 @@ func printSwarm(a *cmdutil.App, s status, o *skepv1.OverviewResponse) {
 	case s.Managers.canLose() == 0:
 		a.Infof("Managers   %d of %d reachable; if one%s fails, the swarm accepts no changes", s.Managers.Reachable, s.Managers.Total, more)
 	default:
-		a.Infof("Managers   %d of %d reachable; the swarm still accepts changes if up to %d%s fail", s.Managers.Reachable, s.Managers.Total,
+		a.Infof("Managers   %d of %d reachable; the swarm can lose %d%s and still accept changes", s.Managers.Reachable, s.Managers.Total,
 			s.Managers.canLose(), more)
 	}
 }
