@@ -355,13 +355,16 @@ for_platform = GOOS=$(word 1,$(subst -, ,$*)) GOARCH=$(word 2,$(subst -, ,$*))
 
 .PHONY: clients check-clients release
 clients: $(addprefix client-,$(CLIENTS)) ## build the client-only skep for CLIENTS (default: Linux, macOS and Windows on amd64 and arm64) in bin/client
-check-clients: clients $(addprefix vet-client-,$(CLIENTS)) ## build and vet the clients
+check-clients: $(addprefix check-client-,$(CLIENTS)) ## compile and vet the clients
 
 client-%: go-version
 	$(for_platform) $(GOBUILD) -tags client -ldflags "-s -w $(LDFLAGS)" -o $(BIN)/client/$*/ ./cmd/skep
 
-# The tests of these packages need Linux, so vet gets the files without them, where they differ between systems.
-vet-client-%:
+# Other systems share nothing with the build cache, and compile a third faster without optimization.
+check-client-%: export GOFLAGS += $(if $(filter linux-$(shell $(GO) env GOHOSTARCH),$*),,'-gcflags=all=-dwarf=false -N -l')
+# Vet gets the packages whose files differ between systems, without their tests, which need Linux.
+check-client-%: go-version
+	$(for_platform) $(GOBUILD) -tags client -ldflags "-s -w" -o /dev/null ./cmd/skep
 	export $(for_platform); $(GO) list -tags client -deps -f '{{if and .Module .Module.Main .IgnoredGoFiles}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/skep | \
 		sed 's/ $$//' | xargs -L1 $(GO) vet $(TOOLEXEC) -tags client
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/leases"
 	"github.com/moby/buildkit/cache/metadata"
+	"github.com/moby/buildkit/util/bklog"
 	"github.com/moby/buildkit/util/db"
-	"github.com/sirupsen/logrus"
 	bolt "go.etcd.io/bbolt"
 )
 
@@ -42,7 +42,7 @@ type flushes struct {
 	off    bool
 }
 
-// openRecords opens the cache's records in a directory, after a power failure empty ones. held has the leases of the cache.
+// openRecords opens the cache's records in a directory, or empty ones after a power failure. held has their leases.
 func openRecords(ctx context.Context, root string, held leases.Manager) (*metadata.Store, *flushes, error) {
 	bootID, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err == nil {
@@ -65,7 +65,7 @@ func discardDamagedCache(ctx context.Context, root string, bootID []byte, held l
 	if errors.Is(err, fs.ErrNotExist) || err == nil && bytes.Equal(marked, bootID) { // the kernel still has all changes
 		return nil
 	}
-	logrus.Warn("the host has stopped during a build, so the build cache is discarded")
+	bklog.L.Warn("the host has stopped during a build, so the build cache is discarded")
 	list, err := held.List(ctx, fmt.Sprintf("labels.%q", ownerLabel))
 	errs := []error{err, os.RemoveAll(filepath.Join(root, recordsFile)), os.RemoveAll(filepath.Join(root, keysFile))}
 	for _, l := range list {
@@ -92,7 +92,7 @@ func (f *flushes) change(builds int) {
 		return
 	}
 	if err := f.set(f.builds > 0); err != nil {
-		logrus.WithError(err).Warn("cannot change the flushing of the build cache")
+		bklog.L.WithError(err).Warn("cannot change the flushing of the build cache")
 	}
 }
 

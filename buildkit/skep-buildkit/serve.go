@@ -100,7 +100,8 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 		return nil, fmt.Errorf("start BuildKit: %w", err)
 	}
 	s.grpc = grpc.NewServer(
-		grpc.ChainUnaryInterceptor(grpcerrors.UnaryServerInterceptor, s.interceptBuild), grpc.StreamInterceptor(grpcerrors.StreamServerInterceptor),
+		grpc.ChainUnaryInterceptor(grpcerrors.UnaryServerInterceptor, s.interceptBuild),
+		grpc.StreamInterceptor(grpcerrors.StreamServerInterceptor),
 		grpc.MaxRecvMsgSize(defaults.DefaultMaxRecvMsgSize), grpc.MaxSendMsgSize(defaults.DefaultMaxSendMsgSize),
 	)
 	s.control.Register(s.grpc)

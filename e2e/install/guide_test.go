@@ -49,7 +49,8 @@ func TestGuide(t *testing.T) {
 	for _, want := range []string{
 		"Nothing is wrong.", "WordPress &rsaquo; Installation", "3 of 3 reachable", "takes new tasks again",
 		"WordPress &rsaquo; Installation",
-		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until", "is down",
+		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until",
+		"are revoked", "is down",
 		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
 		"docker node promote server2", "removed secret token", "route https://blog.localhost",
 	} {

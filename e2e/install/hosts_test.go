@@ -46,7 +46,9 @@ func startHosts(t *testing.T, release string) *hosts {
 	t.Helper()
 	dir := t.TempDir()
 	h := &hosts{lan: fmt.Sprint("skep-guide", os.Getpid()), key: filepath.Join(dir, "key"), messages: make(chan string, 100)}
-	t.Cleanup(func() { _ = exec.Command("ip", "netns", "delete", h.lan).Run() })
+	t.Cleanup(func() {
+		_ = exec.Command("sh", "-c", `ip netns delete "$0"; rmdir /sys/fs/cgroup/"$0"-* /sys/fs/cgroup/*/"$0"-*`, h.lan).Run()
+	})
 	shell(t, nil, `ip netns add "$1"; ip -n "$1" link add br0 up type bridge; ip -n "$1" addr add 10.99.0.2/24 dev br0
 		ssh-keygen -q -t ed25519 -N '' -f "$2"`, h.lan, h.key)
 	web := http.NewServeMux()

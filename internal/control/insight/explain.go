@@ -77,10 +77,14 @@ func byInterest(a, b *api.Task) int {
 }
 
 func explain(s *store.Snapshot, t *api.Task) *skepv1.TaskExplanation {
+	message := t.GetStatus().GetMessage()
+	if s.Node(t.GetNodeId()).GetStatus().GetState() == api.NodeStatus_DOWN && !model.Terminal(t.GetStatus().GetState()) {
+		message = "its node is down, so this is only the last known state"
+	}
 	return &skepv1.TaskExplanation{
 		TaskId: t.GetId(), Name: model.TaskName(t), NodeId: t.GetNodeId(), NodeName: s.Node(t.GetNodeId()).GetDescription().GetHostname(),
 		State: model.StateName(t.GetStatus().GetState()), DesiredState: model.StateName(t.GetDesiredState()),
-		Message: t.GetStatus().GetMessage(), Error: t.GetStatus().GetErr(), Since: t.GetStatus().GetTimestamp(),
+		Message: message, Error: t.GetStatus().GetErr(), Since: t.GetStatus().GetTimestamp(),
 	}
 }
 

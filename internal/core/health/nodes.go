@@ -105,7 +105,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 		p := &skepv1.Problem{Severity: Outage, Text: listed("node", names) + pick(len(names), " is", " are") + " down: " + why}
 		services := e.servicesHitBy(lost[why])
 		if len(services) == 0 { // otherwise the command is that of the worst service
-			p.Command = "docker node ps " + model.NodeName(lost[why][0])
+			p.Command = "skep events " + model.NodeName(lost[why][0])
 		}
 		attach(p, slices.Concat(services, e.managersAmong(lost[why])))
 		for _, n := range lost[why] {

@@ -94,7 +94,7 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 	case node == nil:
 		step = "let that host join again. " + ifLost(s, record, at.Volume)
 	case isDown(node):
-		step = "bring the node back. " + ifLost(s, record, at.Volume)
+		step = "bring the node back, with `skep up` if it was stopped. " + ifLost(s, record, at.Volume)
 	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
 		return "", ""
 	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:

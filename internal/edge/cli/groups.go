@@ -58,16 +58,3 @@ func listCommandsFirst(root *cobra.Command) {
 		_, _ = fmt.Fprint(c.OutOrStdout(), b.String()) // a write error cannot be reported
 	})
 }
-
-// needLinux returns the commands for a node as the client-only program has them: they only say where they work.
-func needLinux() (commands []*cobra.Command) {
-	for name := range strings.FieldsSeq("check daemon dev down recover restart up") {
-		commands = append(commands, &cobra.Command{
-			Use: name, Short: "Needs a Linux host with the skep package", DisableFlagParsing: true,
-			RunE: func(*cobra.Command, []string) error {
-				return fmt.Errorf("`skep %s` needs Linux and the full skep package, but this program is only a client: run it on the server", name)
-			},
-		})
-	}
-	return commands
-}

@@ -101,7 +101,7 @@ func TestClientKnowsNodeCommands(t *testing.T) {
 	names := func(commands []*cobra.Command) (list []string) {
 		for _, c := range commands {
 			if !c.Hidden {
-				list = append(list, c.Name())
+				list = append(list, c.Name()+": "+strings.TrimSuffix(c.Short, " (on a server)"))
 			}
 		}
 		return slices.Sorted(slices.Values(list))

@@ -27,8 +27,8 @@ func New(env cmdutil.Env) *cobra.Command {
 	a := &cmdutil.App{Env: env, ClientOnly: clientOnly}
 	root := &cobra.Command{
 		Use:   "skep",
-		Short: "A container orchestrator for the docker client",
-		Long: `Skep turns Linux hosts into a swarm that you manage with the docker command.
+		Short: "Skep runs containers on your own servers",
+		Long: `Skep turns Linux hosts into a swarm, which you manage with this command or with docker.
 
 Every command talks to one daemon. It takes the first of these that is set: --host, SKEP_HOST,
 DOCKER_HOST, the current docker context (DOCKER_CONTEXT or docker context use). Otherwise it uses
@@ -60,7 +60,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	a.AddFlags(root)
 	root.AddCommand(slices.Concat(
 		nodeCommands(a), swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a),
-		[]*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
+		dockerHabits(), []*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
 	)...)
 	arrange(root)
 	listCommandsFirst(root)
@@ -85,6 +85,10 @@ func flagError(c *cobra.Command, err error) error {
 			want = "true or false"
 		}
 		err = fmt.Errorf("invalid argument %q for --%s, which takes %s", number.Num, invalid.GetFlag().Name, want)
+	}
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && c.Name() == "deploy" &&
+		slices.Contains([]string{"c", "f", "file", "compose-file"}, unknown.GetSpecifiedName()) {
+		return fmt.Errorf("%w: name the files as arguments, as in `skep deploy compose.yaml`", err)
 	}
 	return fmt.Errorf("%w: see `%s --help`", err, c.CommandPath())
 }

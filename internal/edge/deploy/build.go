@@ -98,8 +98,13 @@ func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image str
 		if err != nil {
 			return err
 		}
-		defer packed.Close() //nolint:errcheck // only read
-		files, o.Dockerfile = packed, dockerfile
+		defer func() {
+			if ctx.Err() == nil { // the archiver logs an error if its reader stops early, as after a refusal
+				_, _ = io.Copy(io.Discard, packed)
+			}
+			_ = packed.Close() // only read
+		}()
+		files, o.Dockerfile = io.NopCloser(packed), dockerfile
 	} else if o.RemoteContext = b.Context; b.Inline != "" {
 		return errors.New("dockerfile_inline needs a directory as context: clone the repository, or put the Dockerfile into it")
 	}

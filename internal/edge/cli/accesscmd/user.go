@@ -13,9 +13,11 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -198,7 +200,7 @@ func userLsCommand(a *cmdutil.App) *cobra.Command {
 					u := info.GetUser()
 					rows = append(rows, []string{
 						u.GetName(), u.GetRole(), scopeOf(u), describeExpiry(u, time.Now()),
-						info.GetCreated().AsTime().Local().Format(time.DateOnly), u.GetMadeBy(),
+						info.GetCreated().AsTime().Local().Format(time.DateOnly), model.CallerName(u.GetMadeBy()),
 					})
 				}
 				return a.Table([]string{"USER", "ROLE", "STACKS", "VALID UNTIL", "ADDED", "BY"}, rows)
@@ -301,9 +303,13 @@ certificate is valid for as long as the old one was.`,
 				}
 				return renewOwn(c.Context(), a)
 			}
-			return file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
+			err := file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
 				return cmdutil.With((*skepclient.Client).RenewUser, &skepv1.RenewUserRequest{Name: given[0], Revoke: revoke, Certificate: cert})
 			})
+			if err == nil && revoke && !localfile.IsStdout(cmp.Or(file.out, given[0])) {
+				a.Infof("All earlier files of %s are revoked.", given[0])
+			}
+			return err
 		},
 	}
 	c.Flags().BoolVar(&revoke, "revoke", false, "revoke all of the user's existing files")

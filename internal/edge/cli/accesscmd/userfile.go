@@ -42,7 +42,7 @@ func (f *userFile) path(a *cmdutil.App, name string) (string, error) {
 	switch {
 	case !localfile.IsStdout(out):
 		if _, err := os.Lstat(out); err == nil {
-			return "", fmt.Errorf("%s exists: remove it, or name another file with -o", out)
+			return "", fmt.Errorf("%s exists: remove it, or name another file with -o; nothing was changed", out)
 		}
 	case a.JSON:
 		return "", errors.New("standard output cannot have both the file and JSON: name a file with -o")

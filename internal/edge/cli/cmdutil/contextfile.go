@@ -88,14 +88,14 @@ func decodeContextFile(r io.Reader) (*ContextFile, error) {
 func fileEndpoint(path string) (Endpoint, error) {
 	in, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return Endpoint{}, fmt.Errorf("host %q is neither a file nor ssh://USER@SERVER, unix:///PATH or tcp://HOST:PORT", path)
+		return Endpoint{}, fmt.Errorf("host: there is no file %q, and it is not an address such as ssh://USER@SERVER", path)
 	} else if err != nil {
 		return Endpoint{}, err
 	}
 	defer in.Close() //nolint:errcheck // only read
 	f, err := decodeContextFile(in)
 	if err != nil {
-		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add`, or is damaged: %w: copy it again, as a binary file", path, err)
+		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add`, or was damaged by a copy as text: %w", path, err)
 	}
 	e := Endpoint{Host: f.Meta.Endpoints["docker"].Host, file: f, path: path}
 	return e, CheckClientHost(e.Host)

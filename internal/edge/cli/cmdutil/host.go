@@ -89,7 +89,11 @@ func CheckClientHost(host string) error {
 		_, _, err := sshCommand(Endpoint{Host: host})
 		return err
 	}
-	return daemonconfig.CheckHost(host)
+	err := daemonconfig.CheckHost(host)
+	if err != nil && !strings.HasPrefix(host, "unix://") {
+		err = fmt.Errorf("%w; a client can also use ssh://USER@SERVER", err)
+	}
+	return err
 }
 
 // Dial returns a client of a daemon. The caller closes it.
@@ -163,8 +167,12 @@ func Unreachable(c *client.Client, err error) error {
 	if !client.IsErrConnectionFailed(err) && !errors.As(err, &sys) {
 		return err
 	}
-	if strings.HasPrefix(c.DaemonHost(), "tcp://") && strings.Contains(err.Error(), "tls: ") {
+	switch remote := strings.HasPrefix(c.DaemonHost(), "tcp://"); {
+	case remote && strings.Contains(err.Error(), "tls: "):
 		return fmt.Errorf("connect to %s: %w", c.DaemonHost(), err)
+	case remote:
+		return fmt.Errorf("no daemon answers at %s: the manager may be down, a firewall may block the port, "+
+			"or the swarm has no users any more", c.DaemonHost())
 	}
 	return fmt.Errorf("no daemon answers at %s: start one with `skep up`, or choose another with -H or SKEP_HOST", c.DaemonHost())
 }

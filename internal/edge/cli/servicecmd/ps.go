@@ -47,11 +47,26 @@ and its error. Tasks that ended and were replaced are shown with --all.`,
 				a.Infof("no tasks")
 				return nil
 			}
+			markLost(c.Context(), d, tasks)
 			return a.Table([]string{"ID", "TASK", "NODE", "STATE", "DESIRED", "SINCE", "ERROR"}, taskRows(tasks, names))
 		},
 	}
 	c.Flags().BoolVarP(&all, "all", "a", false, "also show tasks that ended and were replaced")
 	return c
+}
+
+// markLost gives an error to the unfinished tasks of nodes that are down.
+func markLost(ctx context.Context, d *client.Client, tasks []swarm.Task) {
+	nodes, _ := d.NodeList(ctx, client.NodeListOptions{}) // the tasks are worth showing without it
+	down := map[string]bool{}
+	for _, n := range nodes.Items {
+		down[n.ID] = n.Status.State == swarm.NodeStateDown
+	}
+	for i, t := range tasks {
+		if down[t.NodeID] && !finished(t.Status.State) {
+			tasks[i].Status.Err = "its node is down, so this is only the last known state"
+		}
+	}
 }
 
 // names maps the ids of services and nodes to their names.

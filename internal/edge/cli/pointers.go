@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+)
+
+// pointer returns a command that only fails with advice.
+func pointer(name, advice string) *cobra.Command {
+	return &cobra.Command{Use: name, DisableFlagParsing: true, RunE: func(*cobra.Command, []string) error { return errors.New(advice) }}
+}
+
+// dockerHabits returns hidden commands for what users of docker are likely to type.
+func dockerHabits() (commands []*cobra.Command) {
+	const stacks = "`skep deploy` runs a compose file, `skep ls` lists its services, and `skep rm` removes them"
+	for name, advice := range map[string]string{
+		"compose": stacks, "stack": stacks,
+		"service": "the commands for services stand alone, such as `skep ls`, `skep ps`, `skep logs` and `skep scale`",
+		"node":    "`skep nodes` lists the nodes, `skep drain` empties one, and `docker node` changes or removes them",
+		"init":    "`skep up` creates a swarm", "join": "`skep token` prints the command that joins a node",
+		"stop":    "`skep scale SERVICE=0` stops a service, and `skep rm STACK` removes a stack",
+		"inspect": "`skep explain SERVICE` describes a service, and `skep history SERVICE` its changes",
+		"build":   "`skep deploy` builds the services that have the key build",
+		"images":  "use `docker images`, which works with Skep", "config": "use the key configs of a compose file, or `docker config`",
+		"version": "`skep --version` prints the version of this program, and `skep status` that of the daemon",
+	} {
+		c := pointer(name, fmt.Sprintf("unknown command %q: %s", name, advice))
+		c.Hidden = true
+		commands = append(commands, c)
+	}
+	return commands
+}
+
+// needLinux returns the commands for a node as the client-only program has them: they only say where they work.
+func needLinux() (commands []*cobra.Command) {
+	for _, node := range []struct{ name, short, instead string }{
+		{"check", "Check this host's prerequisites", ""},
+		{"daemon", "Run a node in the foreground", ""},
+		{"dev", "Run a multi-node swarm on this host for development and tests", ""},
+		{"down", "Stop the node on this host and all its containers", "to remove an application, use `skep rm STACK`"},
+		{"recover", "Inspect a node's data root and suggest how to recover the node", "to restore data, use `skep volume restore`"},
+		{"restart", "Restart this node's daemon while its containers keep running", "`docker service update --force` restarts a service"},
+		{"up", "Start a node on this host, and create or join a swarm", "to run an application, use `skep deploy`"},
+	} {
+		advice := fmt.Sprintf("`skep %s` manages a node, which needs Linux and the full skep package: run it on the server", node.name)
+		if node.instead != "" {
+			advice += "\n" + node.instead
+		}
+		c := pointer(node.name, advice)
+		c.Short = node.short + " (on a server)"
+		commands = append(commands, c)
+	}
+	return commands
+}
