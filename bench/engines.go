@@ -64,7 +64,9 @@ func (b *bench) startEngine(ctx context.Context, name string) (_ *engine, err er
 	if err := inMemory(volatile); err != nil {
 		return nil, err
 	}
-	e := &engine{name: name, dir: dir, netns: fmt.Sprintf("skb-%s-%d", name, os.Getpid()), volatile: volatile, clean: func() error { return nil }}
+	e := &engine{
+		name: name, dir: dir, netns: fmt.Sprintf("skb-%s-%d", name, os.Getpid()), volatile: volatile, clean: func() error { return nil },
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, e.stop())

@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/memnet"
 	"github.com/skep-dev/skep/internal/worker/layers"
+	"github.com/skep-dev/skep/internal/worker/volumepeer"
 )
 
 // town is a swarm's root and network, without a swarm.
@@ -91,7 +92,7 @@ func (w *town) member(ip, role string, managers ...string) *member {
 		creds: creds, remotes: discovery.Open(dir, "", log), role: make(chan struct{}, 1), lost: make(chan struct{}, 1),
 		joined: make(chan struct{}),
 	}
-	m.peers = &layerPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode}}
+	m.peers = &directPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode}, volumes: new(volumepeer.Server)}
 	m.remotes.Replace(peers(managers...))
 	return m
 }

@@ -21,7 +21,8 @@ import (
 )
 
 // directPeers implements agent.Peers on the swarm port. Managers, also former ones, listen on it anyway. Other workers
-// do so only while they offer a layer or await a volume: the port may belong to another program, such as a manager of Docker's swarm.
+// do so only while they offer a layer or await a volume: the port may belong to another program, such as a manager
+// of Docker's swarm.
 type directPeers struct {
 	m       *member
 	layers  *layers.Server
@@ -113,7 +114,8 @@ func (p *directPeers) listen(ctx context.Context) (release func(), _ error) {
 	if p.server != nil && p.listener == nil {
 		l, err := wire.Listen(ctx, p.m.cfg.Network, p.m.saved.ListenAddr)
 		if err != nil {
-			p.m.cfg.Log.Warn("cannot accept connections from other nodes for image layers and volumes: free the port, or set another with --listen-addr",
+			p.m.cfg.Log.Warn("cannot accept connections from other nodes for image layers and volumes: "+
+				"free the port, or set another with --listen-addr",
 				slog.String("addr", p.m.saved.ListenAddr), slog.Any("error", err))
 			return nil, err
 		}

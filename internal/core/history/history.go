@@ -242,7 +242,8 @@ func put(tx *store.Tx, service *api.Service, r Revision) error {
 		return model.Wrap(model.Invalid, err, "record service revision")
 	}
 	payload, err := anypb.New(&skepv1.ServiceRevision{
-		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete, Message: r.Message,
+		Number: r.Number, Spec: spec, At: r.At, Who: r.Who, StackRevision: r.stack, Removed: r.removed, Incomplete: r.Incomplete,
+		Message: r.Message,
 	})
 	if err != nil {
 		return model.Wrap(model.Internal, err, "record service revision")

@@ -59,7 +59,7 @@ func Sites(s *store.Snapshot) []Site {
 	return slices.DeleteFunc(evaluateAll(s.Whole(), labeled(s)), func(site Site) bool { return !s.Sees(site.Service) })
 }
 
-// evaluateAll returns the sites of services, sorted by name. The services must include all that share a host with one of them.
+// evaluateAll returns the sites of services, sorted by name. They must include all that share a host with one of them.
 func evaluateAll(s *store.Snapshot, services []*api.Service) []Site {
 	sites := evaluate(s, byPrecedence(services))
 	slices.SortFunc(sites, func(a, b Site) int { return cmp.Compare(a.Name(), b.Name()) })

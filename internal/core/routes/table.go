@@ -105,7 +105,8 @@ func changedServices(s *store.Snapshot, events []model.Event) (ids []string) {
 	for _, e := range events {
 		if e.Table == model.Services {
 			ids = append(ids, e.ID())
-		} else if e.Table == model.Secrets {
+		}
+		if e.Table == model.Secrets {
 			secrets = append(secrets, strings.ToLower(model.NameOf(e.Old)), strings.ToLower(model.NameOf(e.New)))
 		}
 	}

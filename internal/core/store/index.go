@@ -103,7 +103,7 @@ func (s *Snapshot) ServicesAtHost(host string) iter.Seq[*api.Service] {
 	return withKey[*api.Service](s, model.Services, hostKey+host)
 }
 
-// WithNamePrefix yields the records of a table whose names begin with a prefix, ignoring case, in the order of their names.
+// WithNamePrefix yields the records of a table whose names begin with a prefix, ignoring case, sorted by name.
 func (s *Snapshot) WithNamePrefix(table model.Table, prefix string) iter.Seq[model.Object] {
 	return lookup[model.Object](s, table, s.names[table], strings.ToLower(prefix))
 }

@@ -26,8 +26,8 @@ func (tx *Tx) SetPolicy(random io.Reader, p *skepv1.SwarmPolicy) error {
 	return PolicyRecord().Put(tx, random, p)
 }
 
-// Tenancy says which stacks have owners. Nearly every request needs it, so a snapshot keeps it decoded. Its fields must not be
-// modified.
+// Tenancy says which stacks have owners. Nearly every request needs it, so a snapshot keeps it decoded. Its fields
+// must not be modified.
 type Tenancy struct {
 	Policy *skepv1.SwarmPolicy
 	// Stacks are the keys of the stacks that a team or a user has, sorted.

@@ -64,7 +64,7 @@ func (a *API) awaitServices(r *http.Request, _ *noBody) (*client.ServicesVersion
 		for changed := false; !changed; {
 			events, reset, err := cursor.Next(ctx)
 			if err != nil {
-				return resp, nil //nolint:nilerr // the timeout has passed
+				return resp, nil // the timeout has passed
 			}
 			changed = reset || slices.ContainsFunc(events, concerns)
 		}

@@ -80,8 +80,8 @@ func FromStatus(err error) error {
 	return &model.Error{Kind: model.Internal, Text: s.Message()}
 }
 
-// FromStream is FromStatus for a stream between nodes. A node that reconnects to the managers cancels its streams, which is
-// a reason to try again.
+// FromStream is FromStatus for a stream between nodes. A node that reconnects to the managers cancels its streams,
+// which is a reason to try again.
 func FromStream(err error) error {
 	if s := status.Convert(err); s.Code() == codes.Canceled {
 		return model.Errorf(model.Unavailable, "%s", s.Message())

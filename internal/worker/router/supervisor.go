@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"reflect"
@@ -229,6 +230,11 @@ func (s *supervisor) stop(ctx context.Context) {
 	s.logs.retain(nil)
 }
 
+// mayRemove reports whether an update can remove a service.
+func mayRemove(u proxy.Update) bool {
+	return u.Complete || slices.Contains(slices.Collect(maps.Values(u.Services)), nil)
+}
+
 // reconcile sends updates to the processes, and makes the ports and processes match the configuration. It returns the
 // router's fault.
 func (s *supervisor) reconcile(ctx context.Context, updates []proxy.Update, periodic bool) error {
@@ -247,7 +253,7 @@ func (s *supervisor) reconcile(ctx context.Context, updates []proxy.Update, peri
 		s.call(ctx, s.active, companion.Request{Listen: true}, s.ports.files()...)
 	}
 	s.ensureProcess(ctx)
-	if len(updates) > 0 {
+	if slices.ContainsFunc(updates, mayRemove) {
 		s.metrics.retain(s.config.Services)
 		s.logs.retain(s.config.Services)
 	}
