@@ -86,7 +86,7 @@ func (b *book) observe(service *api.Service, m mount, tasks []*api.Task, now tim
 		case !runs(b.s, t) && (t.GetStatus().GetState() != api.TaskState_COMPLETE || !newer):
 			continue
 		case t.GetNodeId() == u.GetNodeId():
-		case !contested:
+		case !contested && (!writes(u.user) || !onlyReads(t, m.name)): // a task that reads does not move its slot's data
 			b.failOver(u, copyOf(t), now)
 			u.ServiceId, u.After = service.GetId(), t.GetMeta().GetCreatedAt()
 		case leftOn(u.user, t.GetNodeId()) == nil:
@@ -94,6 +94,10 @@ func (b *book) observe(service *api.Service, m mount, tasks []*api.Task, now tim
 		}
 		return
 	}
+}
+
+func onlyReads(t *api.Task, name string) bool {
+	return slices.ContainsFunc(mountsOf(t), func(m mount) bool { return m.name == name && m.readOnly })
 }
 
 // failOver binds a user to the copy on which its task has started. The other users of its former copy follow, unless they

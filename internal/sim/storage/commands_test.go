@@ -73,6 +73,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612356005, 1005, map[string]int{})
 	// A job created the deleted volume of a service that had been removed and created again.
 	playSequence(t, 202612360018, 1512, map[string]int{})
+	// A former writer only read an empty copy on another node, and a new service followed it there.
+	playSequence(t, 202612560000, 1906, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
