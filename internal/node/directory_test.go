@@ -92,7 +92,7 @@ func (w *town) member(ip, role string, managers ...string) *member {
 		creds: creds, remotes: discovery.Open(dir, "", log), role: make(chan struct{}, 1), lost: make(chan struct{}, 1),
 		joined: make(chan struct{}),
 	}
-	m.peers = &directPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode}, volumes: new(volumepeer.Server)}
+	m.peers = &directPeers{m: m, layers: &layers.Server{Caller: wire.CallerNode}, volumes: &volumepeer.Server{Caller: wire.CallerNode}}
 	m.remotes.Replace(peers(managers...))
 	return m
 }

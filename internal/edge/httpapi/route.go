@@ -56,7 +56,8 @@ const (
 type Audit int
 
 const (
-	// AuditChanges records every call of a route for admins or auditors, and the writes of a route for operators.
+	// AuditChanges records every call of a route for admins or auditors, and the writes of a route for operators
+	// or with a summary.
 	AuditChanges Audit = iota
 	// AuditSession also records the start of a call, because it may last for hours.
 	AuditSession
@@ -79,5 +80,5 @@ func (r *Route) Path() string {
 // Audited reports whether calls that are not denied are written to the audit log.
 func (r *Route) Audited() bool {
 	reads := r.Method() == http.MethodGet || r.Method() == http.MethodHead
-	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || r.Role == users.Operator && !reads)
+	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || !reads && (r.Role == users.Operator || r.Summary != ""))
 }

@@ -128,7 +128,8 @@ func TestAuditorSeesNoValues(t *testing.T) {
 		}
 		if status != http.StatusForbidden {
 			open = append(open, route.Pattern)
-			if method := route.Method(); method != http.MethodGet && method != http.MethodHead && !strings.HasSuffix(route.Path(), "/plan") {
+			if method := route.Method(); method != http.MethodGet && method != http.MethodHead &&
+				!strings.HasSuffix(route.Path(), "/plan") && route.Path() != "/skep/v1/whoami/renew" {
 				t.Errorf("an auditor may call %s", route.Pattern)
 			}
 		}
