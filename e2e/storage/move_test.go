@@ -168,7 +168,7 @@ func (s *moving) refusals(t *testing.T) {
 	s.wantFailure(t, "volume assign shop_db "+other, "skep volume revert")
 	s.Docker(t, other, "volume", "create", "shop_data")
 	s.wantFailure(t, "volume move shop_data", "another volume named shop_data")
-	s.Docker(t, other, "rm", s.Docker(t, other, "ps", "-aq")) // that of the former task
+	s.Docker(t, other, append([]string{"rm"}, strings.Fields(s.Docker(t, other, "ps", "-aq"))...)...) // those of former tasks
 	s.Docker(t, other, "volume", "rm", "shop_data")
 	s.Docker(t, home, "create", "--name", "peek", "-v", "shop_data:/data:ro", testimage.V1, "pause")
 	s.wantFailure(t, "volume move shop_data", "standalone container peek")
