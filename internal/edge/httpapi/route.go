@@ -80,5 +80,6 @@ func (r *Route) Path() string {
 // Audited reports whether calls that are not denied are written to the audit log.
 func (r *Route) Audited() bool {
 	reads := r.Method() == http.MethodGet || r.Method() == http.MethodHead
-	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || !reads && (r.Role == users.Operator || r.Summary != ""))
+	changes := !reads && (r.Role == users.Operator || r.Summary != "")
+	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || changes)
 }
