@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -275,6 +276,12 @@ func TestLostDaemonIsTransient(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err = skepclient.New(d).Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"}); !Transient(err) {
+		t.Errorf("%v is not transient", err)
+	}
+	overSSH := skepclient.NewWithTransport("ssh://m1", roundTripper(func(*http.Request) (*http.Response, error) {
+		return nil, errors.New("ssh has exited")
+	}))
+	if _, err = overSSH.Rollout(t.Context(), &skepv1.GetRolloutRequest{ServiceId: "s"}); !Transient(err) {
 		t.Errorf("%v is not transient", err)
 	}
 }
