@@ -12,7 +12,8 @@
 //     replicas of a local image, until the API counts 60 running tasks, and removes it, until no container is left.
 //     Each begins when the host is idle and has its own region of the disk. Volatile state is on a tmpfs, as below
 //     /run. -against adds another version of Skep. As a baseline, crun alone starts as many containers, each with a
-//     network namespace and a link. -engines adds containerd's own client and shim, and Skep with user namespaces.
+//     network namespace and a link. containerd's own client and shim, and Skep on a tmpfs, show the floors.
+//     -engines adds Skep with user namespaces.
 //   - everyday: the docker client runs each operation that -operations selects on Skep and Docker Engine in turn. The
 //     result is the median of Docker's time over Skep's. Import, load, pull and cp move 85 MB of programs and source
 //     files, which are new to the engine in every round; the registry is on loopback. Logs reads 500,000 lines and
@@ -60,6 +61,7 @@
 //   - distribution: three managers, eight workers and a registry, whose links carry 100 Mbit/s each way. A new image of
 //     300 MB in three layers, in the registry or loaded on the leader, is started on one worker, and another on all.
 //     Meanwhile a config is created every 50 ms. The workers keep their data in memory, in place of disks of their own.
+//     The floors of that write's latency are those beside a plain TCP stream from the leader, and beside busy processes.
 //   - release: examples/shop on three nodes of Skep and three of Docker Engine. The manager has a new image of web, with a
 //     changed layer of 20 MB. The time from `skep deploy`, or from `docker push` followed by `docker stack deploy`, until
 //     both replicas run it and are healthy. Its floor is the time in which a replica waits for its health check.
