@@ -150,18 +150,23 @@ e2e: deps-e2e e2e-programs ## the other end-to-end tests, with real daemons and 
 e2e-programs: build buildkit client-linux-$(shell $(GO) env GOHOSTARCH) $(BIN)/nfpm $(BIN)/pebble $(BIN)/gotestsum
 	cd buildkit && $(GOBUILD) -o "$(abspath $(BIN))/" ./buildkit-testclient
 
-.PHONY: interop
+.PHONY: interop interop-29
 interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine as a worker and as a manager (root)
 	$(E2ETEST) -run '$(RUN)' ./e2e/interop
 	$(SKIPCHECK)
 
+interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with Docker Engine 29, which it builds once (root)
+	@./tools/docker-engine-29.sh $(BIN)/docker-engine-29
+	SKEP_ENGINE=29 $(E2ETEST) -run '$(RUN)' ./e2e/interop
+	$(SKIPCHECK)
+
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-examples lint check-clients site e2e vuln interop full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
+FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
 	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
-full: deps-full ## run test, lint, e2e, vuln, interop, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
+full: deps-full ## run test, lint, e2e, vuln, interop, interop-29, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Builds Docker Engine 29 with its containerd and runc into DIR, for the comparison in bench. The modules tools/dockerd,
+# Builds Docker Engine 29 with its containerd and runc into DIR, for bench and e2e/interop. The modules tools/dockerd,
 # tools/containerd and tools/runc pin the versions. The first build takes about ten minutes on two cores.
 set -euo pipefail
 mkdir -p "${1:?usage: docker-engine-29.sh DIR}"

@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/process"
 )
 
-// dockerEngine is Debian's Docker Engine as an additional node of a dev swarm. It runs in a network namespace on the
+// dockerEngine is a Docker Engine as an additional node of a dev swarm. It runs in a network namespace on the
 // swarm's bridge, and in its own mount, UTS and PID namespaces, so that it leaves nothing behind.
 type dockerEngine struct {
 	s    *harness.Swarm
@@ -34,7 +35,7 @@ func (e *dockerEngine) cgroup() string { return "/skep-dev/" + e.s.Name + "/" + 
 // addDocker starts a Docker Engine with the test images as a node of s. It does not join the swarm.
 func addDocker(t *testing.T, s *harness.Swarm, name string) *dockerEngine {
 	t.Helper()
-	root := engineFiles(t)
+	programs := engineFiles(t)
 	dir := filepath.Join(filepath.Dir(s.Nodes[0].Dir), name)
 	first := netip.MustParseAddr(s.Nodes[0].Addr).As4()
 	first[3] = byte(200 + len(s.External))
@@ -58,12 +59,15 @@ func addDocker(t *testing.T, s *harness.Swarm, name string) *dockerEngine {
 	}
 	s.External = append(s.External, e.node)
 	s.Nodes = append(s.Nodes, e.node)
-	e.start(t, root)
+	e.start(t, programs)
 	return e
 }
 
-// engineFiles returns the directory of Docker Engine's files, which are fetched once.
-func engineFiles(t *testing.T) string {
+// engineVersion is the version of Docker Engine to test with: Debian's, or 29.
+var engineVersion = cmp.Or(os.Getenv("SKEP_ENGINE"), "20.10")
+
+// engineFiles returns the directories of Docker Engine's programs, that of dockerd first. They are fetched or built once.
+func engineFiles(t *testing.T) []string {
 	t.Helper()
 	harness.SkepBinary(t) // skips if prerequisites are missing
 	root, err := filepath.Abs("../../bin/docker-engine")
@@ -75,12 +79,15 @@ func engineFiles(t *testing.T) string {
 			t.Skip("Docker Engine needs iptables: run make interop")
 		}
 	}
+	if engineVersion == "29" { // make interop-29 has built it
+		return []string{root + "-29"}
+	}
 	harness.Run(t, "../../tools/docker-engine.sh", root)
-	return root
+	return []string{filepath.Join(root, "usr/sbin"), filepath.Join(root, "usr/bin")}
 }
 
 // start runs the daemon and waits until it answers.
-func (e *dockerEngine) start(t *testing.T, root string) {
+func (e *dockerEngine) start(t *testing.T, programs []string) {
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(e.node.Dir, "daemon.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -89,7 +96,7 @@ func (e *dockerEngine) start(t *testing.T, root string) {
 	defer log.Close()
 	in := func(name string) string { return filepath.Join(e.node.Dir, name) }
 	daemon := []string{
-		filepath.Join(root, "usr/sbin/dockerd"), "--data-root", in("data"), "--exec-root", in("run"), "--pidfile", in("pid"),
+		filepath.Join(programs[0], "dockerd"), "--data-root", in("data"), "--exec-root", in("run"), "--pidfile", in("pid"),
 		"-H", "unix://" + e.node.Socket, "--cgroup-parent", e.cgroup(), "--exec-opt", "native.cgroupdriver=cgroupfs",
 	}
 	for _, stale := range []string{"pid", "run/containerd/containerd.pid"} {
@@ -99,8 +106,7 @@ func (e *dockerEngine) start(t *testing.T, root string) {
 		"--net=/run/netns/" + e.netns(), "unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "--mount-proc",
 		"sh", "-c", `hostname "$0" && exec "$@"`, e.node.Name,
 	}, daemon...)...)
-	e.cmd.Env = append(os.Environ(),
-		"PATH="+filepath.Join(root, "usr/bin")+":"+filepath.Join(root, "usr/sbin")+":"+os.Getenv("PATH")+":/usr/sbin:/sbin")
+	e.cmd.Env = append(os.Environ(), "PATH="+strings.Join(programs, ":")+":"+os.Getenv("PATH")+":/usr/sbin:/sbin")
 	e.cmd.Stdout, e.cmd.Stderr = log, log
 	if err := e.cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -1,4 +1,4 @@
-// Package interop tests mixed swarms of Skep nodes and Debian's Docker Engine, and migration between the two.
+// Package interop tests mixed swarms of Skep nodes and Docker Engine, and migration between the two.
 package interop
 
 import (

@@ -61,8 +61,7 @@ func TestInteropDockerWorker(t *testing.T) {
 		{"LeaveAndRemove", interopLeave},
 	}))
 	harness.CheckClientsRow(t, "[Docker Engine](../operate/docker-engine.md) as a worker of Skep's managers",
-		harness.VersionOf(t, filepath.Join(engineFiles(t), "usr/sbin/dockerd"), "--version"),
-		"tasks, overlay networks with Skep's nodes, published ports, secrets, new certificates", "encrypted and IPv6 networks")
+		"20.10 and 29", "tasks, overlay networks with Skep's nodes, published ports, secrets, new certificates", "encrypted and IPv6 networks")
 }
 
 // TestInteropSkepWorker has a Skep node join a swarm that a Docker Engine manages.
@@ -84,8 +83,7 @@ func TestInteropSkepWorker(t *testing.T) {
 		{"LeaveAndRemove", interopLeave},
 	}))
 	harness.CheckClientsRow(t, "[Docker Engine](../operate/docker-engine.md) as a manager of Skep nodes",
-		harness.VersionOf(t, filepath.Join(engineFiles(t), "usr/sbin/dockerd"), "--version"),
-		"tasks, secrets, new certificates", "overlay networks; ports are published in mode `host`")
+		"20.10 and 29", "tasks, secrets, new certificates", "overlay networks; ports are published in mode `host`")
 }
 
 // TestInteropLeaderKilled kills leaders of a Skep swarm, and then the Docker Engine in it.
@@ -552,7 +550,7 @@ func interopSkepManagerRefused(t *testing.T, s *harness.Swarm, m, w string) {
 }
 
 func interopPromoteDocker(t *testing.T, s *harness.Swarm, m, w string) {
-	mustBeRefused(t, s, m, "runs Docker Engine 20.10", "node", "promote", w)
+	mustBeRefused(t, s, m, "runs Docker Engine "+engineVersion, "node", "promote", w)
 	if role := s.Docker(t, m, "node", "inspect", "--format", "{{.Spec.Role}}", w); role != "worker" {
 		t.Errorf("%s is a %s", w, role)
 	}
