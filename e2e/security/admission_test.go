@@ -1,6 +1,7 @@
 package security
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -100,4 +101,18 @@ func TestAdmission(t *testing.T) {
 		return harness.Contains(d.Docker(t, "service", "ps", "--format", "{{.CurrentState}}", "--filter", "desired-state=running", "shop_root"),
 			"Running")
 	})
+
+	// Only the node can tell where the source of a bind mount leads.
+	allowed := t.TempDir()
+	if err := os.Symlink(t.TempDir(), allowed+"/link"); err != nil {
+		t.Fatal(err)
+	}
+	policy("set", "no-bind-mounts", allowed)
+	for name, source := range map[string]string{"link": "link", "template": "{{.Service.Labels.up}}"} {
+		d.Docker(t, "service", "create", "--detach", "--name", name, "--label", "up=..",
+			"--mount", "type=bind,dst=/{{.Task.Slot}},src="+allowed+"/"+source, testimage.V1)
+		harness.Eventually(t, 20*time.Second, "the node refuses the "+name, func() error {
+			return harness.Contains(d.Docker(t, "service", "ps", "--no-trunc", "--format", "{{.Error}}", name), "leads out of "+allowed)
+		})
+	}
 }

@@ -9,6 +9,10 @@ const AdmissionKind = "skep.admission"
 // or "warn". As an engine label, it advertises that the node supports this check.
 const NoRootLabel = "skep.no-root"
 
+// ConfinedLabel marks a task whose node must check where the sources of its mounts lead. The value is a JSON array that
+// has for each mount the directory that its source must be in, or "".
+const ConfinedLabel = "skep.confined"
+
 // RootNote is appended to the status message of a running task that started as root under a warning rule.
 const RootNote = ", as root"
 

@@ -56,7 +56,7 @@ func Rules() []Rule {
 			Values: "LIMIT...", ValuesMean: "the required limits: memory, cpus or pids", Default: []string{"memory", "cpus"}, Bare: true,
 		},
 		{
-			Name: "no-bind-mounts", Meaning: "bind mounts of host directories", find: bindMounts, read: readFolder,
+			Name: noBindMounts, Meaning: "bind mounts of host directories", find: bindMounts, read: readFolder,
 			Values: "FOLDER...", ValuesMean: "directories that may still be mounted, including their contents", Bare: true,
 		},
 		{

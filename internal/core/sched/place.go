@@ -2,6 +2,7 @@ package sched
 
 import (
 	"cmp"
+	"encoding/json"
 	"iter"
 	"maps"
 	"slices"
@@ -176,6 +177,10 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	model.SetHardening(t, s.defaultsOf(t))
 	if mode := s.rules.OnNode(t); mode != policy.Off {
 		model.SetTaskLabel(t, model.NoRootLabel, string(mode))
+	}
+	if confined := s.rules.Confined(t); confined != nil {
+		text, _ := json.Marshal(confined) // strings
+		model.SetTaskLabel(t, model.ConfinedLabel, string(text))
 	}
 	t.Status = status(t, api.TaskState_ASSIGNED, message, now)
 	s.setTask(t)

@@ -367,6 +367,9 @@ func (m *managed) createOptions(task *api.Task) (*runtime.CreateOptions, error) 
 	if opts.OnRoot, err = m.rootRule(task); err != nil {
 		return nil, err
 	}
+	if opts.Within, err = m.w.confined(task); err != nil {
+		return nil, err
+	}
 	return opts, m.w.addDriver(opts, task)
 }
 

@@ -51,6 +51,8 @@ type CreateOptions struct {
 	Files []File
 	// Relabel holds the SELinux mode, z or Z, of bind mounts in HostConfig.Mounts, by target. Docker's API has no field for it.
 	Relabel map[string]string
+	// Within holds, by target, the directory of the host that symbolic links in the source of a mount must not leave.
+	Within map[string]string
 	// ClusterVolumes holds the names of the cluster volumes that bind mounts in HostConfig.Mounts provide, by target.
 	ClusterVolumes map[string]string
 	// OnlyTop leaves submounts of read-only mounts writable, unless a mount requests recursive read-only.

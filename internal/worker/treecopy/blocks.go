@@ -15,12 +15,12 @@ import (
 // readBlocks calls take with each block of a regular file that is not a hole, in order. buf has the size of a block, and
 // holds its data during the call. extents are pairs of an offset and a length.
 func (f *file) readBlocks(ctx context.Context, buf []byte, take func(b block, extents []uint32) error) error {
-	if f.stat.Size == 0 {
+	if f.Stat.Size == 0 {
 		return nil
 	}
-	in, err := f.open()
+	in, err := f.Open()
 	if err != nil {
-		return fmt.Errorf("open %q: %w", f.path, err)
+		return fmt.Errorf("open %q: %w", f.Path, err)
 	}
 	defer func() { _ = in.Close() }() // only read from
 	var start, end int64              // the next range of data
@@ -29,16 +29,16 @@ func (f *file) readBlocks(ctx context.Context, buf []byte, take func(b block, ex
 			end, err = in.Seek(start, unix.SEEK_HOLE)
 		}
 		if errors.Is(err, unix.ENXIO) {
-			start, err = f.stat.Size, nil
+			start, err = f.Stat.Size, nil
 		}
 		return err
 	}
-	for err = advance(); err == nil && start < f.stat.Size; {
+	for err = advance(); err == nil && start < f.Stat.Size; {
 		base := start - start%volumecall.BlockSize
-		data := buf[:min(volumecall.BlockSize, f.stat.Size-base)]
+		data := buf[:min(volumecall.BlockSize, f.Stat.Size-base)]
 		n, readErr := in.ReadAt(data, base)
 		if readErr != nil && !errors.Is(readErr, io.EOF) {
-			return fmt.Errorf("read %q: %w", f.path, readErr)
+			return fmt.Errorf("read %q: %w", f.Path, readErr)
 		}
 		clear(data[n:])
 		var extents []uint32

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 const (
@@ -58,8 +60,8 @@ func (s *scan) entry(ctx context.Context, parent int, name, dir string, depth in
 		return errChanged
 	case !isDir:
 		return nil
-	case depth > maxDepth:
-		return fmt.Errorf("directories are nested more than %d deep", maxDepth)
+	case depth > safepath.MaxDepth:
+		return fmt.Errorf("directories are nested more than %d deep", safepath.MaxDepth)
 	}
 	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_NOATIME|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // timeResolution is the coarsest resolution of a file's change time.
@@ -93,7 +95,7 @@ func (c Checkpoint) CheckpointAt(at time.Time) Checkpoint {
 }
 
 // settled reports whether the next write to a file will change its change time.
-func (c Checkpoint) settled(f *file) bool { return c.predates(&f.stat) }
+func (c Checkpoint) settled(f *file) bool { return c.predates(&f.Stat) }
 
 // predates reports whether an entry last changed well before the checkpoint.
 func (c Checkpoint) predates(stat *unix.Stat_t) bool {
@@ -106,13 +108,13 @@ func (c Checkpoint) predates(stat *unix.Stat_t) bool {
 // after the checkpoint. That program then reads them again. It reports whether there were any.
 func (c Checkpoint) Touch(ctx context.Context, dir string) (touched bool, err error) {
 	err = walk(ctx, dir, func(f *file) error {
-		if !f.is(unix.S_IFREG) || c.settled(f) {
+		if !f.Is(unix.S_IFREG) || c.settled(f) {
 			return nil
 		}
 		touched = true
-		err := unix.UtimesNano(procPath(f.fd), []unix.Timespec{f.stat.Atim, {Nsec: unix.UTIME_OMIT}})
+		err := unix.UtimesNano(safepath.Proc(f.FD), []unix.Timespec{f.Stat.Atim, {Nsec: unix.UTIME_OMIT}})
 		if err != nil && !errors.Is(err, unix.EPERM) { // it is immutable or append-only, so it cannot be mapped for writing
-			return fmt.Errorf("touch %q: %w", f.path, err)
+			return fmt.Errorf("touch %q: %w", f.Path, err)
 		}
 		return nil
 	})

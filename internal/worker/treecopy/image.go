@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // The limits of an image, which keep Capture short.
@@ -86,9 +86,9 @@ func (m *Image) copyTree(ctx context.Context, t *imageTree, changed map[string]b
 		if m.entries--; m.entries < 0 {
 			return errChanged
 		}
-		to := filepath.Join(t.copy, f.path)
-		if !changed[f.path] && (f.is(unix.S_IFDIR) || f.is(unix.S_IFREG)) {
-			t.shared[f.path] = inode{f.stat.Dev, f.stat.Ino}
+		to := filepath.Join(t.copy, f.Path)
+		if !changed[f.Path] && (f.Is(unix.S_IFDIR) || f.Is(unix.S_IFREG)) {
+			t.shared[f.Path] = inode{f.Stat.Dev, f.Stat.Ino}
 			if err := createEntry(f, to, nil); err != nil {
 				return err
 			}
@@ -106,9 +106,9 @@ func (m *Image) copyTree(ctx context.Context, t *imageTree, changed map[string]b
 
 // copyEntry copies one entry, and returns a function that sets its attributes.
 func (m *Image) copyEntry(f *file, to string) (func() error, error) {
-	if key := (inode{f.stat.Dev, f.stat.Ino}); !f.is(unix.S_IFDIR) && f.stat.Nlink > 1 {
-		if !f.is(unix.S_IFREG) { // its other names may be in a shared directory
-			return nil, fmt.Errorf("%q is a special file with several names", f.path)
+	if key := (inode{f.Stat.Dev, f.Stat.Ino}); !f.Is(unix.S_IFDIR) && f.Stat.Nlink > 1 {
+		if !f.Is(unix.S_IFREG) { // its other names may be in a shared directory
+			return nil, fmt.Errorf("%q is a special file with several names", f.Path)
 		}
 		if first := m.copies[key]; first != "" {
 			return func() error { return nil }, os.Link(first, to)
@@ -119,7 +119,7 @@ func (m *Image) copyEntry(f *file, to string) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	if label, err := sysx.Getxattr(procPath(f.fd), selinuxLabel); err == nil {
+	if label, err := sysx.Getxattr(safepath.Proc(f.FD), selinuxLabel); err == nil {
 		a.Xattrs = append(a.Xattrs, &skepv1.ExtendedAttribute{Name: []byte(selinuxLabel), Value: label})
 	}
 	if m.bytes -= a.GetSize(); m.bytes < 0 {
@@ -139,18 +139,18 @@ func (m *Image) copyEntry(f *file, to string) (func() error, error) {
 
 // createEntry makes an empty entry of the type of f. target is that of a symbolic link.
 func createEntry(f *file, at string, target []byte) error {
-	switch kind := f.stat.Mode & unix.S_IFMT; kind {
+	switch kind := f.Stat.Mode & unix.S_IFMT; kind {
 	case unix.S_IFDIR:
 		return unix.Mkdir(at, 0o700)
 	case unix.S_IFLNK:
 		return unix.Symlink(string(target), at)
 	default:
-		return unix.Mknod(at, kind|0o600, int(f.stat.Rdev))
+		return unix.Mknod(at, kind|0o600, int(f.Stat.Rdev))
 	}
 }
 
 func copyContent(f *file, to string) error {
-	in, err := f.open()
+	in, err := f.Open()
 	if err != nil {
 		return err
 	}
@@ -163,26 +163,15 @@ func copyContent(f *file, to string) error {
 	return errors.Join(err, out.Close())
 }
 
-// Read calls read in a mount namespace in which the image is at the paths of its directories. Programs that read starts
-// from its own goroutine see it too. Read fails if it cannot prove that read has seen the directories as they were.
+// Read is like [Read], with the image at the paths of its directories. It fails if it cannot prove that read has seen
+// the directories as they were.
 //
 // The mounts exist in no other namespace, so removing the image never removes an original.
 func (m *Image) Read(ctx context.Context, read func()) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with its namespace
-		done <- m.readInNamespace(ctx, read)
-	}()
-	return <-done
+	return inNamespace(func() error { return m.readInNamespace(ctx, read) })
 }
 
 func (m *Image) readInNamespace(ctx context.Context, read func()) error {
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("create a mount namespace: %w", err)
-	}
-	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_SLAVE, ""); err != nil {
-		return fmt.Errorf("keep mounts in their namespace: %w", err)
-	}
 	var shared []string
 	for _, t := range m.trees {
 		if !t.changed {
@@ -194,6 +183,11 @@ func (m *Image) readInNamespace(ctx context.Context, read func()) error {
 		}
 		for path := range t.shared {
 			shared = append(shared, filepath.Join(t.original, path))
+		}
+	}
+	for _, t := range m.trees {
+		if err := restrict(t.original); err != nil {
+			return err
 		}
 	}
 	read()
@@ -225,7 +219,7 @@ func (t *imageTree) mount() error {
 			err = errChanged
 		}
 		if err == nil {
-			err = unix.Mount(procPath(fd), filepath.Join(t.copy, path), "", unix.MS_BIND|unix.MS_REC, "")
+			err = unix.Mount(safepath.Proc(fd), filepath.Join(t.copy, path), "", unix.MS_BIND|unix.MS_REC, "")
 		}
 		if err = errors.Join(err, unix.Close(fd)); err != nil {
 			return fmt.Errorf("mount %q: %w", path, err)

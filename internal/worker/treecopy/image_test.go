@@ -2,6 +2,7 @@ package treecopy_test
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -86,4 +87,23 @@ func TestCheckpointCoversMountedDisks(t *testing.T) {
 	if must(t, unix.Fstat(int(f.Fd()), &after)); after.Ctim == before.Ctim {
 		t.Error("a write through mmap after the checkpoint has not changed the file's time")
 	}
+}
+
+// A program that reads a volume by path cannot be led out of it, but sees its links.
+func TestReadFollowsNoLinks(t *testing.T) {
+	need(t)
+	host, dir := t.TempDir(), t.TempDir()
+	shell(t, dir, "echo own >f; echo host >"+host+"/f; ln -s "+host+" link; mknod null c 1 3")
+	var out []byte
+	must(t, treecopy.Read([]string{dir}, func() error {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "cat f link/f; cat null && echo opened; readlink link")
+		cmd.Dir = dir
+		var err error
+		out, err = cmd.Output()
+		return err
+	}))
+	if want := "own\n" + host + "\n"; string(out) != want {
+		t.Errorf("read %q, want %q", out, want)
+	}
+	shell(t, dir, "cat link/f") // other programs are not affected
 }

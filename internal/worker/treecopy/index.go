@@ -39,7 +39,7 @@ type stamp struct {
 	ctime unix.Timespec
 }
 
-func (f *file) stamp() stamp { return stamp{inode{f.stat.Dev, f.stat.Ino}, f.stat.Size, f.stat.Ctim} }
+func (f *file) stamp() stamp { return stamp{inode{f.Stat.Dev, f.Stat.Ino}, f.Stat.Size, f.Stat.Ctim} }
 
 // kind returns the file type; zero for a hard link and for nil.
 func (e *entry) kind() uint32 {

@@ -60,8 +60,8 @@ func (w *writer) list(ctx context.Context, conn *volumecall.Conn) error {
 			return err
 		}
 		e := &entry{attrs: attrs}
-		w.index[f.path] = e
-		err = conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.path), Attributes: attrs})
+		w.index[f.Path] = e
+		err = conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.Path), Attributes: attrs})
 		if err != nil || e.kind() != unix.S_IFREG {
 			return err
 		}
@@ -106,16 +106,16 @@ func (w *writer) endRound(ctx context.Context) error {
 	found := 0
 	err := walk(ctx, w.root.Name(), func(f *file) error {
 		found++
-		e := w.index[f.path]
+		e := w.index[f.Path]
 		if e == nil {
-			return fmt.Errorf("verify the copy: %q should not exist", f.path)
+			return fmt.Errorf("verify the copy: %q should not exist", f.Path)
 		}
 		if e.stamp == f.stamp() {
 			return nil
 		}
 		attrs, err := f.attributes()
 		if err == nil && !e.matches(attrs) {
-			err = fmt.Errorf("verify the copy: the file system stored %q as (%s), not (%s)", f.path, describe(attrs), describe(e.attrs))
+			err = fmt.Errorf("verify the copy: the file system stored %q as (%s), not (%s)", f.Path, describe(attrs), describe(e.attrs))
 		}
 		e.stamp = f.stamp()
 		return err

@@ -82,7 +82,7 @@ func (s *sender) sendRound(ctx context.Context, dir string, check func() error) 
 
 // sendFile sends what has changed about one file.
 func (s *sender) sendFile(ctx context.Context, f *file) error {
-	e := s.index[f.path]
+	e := s.index[f.Path]
 	if e != nil && e.stamp == f.stamp() && f.link == "" {
 		e.round = s.round
 		return nil
@@ -97,7 +97,7 @@ func (s *sender) sendFile(ctx context.Context, f *file) error {
 	replace := changed && (e.kind() != kind || kind != unix.S_IFREG && kind != unix.S_IFDIR)
 	if replace {
 		e = new(entry)
-		s.index[f.path] = e
+		s.index[f.Path] = e
 	}
 	e.round = s.round
 	e.setAttributes(attrs)
@@ -107,7 +107,7 @@ func (s *sender) sendFile(ctx context.Context, f *file) error {
 			return nil
 		}
 		begun = true
-		return s.conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.path), Attributes: attrs, Replace: replace})
+		return s.conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.Path), Attributes: attrs, Replace: replace})
 	}
 	if changed {
 		err = begin()

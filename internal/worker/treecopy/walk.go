@@ -4,112 +4,40 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/containerd/continuity/sysx"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
-const (
-	// maxDepth bounds the file descriptors of a walk.
-	maxDepth     = 2048
-	selinuxLabel = "security.selinux"
-)
+const selinuxLabel = "security.selinux"
 
-// file is an entry of a tree, opened with O_PATH.
+// file is an entry of a tree.
 type file struct {
-	fd   int
-	path string
-	stat unix.Stat_t
+	*safepath.Entry
+
 	// link is the path at which the walk first met the file, if it has met it before.
 	link string
 }
 
 type inode struct{ device, number uint64 }
 
-// walk visits a tree in sorted order, directories first. It skips entries that vanish, and the content of a directory
-// for which visit returns [fs.SkipDir].
+// walk is [safepath.Walk], and also finds hard links.
 func walk(ctx context.Context, dir string, visit func(*file) error) error {
-	w := walker{visit, map[inode]string{}}
-	if _, err := os.Lstat(dir); err != nil {
-		return err
-	}
-	return w.enter(ctx, unix.AT_FDCWD, dir, ".", 0)
-}
-
-type walker struct {
-	visit func(*file) error
-	first map[inode]string
-}
-
-func (w walker) enter(ctx context.Context, parent int, name, at string, depth int) error {
-	if depth > maxDepth {
-		return fmt.Errorf("directories are nested more than %d deep", maxDepth)
-	}
-	fd, err := unix.Openat(parent, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if errors.Is(err, unix.ENOENT) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("open %q: %w", at, err)
-	}
-	defer func() { _ = unix.Close(fd) }() // a path only
-	f := &file{fd: fd, path: at}
-	if err := errors.Join(ctx.Err(), unix.Fstat(fd, &f.stat)); err != nil {
-		return err
-	}
-	if key := (inode{f.stat.Dev, f.stat.Ino}); !f.is(unix.S_IFDIR) && f.stat.Nlink > 1 {
-		if f.link = w.first[key]; f.link == "" {
-			w.first[key] = at
+	first := map[inode]string{}
+	return safepath.Walk(ctx, dir, func(e *safepath.Entry) error {
+		f := &file{Entry: e}
+		if key := (inode{f.Stat.Dev, f.Stat.Ino}); !f.Is(unix.S_IFDIR) && f.Stat.Nlink > 1 {
+			if f.link = first[key]; f.link == "" {
+				first[key] = f.Path
+			}
 		}
-	}
-	switch err := w.visit(f); {
-	case errors.Is(err, fs.SkipDir):
-		return nil
-	case err != nil || !f.is(unix.S_IFDIR):
-		return err
-	}
-	names, err := f.names()
-	if err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("list %q: %w", at, err)
-	}
-	for _, child := range names {
-		if err := w.enter(ctx, fd, child, path.Join(at, child), depth+1); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (f *file) is(kind uint32) bool { return f.stat.Mode&unix.S_IFMT == kind }
-
-// procPath names the file that a descriptor refers to, even if that is a symbolic link.
-func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
-
-// open opens a regular file or a directory for reading.
-func (f *file) open() (*os.File, error) {
-	fd, err := unix.Open(procPath(f.fd), unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0) // os.OpenFile would try to poll it
-	if err != nil {
-		return nil, err
-	}
-	return os.NewFile(uintptr(fd), f.path), nil
-}
-
-func (f *file) names() ([]string, error) {
-	dir, err := f.open()
-	if err != nil {
-		return nil, err
-	}
-	names, err := dir.Readdirnames(-1)
-	slices.Sort(names)
-	return names, errors.Join(err, dir.Close())
+		return visit(f)
+	})
 }
 
 // attributes returns everything about a file but its content.
@@ -117,31 +45,30 @@ func (f *file) attributes() (*skepv1.TreeAttributes, error) {
 	if f.link != "" {
 		return &skepv1.TreeAttributes{Link: []byte(f.link)}, nil
 	}
-	a := &skepv1.TreeAttributes{Mode: f.stat.Mode, Uid: f.stat.Uid, Gid: f.stat.Gid}
-	a.MtimeSeconds, a.MtimeNanos = f.stat.Mtim.Unix()
-	switch f.stat.Mode & unix.S_IFMT {
+	a := &skepv1.TreeAttributes{Mode: f.Stat.Mode, Uid: f.Stat.Uid, Gid: f.Stat.Gid}
+	a.MtimeSeconds, a.MtimeNanos = f.Stat.Mtim.Unix()
+	switch f.Stat.Mode & unix.S_IFMT {
 	case unix.S_IFREG:
-		a.Size = f.stat.Size
+		a.Size = f.Stat.Size
 	case unix.S_IFBLK, unix.S_IFCHR:
-		a.Device = f.stat.Rdev
+		a.Device = f.Stat.Rdev
 	case unix.S_IFLNK:
-		target := make([]byte, unix.PathMax)
-		n, err := unix.Readlinkat(f.fd, "", target)
+		target, err := f.Readlink()
 		if err != nil {
-			return nil, fmt.Errorf("read link %q: %w", f.path, err)
+			return nil, err
 		}
-		a.Target = slices.Clone(target[:n])
+		a.Target = []byte(target)
 	}
-	names, err := xattrNames(f.fd)
+	names, err := xattrNames(f.FD)
 	if err != nil {
-		return nil, fmt.Errorf("list the extended attributes of %q: %w", f.path, err)
+		return nil, fmt.Errorf("list the extended attributes of %q: %w", f.Path, err)
 	}
 	for _, name := range names {
-		switch value, err := sysx.Getxattr(procPath(f.fd), name); {
+		switch value, err := sysx.Getxattr(safepath.Proc(f.FD), name); {
 		case err == nil:
 			a.Xattrs = append(a.Xattrs, &skepv1.ExtendedAttribute{Name: []byte(name), Value: value})
 		case !errors.Is(err, unix.ENODATA):
-			return nil, fmt.Errorf("read the extended attribute %q of %q: %w", name, f.path, err)
+			return nil, fmt.Errorf("read the extended attribute %q of %q: %w", name, f.Path, err)
 		}
 	}
 	return a, nil
@@ -149,7 +76,7 @@ func (f *file) attributes() (*skepv1.TreeAttributes, error) {
 
 // xattrNames returns the sorted names of the extended attributes that are copied.
 func xattrNames(fd int) ([]string, error) {
-	names, err := sysx.Listxattr(procPath(fd))
+	names, err := sysx.Listxattr(safepath.Proc(fd))
 	if errors.Is(err, unix.ENOTSUP) {
 		return nil, nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // flushBlocks is how many blocks of a file are written before they are flushed. The next fsync of any other program, such
@@ -250,21 +251,21 @@ func setAttributes(fd int, a *skepv1.TreeAttributes) error {
 		present, err = xattrNames(fd)
 	}
 	for i := 0; err == nil && i < len(present); i++ { // such as ACLs that a new file inherits
-		err = unix.Removexattr(procPath(fd), present[i])
+		err = unix.Removexattr(safepath.Proc(fd), present[i])
 	}
 	if err != nil {
 		return fmt.Errorf("remove extended attributes: %w", err)
 	}
 	for _, x := range a.GetXattrs() {
-		if err := unix.Setxattr(procPath(fd), string(x.GetName()), x.GetValue(), 0); err != nil {
+		if err := unix.Setxattr(safepath.Proc(fd), string(x.GetName()), x.GetValue(), 0); err != nil {
 			return fmt.Errorf("set the extended attribute %q: %w", x.GetName(), err)
 		}
 	}
 	if a.GetMode()&unix.S_IFMT != unix.S_IFLNK && unix.Fchmod(fd, a.GetMode()&0o7777) != nil {
-		if err := unix.Chmod(procPath(fd), a.GetMode()&0o7777); err != nil {
+		if err := unix.Chmod(safepath.Proc(fd), a.GetMode()&0o7777); err != nil {
 			return fmt.Errorf("set the mode: %w", err)
 		}
 	}
 	mtime := unix.Timespec{Sec: a.GetMtimeSeconds(), Nsec: a.GetMtimeNanos()}
-	return unix.UtimesNano(procPath(fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, mtime})
+	return unix.UtimesNano(safepath.Proc(fd), []unix.Timespec{{Nsec: unix.UTIME_OMIT}, mtime})
 }

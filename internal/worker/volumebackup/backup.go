@@ -115,8 +115,13 @@ func (b *backup) findVolumes(ctx context.Context) (err error) {
 	return nil
 }
 
-// pass stores one snapshot, which is the parent of the next.
+// pass stores one snapshot of the volumes.
 func (b *backup) pass(ctx context.Context) error {
+	return treecopy.Read(b.dirs(), func() error { return b.store(ctx) })
+}
+
+// store stores one snapshot of the source, which is the parent of the next.
+func (b *backup) store(ctx context.Context) error {
 	stored, err := b.repo.Backup(ctx, b.source, append(slices.Clone(b.tags), incompleteTag))
 	b.snapshot, b.size, b.files, b.source.Parent = stored.ID, stored.Bytes, stored.Files, stored.ID
 	return err
@@ -223,7 +228,7 @@ func (b *backup) dump(ctx context.Context) error {
 		return cmp.Or(<-done, errors.New("the dump command printed nothing: it must write the dump to its standard output"))
 	}
 	b.source = restic.Source{Stream: stream, Name: dumpFile}
-	stored := b.pass(ctx)
+	stored := b.store(ctx)
 	select {
 	case err = <-done:
 	default: // restic has ended early

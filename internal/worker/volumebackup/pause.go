@@ -66,7 +66,7 @@ func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ 
 	}
 	before := b.source.Parent
 	var failure error
-	outdated := image.Read(ctx, func() { failure = b.pass(ctx) })
+	outdated := image.Read(ctx, func() { failure = b.store(ctx) })
 	if outdated == nil {
 		return true, failure
 	}

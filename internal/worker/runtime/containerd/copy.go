@@ -54,7 +54,12 @@ func (e *Engine) withFiles(ctx context.Context, ref string, write bool, f func(*
 	if err := e.volumes.Mount(ctx, user, s.Mounts, s.Host.Mounts); err != nil {
 		return err
 	}
-	for _, m := range s.Mounts {
+	mounts, unpin, err := e.volumes.Pin(e.stateDir(mountDir), s.Mounts)
+	if err != nil {
+		return err
+	}
+	defer e.logUnpin(ctx, unpin)
+	for _, m := range mounts {
 		if m.Type == mount.TypeTmpfs {
 			continue // empty while nothing runs
 		}

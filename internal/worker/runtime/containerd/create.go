@@ -133,7 +133,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		Image: func(ctx context.Context, ref string) (*volumes.Image, error) {
 			return e.mountedImage(ctx, id, ref, opts.Mounted[ref])
 		},
-		Relabel: opts.Relabel,
+		Relabel: opts.Relabel, Within: opts.Within,
 		OnlyTop: opts.OnlyTop, MountTimeout: mountTimeoutFor(&c.saved), Warn: func(text string) { warnings = append(warnings, text) },
 	}); err != nil {
 		return "", nil, err

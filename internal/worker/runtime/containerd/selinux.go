@@ -3,6 +3,7 @@ package containerd
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // This file gives containers and their files SELinux labels. Package selinux keeps the set of categories that are in use.
@@ -144,13 +146,32 @@ func (e *Engine) relabelMount(s *saved, m volumes.Mount) error {
 		}
 	}
 	source, err := filepath.EvalSymlinks(m.HostPath)
-	if err == nil {
+	if err == nil && m.Type == mount.TypeBind && m.Within == "" { // by its own path, because Relabel refuses system directories
 		err = label.Relabel(source, s.MountLabel, !private)
+	} else if err == nil {
+		err = e.relabelInUse(source, s.MountLabel, !private)
 	}
 	if err != nil && !errors.Is(err, unix.ENOTSUP) { // such as NFS, which has one label for all files
 		return model.Errorf(model.Precondition, "set SELinux label of %s: %w", m.HostPath, err)
 	}
 	return nil
+}
+
+// relabelInUse relabels files that other containers may change meanwhile.
+func (e *Engine) relabelInUse(source, mountLabel string, shared bool) error {
+	f, err := os.OpenFile(source, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close() //nolint:errcheck // a path only
+	pinned, err := safepath.Pin(e.stateDir(mountDir), f)
+	if err != nil {
+		return err
+	}
+	if err = safepath.Restrict(pinned); err == nil {
+		err = label.Relabel(pinned, mountLabel, shared)
+	}
+	return errors.Join(err, safepath.Unpin(pinned))
 }
 
 // checkExclusive refuses to take a mount away from another container that uses it, such as another replica.

@@ -146,6 +146,12 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err != nil {
 		return err
 	}
+	mounts, unpin, err := e.volumes.Pin(e.stateDir(mountDir), s.Mounts)
+	if err != nil {
+		return err
+	}
+	defer e.logUnpin(ctx, unpin)
+	s.Mounts = mounts
 	undo := &undoList{ctx: context.WithoutCancel(ctx)}
 	defer func() {
 		if err != nil {
@@ -219,6 +225,13 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	e.forward(c)
 	e.watchHealth(c)
 	return nil
+}
+
+// logUnpin calls unpin. A failure harms no container, and the next start of the daemon cleans up.
+func (e *Engine) logUnpin(ctx context.Context, unpin func() error) {
+	if err := unpin(); err != nil {
+		e.log.LogAttrs(ctx, slog.LevelWarn, "temporary mount was not removed", slog.Any("error", err))
+	}
 }
 
 // rootMounts returns how to mount a container's root file system. It never changes.

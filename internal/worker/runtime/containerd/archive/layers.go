@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // Layers returns the directories that make up a root file system, topmost first. In a
@@ -133,23 +134,18 @@ func Changes(ctx context.Context, layers []string) ([]container.FilesystemChange
 	}
 	top, lower := layers[0], layers[1:]
 	out := []container.FilesystemChange{}
-	err := filepath.WalkDir(top, func(p string, _ fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) { // vanished meanwhile
-			return nil
-		}
-		if err != nil || p == top {
-			return err
-		}
-		rel := strings.TrimPrefix(p, top)
+	err := safepath.Walk(ctx, top, func(e *safepath.Entry) error {
 		kind := container.ChangeAdd
 		switch {
-		case isWhiteout(p):
+		case e.Path == ".":
+			return nil
+		case e.Is(unix.S_IFCHR) && e.Stat.Rdev == 0:
 			kind = container.ChangeDelete
-		case hasPath(lower, rel):
+		case hasPath(lower, e.Path):
 			kind = container.ChangeModify
 		}
-		out = append(out, container.FilesystemChange{Kind: kind, Path: rel})
-		return ctx.Err()
+		out = append(out, container.FilesystemChange{Kind: kind, Path: "/" + e.Path})
+		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("compare container with image: %w", err)
@@ -161,16 +157,24 @@ func Changes(ctx context.Context, layers []string) ([]container.FilesystemChange
 // hasPath reports whether layers, laid over one another, show something at rel.
 func hasPath(layers []string, rel string) bool {
 	for _, dir := range layers {
-		for p := rel; p != "/"; p = path.Dir(p) { // what is deleted above hides what lies below
-			if isWhiteout(dir + p) {
-				return false
-			}
-		}
-		if _, err := os.Lstat(dir + rel); err == nil {
+		at, last, link, err := inLayer(dir, rel)
+		if at != "" || link != "" && isLink(dir, rel) {
 			return true
+		} else if last || err != nil {
+			break
 		}
 	}
 	return false
+}
+
+// isLink reports whether a layer has a symbolic link at rel itself, and none on the way to it.
+func isLink(dir, rel string) bool {
+	parent := path.Dir(rel)
+	if parent == "." {
+		return true
+	}
+	at, _, _, _ := inLayer(dir, parent) // "" after an error
+	return at != ""
 }
 
 // isWhiteout reports whether a layer marks p as deleted.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/containerd/containerd/v2/core/mount"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // mounted calls f while the container's root file system is mounted, without its other mounts.
@@ -32,7 +34,7 @@ func (c *FS) mounted(write bool, f func(root *os.File) error) (err error) {
 	if err != nil {
 		return fmt.Errorf("mount root file system: %w", err)
 	}
-	defer func() { err = errors.Join(err, unmount(dir)) }()
+	defer func() { err = errors.Join(err, safepath.Unpin(dir)) }()
 	if err := mount.All(mounts, dir); err != nil {
 		return fmt.Errorf("mount root file system: %w", err)
 	}
@@ -48,16 +50,6 @@ func (c *FS) mounted(write bool, f func(root *os.File) error) (err error) {
 	return f(root)
 }
 
-func unmount(dir string) error {
-	if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("unmount root file system: %w", err)
-	}
-	if err := os.Remove(dir); err != nil {
-		return fmt.Errorf("remove mount point: %w", err)
-	}
-	return nil
-}
-
 // Clean unmounts and removes what a process that died during a call left in its scratch directory.
 func Clean(scratch string) error {
 	entries, err := os.ReadDir(scratch)
@@ -66,7 +58,7 @@ func Clean(scratch string) error {
 	}
 	var errs []error
 	for _, x := range entries {
-		errs = append(errs, unmount(filepath.Join(scratch, x.Name())))
+		errs = append(errs, safepath.Unpin(filepath.Join(scratch, x.Name())))
 	}
 	return errors.Join(errs...)
 }
@@ -111,15 +103,17 @@ func (v Volume) bind(root *os.File) error {
 	if len(v.Layers) > 0 {
 		return unix.Mount("overlay", proc(target), "overlay", unix.MS_RDONLY, "lowerdir="+strings.Join(v.Layers, ":"))
 	}
-	if err := unix.Mount(v.Source, proc(target), "", unix.MS_BIND, ""); err != nil || !v.ReadOnly {
-		return err
-	}
-	bound, err := at.open(0)
+	tree, err := unix.OpenTree(unix.AT_FDCWD, v.Source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = bound.Close() }() // only a handle
-	return unix.Mount("", proc(bound), "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, "")
+	defer unix.Close(tree) //nolint:errcheck // a handle
+	err = unix.MoveMount(tree, "", int(target.Fd()), "", unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_EMPTY_PATH)
+	if err != nil || !v.ReadOnly {
+		return err
+	}
+	// Not by its path, which may lead through a volume that another container changes.
+	return unix.Mount("", safepath.Proc(tree), "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, "")
 }
 
 // make makes an empty file or directory at a place, and the directories above it.

@@ -8,14 +8,13 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/worker/safepath"
 	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
@@ -40,73 +39,40 @@ func newPacker(ctx context.Context, w io.Writer, userNS userns.Mapping) *packer 
 	return &packer{ctx: ctx, w: tar.NewWriter(w), seen: map[inode]string{}, userNS: userNS}
 }
 
-// archive writes a whole archive of f. After an error it omits the end marker, at which a client would stop reading
-// and report success.
+// archive writes a whole archive of f under a name. With an empty name, the directory itself is left out. After an error
+// it omits the end marker, at which a client would stop reading and report success.
 func (t *packer) archive(f *os.File, name string) error {
-	if err := t.add(f, name); err != nil {
+	if err := safepath.WalkFD(t.ctx, int(f.Fd()), func(e *safepath.Entry) error {
+		if e.Path != "." {
+			return t.add(e, beneath(name, e.Path))
+		} else if name != "" {
+			return t.add(e, name)
+		}
+		return nil
+	}); err != nil {
 		return err
 	}
 	return t.w.Close()
 }
 
-// add packs f under a name, a directory with everything below it. With an empty name the directory
-// itself is left out. f may have been opened as a handle only.
-func (t *packer) add(f *os.File, name string) error {
-	info, err := f.Stat()
-	if err != nil {
-		return fmt.Errorf("pack %s: %w", name, err)
-	}
-	switch {
-	case info.IsDir():
-		root, err := os.OpenRoot(proc(f))
+// add packs one entry under a name.
+func (t *packer) add(e *safepath.Entry, name string) error {
+	if e.Is(unix.S_IFREG) {
+		in, err := e.Open()
 		if err != nil {
 			return fmt.Errorf("pack %s: %w", name, err)
 		}
-		defer func() { _ = root.Close() }() // only read from
-		if name != "" {
-			if err := t.header(info, "", name, nil); err != nil {
-				return err
-			}
-		}
-		return t.tree(root, ".", name)
-	case info.Mode()&fs.ModeSymlink != 0:
-		link, err := readLink(f)
-		if err != nil {
-			return fmt.Errorf("pack %s: %w", name, err)
-		}
-		return t.header(info, link, name, nil)
-	case !info.Mode().IsRegular():
-		return t.header(info, "", name, nil)
+		return t.file(in, name)
 	}
-	in, err := os.Open(proc(f))
+	info, err := os.Stat(safepath.Proc(e.FD))
+	var link string
+	if err == nil && e.Is(unix.S_IFLNK) {
+		link, err = e.Readlink()
+	}
 	if err != nil {
 		return fmt.Errorf("pack %s: %w", name, err)
 	}
-	return t.file(in, name)
-}
-
-// tree packs what is in a directory.
-func (t *packer) tree(root *os.Root, dir, name string) error {
-	if err := t.ctx.Err(); err != nil {
-		return err
-	}
-	d, err := root.Open(dir)
-	if err != nil {
-		return fmt.Errorf("pack %s: %w", name, err)
-	}
-	entries, err := d.ReadDir(-1)
-	_ = d.Close() // only read from
-	if err != nil {
-		return fmt.Errorf("pack %s: %w", name, err)
-	}
-	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return strings.Compare(a.Name(), b.Name()) })
-	for _, x := range entries {
-		err := t.entry(root, path.Join(dir, x.Name()), beneath(name, x.Name()))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // vanished meanwhile
-			return err
-		}
-	}
-	return nil
+	return t.header(info, link, name, nil)
 }
 
 // beneath names what is in a packed directory. What was asked for as "." is packed as "./", as with Docker.
@@ -117,38 +83,11 @@ func beneath(dir, name string) string {
 	return strings.TrimSuffix(dir, "/") + "/" + name
 }
 
-func (t *packer) entry(root *os.Root, rel, name string) error {
-	info, err := root.Lstat(rel)
-	if err != nil {
-		return err
-	}
-	switch {
-	case info.IsDir():
-		if err := t.header(info, "", name, nil); err != nil {
-			return err
-		}
-		return t.tree(root, rel, name)
-	case info.Mode()&fs.ModeSymlink != 0:
-		link, err := root.Readlink(rel)
-		if err != nil {
-			return err
-		}
-		return t.header(info, link, name, nil)
-	case !info.Mode().IsRegular():
-		return t.header(info, "", name, nil)
-	}
-	f, err := root.OpenFile(rel, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a pipe by now
-	if err != nil {
-		return err
-	}
-	return t.file(f, name)
-}
-
 // file packs a regular file and closes it.
 func (t *packer) file(f *os.File, name string) error {
 	defer func() { _ = f.Close() }() // only read from
 	info, err := f.Stat()
-	if err != nil || !info.Mode().IsRegular() {
+	if err != nil {
 		return err
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 {

@@ -1,13 +1,14 @@
 package archive
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
 
 	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // containerPath is a file inside a container, at rel below root.
@@ -46,7 +47,7 @@ func (p containerPath) open(more uint64) (*os.File, error) {
 }
 
 // proc is a path that opens f once more, for reading.
-func proc(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
+func proc(f *os.File) string { return safepath.Proc(int(f.Fd())) }
 
 // stat describes what f, at name, is.
 func stat(name string, f *os.File) (*container.PathStat, error) {
@@ -56,7 +57,7 @@ func stat(name string, f *os.File) (*container.PathStat, error) {
 	}
 	st := &container.PathStat{Name: path.Base(name), Size: info.Size(), Mode: info.Mode(), Mtime: info.ModTime()}
 	if info.Mode()&fs.ModeSymlink != 0 {
-		if st.LinkTarget, err = readLink(f); err != nil {
+		if st.LinkTarget, err = (&safepath.Entry{FD: int(f.Fd()), Path: name}).Readlink(); err != nil {
 			return nil, err
 		}
 		if !path.IsAbs(st.LinkTarget) {
@@ -64,13 +65,4 @@ func stat(name string, f *os.File) (*container.PathStat, error) {
 		}
 	}
 	return st, nil
-}
-
-func readLink(f *os.File) (string, error) {
-	buf := make([]byte, unix.PathMax)
-	n, err := unix.Readlinkat(int(f.Fd()), "", buf)
-	if err != nil {
-		return "", err
-	}
-	return string(buf[:n]), nil
 }

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // lostAndFound is the directory that a new file system has.
@@ -45,23 +45,23 @@ func (s *Store) WrittenFiles(ctx context.Context, name string) (files, bytes uin
 	if err != nil {
 		return 0, 0, docker.NoSuchVolume(name)
 	}
-	err = filepath.WalkDir(s.data(name), func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			if size, written := writtenAfter(path, dir.ModTime()); written {
+	_ = safepath.Walk(ctx, s.data(name), func(e *safepath.Entry) error { // it fails if the volume has just been deleted
+		if e.Is(unix.S_IFREG) {
+			if size, written := writtenAfter(e.FD, dir.ModTime()); written {
 				files, bytes = files+1, bytes+size
 			}
 		}
-		return ctx.Err() // other errors are about files that have just been deleted
+		return nil
 	})
-	return files, bytes, err
+	return files, bytes, ctx.Err()
 }
 
 // writtenAfter returns the size of a file, and whether it was created or modified after a time. A copy may have an old
 // modification time, and a change of the owner or the SELinux label is not a modification.
-func writtenAfter(path string, since time.Time) (size uint64, _ bool) {
+func writtenAfter(fd int, since time.Time) (size uint64, _ bool) {
 	var st unix.Statx_t
 	mask := unix.STATX_SIZE | unix.STATX_BTIME | unix.STATX_CTIME | unix.STATX_MTIME
-	if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, mask, &st) != nil {
+	if unix.Statx(fd, "", unix.AT_EMPTY_PATH, mask, &st) != nil {
 		return 0, false
 	}
 	after := func(t unix.StatxTimestamp) bool { return time.Unix(t.Sec, int64(t.Nsec)).After(since) }

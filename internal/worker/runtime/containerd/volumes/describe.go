@@ -3,13 +3,12 @@ package volumes
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -45,11 +44,11 @@ func (s *Store) DescribeVolumes(ctx context.Context, names []string) (list []*sk
 // measure fills in what can be told from the files and the disk of a volume.
 func (s *Store) measure(ctx context.Context, v *skepv1.NodeVolume) {
 	var newest time.Time
-	size, err := walkSize(ctx, s.data(v.GetName())+"/", func(info fs.FileInfo) int64 {
-		if info.ModTime().After(newest) {
-			newest = info.ModTime()
+	size, err := walkSize(ctx, s.data(v.GetName())+"/", func(st *unix.Stat_t) int64 {
+		if modified := time.Unix(st.Mtim.Unix()); modified.After(newest) {
+			newest = modified
 		}
-		return allocated(info)
+		return allocated(st)
 	}, s.stashes(v.GetName()))
 	if err == nil {
 		if v.Bytes = size; !newest.IsZero() {
@@ -96,9 +95,4 @@ func (s *Store) Scratch() (string, error) {
 }
 
 // allocated returns the disk space that a file uses.
-func allocated(info fs.FileInfo) int64 {
-	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		return st.Blocks * 512
-	}
-	return info.Size()
-}
+func allocated(st *unix.Stat_t) int64 { return st.Blocks * 512 }

@@ -32,6 +32,8 @@ type Mount struct {
 	Image *Image `json:",omitempty"`
 	// Cluster is the name of the cluster volume that a bind mount provides.
 	Cluster string `json:",omitempty"`
+	// Within is the directory of the host that symbolic links in the source must not leave.
+	Within string `json:",omitempty"`
 }
 
 // Request is what a new container wants mounted.
@@ -49,6 +51,8 @@ type Request struct {
 	OnlyTop bool
 	// Relabel holds the mode, z or Z, of bind mounts in Host.Mounts, by target.
 	Relabel map[string]string
+	// Within holds Mount.Within, by target.
+	Within map[string]string
 	// MountTimeout is the timeout for mounting a volume with options.
 	MountTimeout time.Duration
 	// Warn receives non-fatal deviations from the request.
@@ -143,8 +147,29 @@ func (p *plan) add(m Mount) error {
 	if p.has(m.Destination) {
 		return model.Errorf(model.Invalid, "Duplicate mount point: %s", m.Destination)
 	}
+	m.Within = p.Within[m.Destination]
 	p.mounts = append(p.mounts, m)
 	return nil
+}
+
+// makeSource creates the directory of a bind mount.
+func (p *plan) makeSource(source, target string) error {
+	dir := p.Within[filepath.Clean(target)]
+	if dir == "" {
+		return os.MkdirAll(source, 0o755)
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	rel, err := filepath.Rel(dir, source)
+	if err == nil {
+		err = root.MkdirAll(rel, 0o755)
+	}
+	return errors.Join(err, root.Close())
 }
 
 // bind adds a "source:target[:options]" of the old form.
@@ -180,7 +205,7 @@ func (p *plan) bind(ctx context.Context, spec string) error {
 		if hint := dockerHint(parts[0]); hint != "" { // creating a directory there would not help
 			return model.Errorf(model.Invalid, "invalid mount config for type \"bind\": bind source path does not exist: %s%s", parts[0], hint)
 		}
-		if err := os.MkdirAll(parts[0], 0o755); err != nil {
+		if err := p.makeSource(parts[0], parts[1]); err != nil {
 			return fmt.Errorf("make bind mount source: %w", err)
 		}
 	}
@@ -225,7 +250,7 @@ func (p *plan) mount(ctx context.Context, m *mount.Mount) error {
 			if !o.CreateMountpoint {
 				return invalid("bind source path does not exist: %s%s", m.Source, dockerHint(m.Source))
 			}
-			if err := os.MkdirAll(m.Source, 0o755); err != nil {
+			if err := p.makeSource(m.Source, m.Target); err != nil {
 				return fmt.Errorf("make bind mount source: %w", err)
 			}
 		}
@@ -395,7 +420,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 		unlock()
 	}
 	if subpath != "" {
-		if path, err = within(path, subpath); err != nil {
+		if path, err = within(path, subpath, point.Destination); err != nil {
 			return err
 		}
 	}
@@ -414,24 +439,16 @@ func (p *plan) attach(ctx context.Context, name string, timeout time.Duration) e
 	return p.s.attach(ctx, name)
 }
 
-// within returns the path of a file or directory in a volume.
-func within(dir, subpath string) (string, error) {
+// within returns the path of a file or directory in a volume, for the mount at target. Each use of it needs [Store.Pin].
+func within(dir, subpath, target string) (string, error) {
 	if !filepath.IsLocal(subpath) {
 		return "", model.Errorf(model.Invalid, "invalid mount config for type \"volume\": subpath must be a relative path within the volume")
 	}
-	root, err := os.OpenRoot(dir)
+	f, err := openWithin(dir, filepath.Join(dir, subpath), target)
 	if err != nil {
-		return "", fmt.Errorf("open volume: %w", err)
+		return "", err
 	}
-	defer func() { _ = root.Close() }() // only looked at
-	path := filepath.Join(dir, subpath)
-	if _, err := root.Stat(subpath); err != nil {
-		return "", model.Errorf(model.Invalid, "cannot access path %s: %w", path, err)
-	}
-	if path, err = filepath.EvalSymlinks(path); err != nil {
-		return "", fmt.Errorf("open volume: %w", err)
-	}
-	return path, nil
+	return f.Name(), f.Close()
 }
 
 // volumesFrom adds the binds and volumes of other containers.

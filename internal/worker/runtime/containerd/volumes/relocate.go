@@ -34,7 +34,7 @@ func (s *Store) relocateVolume(m *Mount) {
 		}
 	}
 	m.Source = dir
-	// A path with a subpath has its links resolved, so it need not begin with the former Source.
+	// Older versions resolved the links of a path with a subpath, so it need not begin with the former Source.
 	if _, subpath, ok := strings.Cut(m.HostPath+"/", "/"+m.Name+"/_data/"); ok {
 		m.HostPath = filepath.Join(dir, subpath)
 	}

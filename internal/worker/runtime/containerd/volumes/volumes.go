@@ -13,11 +13,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/api/types/volume"
+	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/keyed"
@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 var _ runtime.Volumes = (*Store)(nil)
@@ -286,7 +287,7 @@ func (s *Store) PruneVolumes(ctx context.Context, opts runtime.PruneOptions) ([]
 	var freed uint64
 	var errs []error
 	for _, name := range names {
-		size, err := walkSize(ctx, s.dir(name), fs.FileInfo.Size)
+		size, err := walkSize(ctx, s.dir(name), length)
 		if err != nil {
 			size = 0 // it is removed all the same
 		}
@@ -312,7 +313,7 @@ func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error
 	if v.external() { // its server may not answer
 		return -1, users, nil
 	}
-	size, err := walkSize(ctx, s.dir(name), fs.FileInfo.Size)
+	size, err := walkSize(ctx, s.dir(name), length)
 	if err != nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "size of volume is not known", slog.String("volume", name), slog.Any("error", err))
 		size = -1
@@ -322,34 +323,24 @@ func (s *Store) VolumeUsage(ctx context.Context, name string) (int64, int, error
 
 // walkSize sums the sizes of the regular files under dir, except in the skipped directories. Files with several links
 // count once.
-func walkSize(ctx context.Context, dir string, size func(fs.FileInfo) int64, skipped ...string) (int64, error) {
+func walkSize(ctx context.Context, dir string, size func(*unix.Stat_t) int64, skipped ...string) (int64, error) {
 	var n int64
 	seen := map[uint64]bool{}
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && slices.Contains(skipped, path) {
+	err := safepath.Walk(ctx, dir, func(e *safepath.Entry) error {
+		if e.Is(unix.S_IFDIR) && slices.Contains(skipped, filepath.Join(dir, e.Path)) {
 			return fs.SkipDir
 		}
-		var info fs.FileInfo
-		if err == nil {
-			info, err = d.Info()
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // what vanishes meanwhile takes no space
-		}
-		if err != nil {
-			return err
-		}
-		if !info.Mode().IsRegular() {
-			return nil
-		}
-		if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Nlink > 1 {
-			if seen[st.Ino] {
-				return nil
+		if e.Is(unix.S_IFREG) && !seen[e.Stat.Ino] {
+			if n += size(&e.Stat); e.Stat.Nlink > 1 {
+				seen[e.Stat.Ino] = true
 			}
-			seen[st.Ino] = true
 		}
-		n += size(info)
-		return ctx.Err()
+		return nil
 	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return n, nil
+	}
 	return n, err
 }
+
+func length(st *unix.Stat_t) int64 { return st.Size }

@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"errors"
-	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -378,10 +377,10 @@ func TestUnfinishedContainer(t *testing.T) {
 
 // An unreadable file makes the size unknown instead of too small.
 func TestDiskUsageReportsUnreadableFiles(t *testing.T) {
-	if n, err := walkSize(t.Context(), t.TempDir()+"/absent", fs.FileInfo.Size); n != 0 || err != nil {
+	if n, err := walkSize(t.Context(), t.TempDir()+"/absent", length); n != 0 || err != nil {
 		t.Errorf("what is not there: %d, %v", n, err)
 	}
-	if _, err := walkSize(t.Context(), strings.Repeat("x", 300), fs.FileInfo.Size); err == nil {
+	if _, err := walkSize(t.Context(), strings.Repeat("x", 300), length); err == nil {
 		t.Error("a path that cannot be read has a size")
 	}
 }

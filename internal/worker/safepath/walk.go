@@ -1,0 +1,111 @@
+package safepath
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// MaxDepth bounds the file descriptors of a walk.
+const MaxDepth = 2048
+
+// Entry is a file of a tree, opened with O_PATH. It is valid during its visit.
+type Entry struct {
+	FD int
+	// Path is relative to the root of the tree, which is ".".
+	Path string
+	Stat unix.Stat_t
+}
+
+// Walk visits a tree in sorted order, directories first, and follows no symbolic link. It skips entries that vanish, and
+// the content of a directory for which visit returns [fs.SkipDir].
+func Walk(ctx context.Context, root string, visit func(*Entry) error) error {
+	fd, err := unix.Open(root, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return &fs.PathError{Op: "open", Path: root, Err: err}
+	}
+	defer func() { _ = unix.Close(fd) }() // a path only
+	return WalkFD(ctx, fd, visit)
+}
+
+// WalkFD is like [Walk] for a root that is open.
+func WalkFD(ctx context.Context, fd int, visit func(*Entry) error) error {
+	return walk(ctx, &Entry{FD: fd, Path: "."}, 0, visit)
+}
+
+func walk(ctx context.Context, e *Entry, depth int, visit func(*Entry) error) error {
+	if depth > MaxDepth {
+		return fmt.Errorf("directories are nested more than %d deep", MaxDepth)
+	}
+	if err := errors.Join(ctx.Err(), unix.Fstat(e.FD, &e.Stat)); err != nil {
+		return err
+	}
+	switch err := visit(e); {
+	case errors.Is(err, fs.SkipDir):
+		return nil
+	case err != nil || !e.Is(unix.S_IFDIR):
+		return err
+	}
+	names, err := e.names()
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("list %q: %w", e.Path, err)
+	}
+	for _, name := range names {
+		child := &Entry{Path: path.Join(e.Path, name)}
+		child.FD, err = unix.Openat(e.FD, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		if errors.Is(err, unix.ENOENT) {
+			continue
+		} else if err != nil {
+			return fmt.Errorf("open %q: %w", child.Path, err)
+		}
+		if err := errors.Join(walk(ctx, child, depth+1, visit), unix.Close(child.FD)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Is reports whether the entry has a type, such as [unix.S_IFDIR].
+func (e *Entry) Is(kind uint32) bool { return e.Stat.Mode&unix.S_IFMT == kind }
+
+// Open opens a regular file or a directory for reading.
+func (e *Entry) Open() (*os.File, error) {
+	fd, err := unix.Open(Proc(e.FD), unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0) // os.OpenFile would try to poll it
+	if errors.Is(err, unix.EPERM) {                                                  // O_NOATIME is for the owner
+		fd, err = unix.Open(Proc(e.FD), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), e.Path), nil
+}
+
+// Readlink returns the target of a symbolic link.
+func (e *Entry) Readlink() (string, error) {
+	target := make([]byte, unix.PathMax)
+	n, err := unix.Readlinkat(e.FD, "", target)
+	if err != nil {
+		return "", fmt.Errorf("read link %q: %w", e.Path, err)
+	}
+	return string(target[:n]), nil
+}
+
+func (e *Entry) names() ([]string, error) {
+	dir, err := e.Open()
+	if err != nil {
+		return nil, err
+	}
+	names, err := dir.Readdirnames(-1)
+	slices.Sort(names)
+	return names, errors.Join(err, dir.Close())
+}
+
+// Proc names the file that a descriptor refers to, even if that is a symbolic link.
+func Proc(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
