@@ -122,3 +122,46 @@ func (w wiki) statusOfViewer(t *testing.T, stack string) string {
 	return harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", w.Name, "w1", "--", "env", "-u", "DOCKER_HOST",
 		"NO_PROXY=*", "DOCKER_CONFIG="+dir, "DOCKER_CONTEXT=viewer", harness.SkepBinary(t), "status")
 }
+
+// TestFailingRouteIsMonitored releases a version that responds with 500, with the default monitor period.
+func TestFailingRouteIsMonitored(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 3, 1)
+	s.LoadImages(t)
+	w := wiki{Project: s.NewProject(t, "shop", ""), lan: s.NewExternalHost(t), roots: s.EnableHTTPS(t, "m1")}
+	write := func(broken, labels string) {
+		w.Write(t, "compose.yaml", strings.NewReplacer("IMAGE", testimage.V1, "$BROKEN", broken, "$LABELS", labels,
+			"$ACTION, monitor: 8s}", "rollback, order: start-first}\n      replicas: 3").Replace(failingStack))
+	}
+	w.Must(t, "", "https grant shop.test --stack shop")
+	write("", "")
+	w.Must(t, "", harness.DeployAndWait)
+	w.want(t, "w1", "https://shop.test/", "200")
+	defer w.visit(t, "https://shop.test/")()
+
+	t.Log("blue/green, whose new tasks get requests only after the promotion")
+	write("1", ", skep.canary: all")
+	w.Must(t, "", harness.DeployAndWait)
+	if out, err := w.Skep(t, "", "promote", "shop_web"); err == nil || !strings.Contains(out, "fails on the new tasks") {
+		t.Fatalf("skep promote: %v\n%s", err, out)
+	}
+	write("", "")
+	w.Must(t, "", harness.DeployAndWait)
+
+	t.Log("the leader dies as the first new task starts")
+	leader, err := s.Leader(t, "m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := map[bool]string{true: "m2", false: "m1"}[leader == "m1"]
+	s.Docker(t, other, "service", "update", "--detach", "--env-add", "BROKEN=2", "shop_web")
+	time.Sleep(300 * time.Millisecond)
+	s.Dev(t, "kill", leader)
+	harness.Eventually(t, 2*time.Minute, "the update has a verdict", func() error {
+		out, err := s.TryDocker(t, 10*time.Second, other, "service", "inspect", "--format", "{{.UpdateStatus.Message}}", "shop_web")
+		if err == nil && strings.TrimSpace(out) == "update completed" {
+			t.Fatal("the update has succeeded")
+		}
+		return harness.Contains(out, "fails on the new tasks")
+	})
+}

@@ -24,7 +24,7 @@ func (w *work) failed(i *item) bool {
 		if back := w.nodeSince(i.GetNodeId()); !alwaysReplaced(i) && !end.Before(back) {
 			since = later(since, back)
 		}
-		return end.Sub(since) <= w.monitor()
+		return end.Sub(later(since, w.activeSince(i))) <= w.monitor()
 	}
 	// The leader never saw the task running. If it has already been replaced, it was evaluated at that time.
 	handled := i.old != nil && i.old.GetDesiredState() > api.TaskState_RUNNING
@@ -86,15 +86,16 @@ func (w *work) outlasted(i *item) bool {
 
 // monitorEnd returns when the monitor period of a running task ends, or zero while its node does not report. The period
 // starts again after an outage of the node or an election: meanwhile, exits went unreported, and health checks may not
-// have run.
+// have run. For a standby task, it starts with its first requests.
 func (w *work) monitorEnd(i *item) time.Time {
 	if w.Nodes[i.GetNodeId()].GetStatus().GetState() != api.NodeStatus_READY {
 		return time.Time{}
 	}
-	if back := w.nodeSince(i.GetNodeId()); back.After(w.changed(i)) {
+	start := later(w.changed(i), w.activeSince(i))
+	if back := w.nodeSince(i.GetNodeId()); back.After(start) {
 		return back.Add(max(w.monitor(), settleTime))
 	}
-	return w.changed(i).Add(w.monitor())
+	return start.Add(w.monitor())
 }
 
 func notReadyText(i *item) string {

@@ -65,6 +65,14 @@ func (w *work) activate(s *slot, active *item, atomic bool) {
 	}
 }
 
+// activeSince returns when a task last took over as a standby, by the current leader's clock, or zero.
+func (w *work) activeSince(i *item) time.Time {
+	if model.Standby(i.old) {
+		return w.now
+	}
+	return w.Seen[i.GetId()].Standby
+}
+
 // standbySince returns when a task became the standby, by the current leader's clock.
 func (w *work) standbySince(i *item) time.Time {
 	if !model.Standby(i.old) {

@@ -17,7 +17,7 @@ type Seen struct {
 	Ran     time.Time // when it started running; also set if that predates this leader
 	Changed time.Time // when its observed state last changed
 	Stopped time.Time // when its desired state changed to stop it
-	Standby time.Time // when it got model.StandbyLabel
+	Standby time.Time // when it got or lost model.StandbyLabel
 }
 
 // Next returns s updated for a change to the task's record, observed at now by a leader that took over at began.
@@ -25,7 +25,7 @@ func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 	if old.GetDesiredState() <= api.TaskState_COMPLETE && updated.GetDesiredState() > api.TaskState_COMPLETE {
 		s.Stopped = now
 	}
-	if !model.Standby(old) && model.Standby(updated) {
+	if old != nil && model.Standby(old) != model.Standby(updated) {
 		s.Standby = now
 	}
 	before, after := old.GetStatus().GetState(), updated.GetStatus().GetState()
