@@ -1,9 +1,11 @@
 package responses
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"math/bits"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
@@ -42,10 +44,24 @@ type baseline struct {
 }
 
 func newBaseline(list []*skepv1.RouteResponses) baseline {
+	// Only the version that has served a path last counts for it: an earlier one may have been rolled back because it failed.
+	type served struct {
+		version uint64
+		age     float64
+	}
+	last := map[uint64]served{}
+	for _, r := range list {
+		for _, u := range r.GetUrls() {
+			if s, known := last[u.GetPath()]; !known || u.GetOutcomes().GetAge() < s.age {
+				last[u.GetPath()] = served{r.GetSpecVersion(), u.GetOutcomes().GetAge()}
+			}
+		}
+	}
 	latest, worked := map[uint64]*skepv1.URLResponses{}, map[uint64]bool{}
 	for _, r := range list {
 		for _, u := range r.GetUrls() {
-			if known := latest[u.GetUrl()]; known == nil || u.GetOutcomes().GetAge() < known.GetOutcomes().GetAge() {
+			known := latest[u.GetUrl()]
+			if last[u.GetPath()].version == r.GetSpecVersion() && (known == nil || u.GetOutcomes().GetAge() < known.GetOutcomes().GetAge()) {
 				latest[u.GetUrl()] = u
 			}
 			worked[u.GetUrl()] = worked[u.GetUrl()] || u.GetWorked()
@@ -70,12 +86,31 @@ func newBaseline(list []*skepv1.RouteResponses) baseline {
 	return b
 }
 
-// sinceRecovery counts the responses of a URL. If the last three have succeeded, it omits the failures before them.
+// sinceRecovery counts the responses of a URL. If the last few have succeeded, it omits the failures before them.
 func sinceRecovery(o *skepv1.Outcomes) tally {
-	if successes := min(o.GetCount(), uint32(bits.TrailingZeros32(o.GetFailures()))); successes >= 3 {
+	if successes := min(o.GetCount(), uint32(bits.TrailingZeros32(o.GetFailures()))); successes >= recovery {
 		return tally{all: successes}
 	}
 	return tallyOf(o)
+}
+
+// recovered returns the paths whose last few URLs have succeeded.
+func recovered(route []*skepv1.RouteResponses) map[uint64]bool {
+	var all []*skepv1.URLResponses
+	for _, r := range route {
+		all = append(all, r.GetUrls()...)
+	}
+	slices.SortFunc(all, func(a, b *skepv1.URLResponses) int {
+		return cmp.Compare(a.GetOutcomes().GetAge(), b.GetOutcomes().GetAge())
+	})
+	newest, paths := map[uint64]tally{}, map[uint64]bool{}
+	for _, u := range all {
+		if t := newest[u.GetPath()]; t.all < recovery {
+			t = t.plus(tally{1, u.GetOutcomes().GetFailures() & 1})
+			newest[u.GetPath()], paths[u.GetPath()] = t, t == tally{all: recovery}
+		}
+	}
+	return paths
 }
 
 // comparison is how a path that worked does on the new tasks.
@@ -101,10 +136,12 @@ func (b baseline) compare(route []*skepv1.RouteResponses, maxAge float64) map[ui
 	add := func(c comparison, t tally, evidence uint32) comparison {
 		return comparison{c.urls.plus(t.vote()), c.responses.plus(t), c.evidence + evidence}
 	}
+	well := recovered(route)
 	for k, t := range urls {
 		switch worked, known := b.urls[k.url]; {
 		case worked:
 			same[k.path] = add(same[k.path], t, t.failed)
+		case well[k.path] && t.fails():
 		case !known && 2*b.paths[k.path].failed < b.paths[k.path].all:
 			other[k.path] = add(other[k.path], t, t.vote().failed)
 		}

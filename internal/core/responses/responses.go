@@ -18,6 +18,8 @@ const (
 	Every = time.Second
 	// enough is the number of responses from which a route is judged.
 	enough = 10
+	// recovery is the number of successes in a row after which earlier failures no longer count.
+	recovery = 3
 	// recent is for how many seconds responses count without a further one, and together by how many seconds those of one
 	// router may be older than another's.
 	recent, together = 300, 60

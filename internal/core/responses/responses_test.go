@@ -49,6 +49,7 @@ func TestRegression(t *testing.T) {
 		{"a URL that never worked hides nothing", "/=.@9 /broken=" + flood, "/=xxxxxxxxxx /broken=" + flood, true},
 		{"an outage that has ended hides nothing", "/=.xx...@1 /a=.x@60", "/=xxxxxxxxxx", true},
 		{"the new tasks have recovered", "/=...", "/=xxxxxxxxxxxx...", false},
+		{"they have recovered, and each request has another query", "/?a=.", strings.ReplaceAll(queries, "x", "x@5") + " /?x=. /?y=. /?z=.", false},
 		{"too few", "/=...", "/=xxxxxxxxx", false},
 		{"half fail", "/=...", "/=" + strings.Repeat(".x", 16), false},
 		{"the failures are old", "/=...@200", "/=xxxxxxxxxx@100", false},
@@ -65,6 +66,11 @@ func TestRegression(t *testing.T) {
 		if got := Regression(urls(c.before), urls(c.after), false); (got != nil) != c.fails {
 			t.Errorf("%s: %v", c.name, got)
 		}
+	}
+	broken := urls(strings.ReplaceAll(strings.ReplaceAll(queries, "?", "?old"), "x", "x@30"))
+	broken[0].SpecVersion = 1
+	if Regression(append(broken, urls("/?a=. /?b=.")...), urls(queries), false) == nil {
+		t.Error("a broken version before the old one hides the failures")
 	}
 }
 
