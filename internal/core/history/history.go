@@ -161,8 +161,14 @@ type Author struct {
 	Restores bool
 }
 
+// rollsBack reports whether the change is a rollback that a user has asked for.
+func (a Author) rollsBack() bool { return a.Restores && a.Who != AutomaticRollback }
+
 // Record adds revisions for a transaction's changes to services.
 func Record(tx *store.Tx, author Author) error {
+	if author.rollsBack() {
+		author.Message = cmp.Or(author.Message, "rollback")
+	}
 	for _, e := range slices.Clone(tx.Events()) {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)

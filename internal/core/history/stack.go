@@ -25,6 +25,8 @@ const (
 	keptRemoved = 10
 	// keptPartial is the number of partial revisions that a stack remembers.
 	keptPartial = 100
+	// rollbackDigest takes the place of a deployment's digest for the revision of a user's rollback.
+	rollbackDigest = "rollback"
 )
 
 // StackRevision is one version of a stack: the specs of its services.
@@ -135,6 +137,8 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 		record.DeploymentDigest, record.DeploymentRevision = author.Deployment, record.GetNewest()
 		partial := slices.Compact(append(record.GetPartial(), record.GetNewest()))
 		record.Partial = partial[max(0, len(partial)-keptPartial):]
+	} else if author.rollsBack() {
+		record.DeploymentDigest, record.DeploymentRevision = rollbackDigest, record.GetNewest()
 	}
 	if r := record.GetRollback(); author.Who != AutomaticRollback && (r.GetServiceId() == service.GetId() || r.GetError() != "") {
 		record.Rollback = nil // a user has taken over
@@ -155,12 +159,18 @@ func CompleteDeployment(tx *store.Tx, stack, digest string) error {
 }
 
 // continues reports whether a change belongs to a stack's newest revision. That of a deployment takes the changes of all
-// deployments with its digest, such as a retry. Any other takes one user's consecutive changes.
+// deployments with its digest, such as a retry. Any other takes one user's consecutive changes, which are all rollbacks
+// or none.
 func continues(record *skepv1.StackHistory, author Author, now time.Time) bool {
+	digest := ""
 	if record.GetDeploymentRevision() == record.GetNewest() {
-		return record.GetDeploymentDigest() == author.Deployment
+		digest = record.GetDeploymentDigest()
 	}
-	return author.Deployment == "" && userOf(record.GetWho()) == userOf(author.Who) && now.Sub(record.GetAt().AsTime()) <= together
+	if author.Deployment != "" || digest != "" && digest != rollbackDigest {
+		return digest == author.Deployment
+	}
+	return author.rollsBack() == (digest == rollbackDigest) && userOf(record.GetWho()) == userOf(author.Who) &&
+		now.Sub(record.GetAt().AsTime()) <= together
 }
 
 // userOf returns an author without the parts that differ between one user's commands: the process and its program on

@@ -3,6 +3,7 @@ package history_test
 import (
 	"crypto/rand"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,9 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 		"another task":    {"task ci.1.abc", "task ci.2.def", 2},
 		"another uid":     {"uid=0 gid=0 pid=7 (skep)", "uid=1000 gid=0 pid=7 (skep)", 3},
 		"another service": {"task ci.1.abc", "task sync.1.def", 3},
+		"a rollback":      {"uid=0 gid=0 pid=7 (skep)", "uid=0 gid=0 pid=8 (rollback)", 3},
+		"after rollbacks": {"uid=0 gid=0 pid=7 (rollback)", "uid=0 gid=0 pid=8 (docker)", 3},
+		"two rollbacks":   {"uid=0 gid=0 pid=7 (rollback)", "uid=0 gid=0 pid=8 (rollback)", 2},
 		"another user":    {"user ann.lee", "user ann.kim", 3},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -39,7 +43,8 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 				if old := s.Service(id); old != nil {
 					next.Meta, write = old.GetMeta(), tx.Update
 				}
-				if err := errors.Join(write(next), history.Record(tx, history.Author{Who: author})); err != nil {
+				who := history.Author{Who: author, Restores: strings.HasSuffix(author, "(rollback)")}
+				if err := errors.Join(write(next), history.Record(tx, who)); err != nil {
 					t.Fatal(err)
 				}
 				s = tx.Commit(s.Index() + 1)
