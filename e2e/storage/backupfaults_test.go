@@ -248,15 +248,16 @@ func (s *backupSwarm) damageRepository(t *testing.T) {
 }
 
 func (s *backupSwarm) loseNode(t *testing.T) {
-	s.createStaying(t, "lost", "w1")
-	s.Docker(t, s.m, "service", "update", "--constraint-rm", "node.hostname==w1", "--update-monitor", "100ms", "lost")
+	s.createStaying(t, "lost", "m1")
+	s.Docker(t, s.m, "service", "update", "--constraint-rm", "node.hostname==m1", "--update-monitor", "100ms", "lost")
+	s.must(t, "volume move lost --to w1", "done")
 	s.ExecInTask(t, s.m, "lost", "sh", "-c", "echo saved >/data/file")
 	s.must(t, "volume backup lost", "succeeded")
 	s.Dev(t, "cut", "w1")
 	s.WantProblem(t, s.m, 2*time.Minute, "w1", "down")
 	s.refused(t, "volume restore lost", "may still run there")
 	s.Docker(t, s.m, "node", "rm", "--force", "w1")
-	s.WantProblem(t, s.m, time.Minute, "lost", "skep volume restore")
+	s.WantProblem(t, s.m, time.Minute, "lost for good, restore a backup with `skep volume restore lost.1`, which is from", "skep volume revert")
 	time.Sleep(10 * time.Second) // longer than the restart delay
 	if volumes := s.Docker(t, "m1", "volume", "ls", "-q"); strings.Contains(volumes, "lost_data") {
 		t.Fatal("the service has started on an empty volume")

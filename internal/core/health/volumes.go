@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -158,23 +160,37 @@ func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string
 	backedUp := func(slot volumes.Slot) bool {
 		return backups.Labeled(volumes.Service(s, slot)) || backups.Status(s, slot).GetGood() != nil
 	}
-	revert, owner := revertAdvice(s, record), record
+	owner := record
 	if !backedUp(owner) {
 		owner, _ = volumes.Resolve(s, volume) // nil after an error
 	}
-	step := "start without the data with `skep volume release " + volumes.SlotName(record) + "`"
+	steps, madeAt := []string{"start without the data with `skep volume release " + volumes.SlotName(record) + "`"}, time.Time{}
 	if owner != nil && backedUp(owner) {
-		step = backups.RestoreAdvice(s, owner)
+		steps[0] = backups.RestoreAdvice(s, owner)
+		if good := backups.Status(s, owner).GetGood(); good != nil {
+			madeAt = good.GetStartedAt().AsTime()
+		}
 	}
-	return "If it is lost for good, " + revert + step
+	if revert, usedAt := revertAdvice(s, record); revert != "" {
+		if !madeAt.IsZero() {
+			steps[0] += ", which is from " + madeAt.Format(time.RFC3339)
+		}
+		if steps = append(steps, revert); usedAt.After(madeAt) {
+			slices.Reverse(steps)
+		}
+	}
+	return "If it is lost for good, " + strings.Join(steps, ", or ")
 }
 
-// revertAdvice offers the old copy of a slot's last transfer, and ends with ", or ". It is "" if there is none.
-func revertAdvice(s *store.Snapshot, record *skepv1.SlotVolumes) string {
-	if transfers.Revertible(s, record) == nil {
-		return ""
+// revertAdvice offers the old copy of a slot's last transfer, and says when that was replaced. It is "" if there is none.
+func revertAdvice(s *store.Snapshot, record *skepv1.SlotVolumes) (string, time.Time) {
+	t := transfers.Revertible(s, record)
+	if t == nil {
+		return "", time.Time{}
 	}
-	return "return to the copy before a move with `skep volume revert " + volumes.SlotName(record) + "`, or "
+	at := t.GetEndedAt().AsTime()
+	return fmt.Sprintf("return to the copy that node %s used until %s with `skep volume revert %s`",
+		t.GetFrom(), at.Format(time.RFC3339), volumes.SlotName(record)), at
 }
 
 func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
@@ -199,10 +215,14 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 				"or accept that with `skep volume dismiss %[2]s`",
 				volumes.Names(c), slot, c.GetHostname())
 		case s.Node(c.GetNodeId()) == nil:
+			revert, _ := revertAdvice(s, record)
+			if revert != "" {
+				revert += ", or "
+			}
 			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: "+
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revertAdvice(s, record))
+				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revert)
 		default:
 			add("volume-left-behind", c,
 				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+

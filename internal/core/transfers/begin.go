@@ -83,8 +83,12 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 			return err
 		}
 		if t.GetFromLost() && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
+			demote := ""
+			if s.Node(t.GetFromNodeId()).GetRole() == api.NodeRole_MANAGER {
+				demote = "`docker node demote " + t.GetFrom() + "` and "
+			}
 			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
-				"or make sure that it is off and run `docker node rm --force %[1]s`", t.GetFrom(), volumes.SlotName(slot))
+				"or make sure that it is off and run %s`docker node rm --force %[1]s`", t.GetFrom(), volumes.SlotName(slot), demote)
 		}
 	}
 	if why := Check(s, t); why != "" {

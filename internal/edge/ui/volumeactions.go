@@ -132,7 +132,7 @@ func planRevert(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	p.Warning = "The service continues without the data that was written after the " + transfers.Title(t) + "."
 	p.Lines = []planfmt.Line{{
 		Text: slot + " restarts on the old copy on node " + t.GetFrom(),
-		More: []string{"another revert undoes this one"},
+		More: []string{"another revert undoes this one, unless the node with the copy in use is lost"},
 	}}
 	p.Command, p.Seen = "skep volume revert "+quoted(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {

@@ -175,7 +175,9 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 	case skepv1.VolumeTransfer_RESTORE:
 		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), size)
 	case skepv1.VolumeTransfer_REVERT:
-		from = "to its old copy there, without what was written since; another revert undoes this one"
+		if from = "to its old copy there, without what was written since"; transfers.HasSource(t) {
+			from += "; another revert undoes this one"
+		}
 	}
 	a.Infof("%s, %s", transfers.Title(t), from)
 	var slots []string

@@ -60,6 +60,7 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 		}
 	}
 	if len(t.GetSlots()) > 0 {
+		warnOfNewerCopy(ctx, a, t)
 		return
 	}
 	records, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumes, ""))
@@ -68,6 +69,21 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 			a.Infof("warning: %s keeps its copy on node %s: switch to the restored one with `skep volume assign %[1]s %[3]s`",
 				volumes.SlotName(record), c.GetHostname(), t.GetTo())
 		}
+	}
+}
+
+// warnOfNewerCopy points to an old copy that has more of the data of a lost node than the backup.
+func warnOfNewerCopy(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer) {
+	list, _ := cmdutil.Call(ctx, a, (*skepclient.Client).ListTransfers)
+	for _, old := range slices.Backward(list.GetTransfers()) {
+		if !old.GetRetained() || !transfers.Involves(old, t.GetSlots()[0]) {
+			continue
+		}
+		if at := old.GetEndedAt().AsTime(); t.GetFromLost() && at.After(t.GetBackup().GetTime().AsTime()) {
+			a.Infof("warning: node %s has a copy that was in use until %s, after this backup: `skep volume revert %s` returns to it",
+				old.GetFrom(), at.Local().Format(backupTime), volumes.SlotName(t.GetSlots()[0]))
+		}
+		return
 	}
 }
 
