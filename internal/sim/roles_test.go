@@ -217,3 +217,22 @@ func TestJoinAsUnreachableManager(t *testing.T) {
 		m.must("POST", "/swarm/join", join, nil)
 	})
 }
+
+// A manager that was removed while it was off learns that from the others, although it has no leader.
+func TestRemovedManagerReturns(t *testing.T) {
+	inWorld(t, 94, 3, func(w *world) {
+		w.initSwarm(3)
+		gone := w.machines[2]
+		gone.powerOff()
+		w.setRole(gone, swarm.NodeRoleWorker)
+		w.await("it is removed", time.Minute, func() error { return w.any("DELETE", "/nodes/"+gone.id+"?force=1", nil, nil) })
+		gone.start()
+		w.await("it says so", time.Minute, func() error {
+			var info struct{ Swarm swarm.Info }
+			if err := gone.call("GET", "/info", nil, &info); err != nil || !strings.Contains(info.Swarm.Error, "was removed from the swarm") {
+				return errors.Join(err, fmt.Errorf("its error is %q", info.Swarm.Error))
+			}
+			return nil
+		})
+	})
+}

@@ -36,6 +36,8 @@ type Replica struct {
 	members atomic.Pointer[roster]
 	// lastLeader is the last leader that this member received a message from.
 	lastLeader atomic.Uint64
+	// revoked is set while the last member that has answered refuses this node as removed.
+	revoked atomic.Bool
 	// membersChanged is closed and replaced after each change of members.
 	membersChanged atomic.Pointer[chan struct{}]
 }
@@ -175,6 +177,10 @@ func (r *Replica) runTerm(ctx context.Context, s *term, lead func(context.Contex
 
 // Lost returns the time at which the leader was lost, or the zero time while a leader is known.
 func (r *Replica) Lost() time.Time { return r.status.Load().lost }
+
+// Revoked reports whether this member has no leader, and another one says that its node was removed from the swarm. It
+// keeps its log: that other member may have been restored from a backup, and this one may have the newer state.
+func (r *Replica) Revoked() bool { return r.revoked.Load() && r.status.Load().leader == 0 }
 
 // Members returns the members in the order of their raft ids, with their status as this
 // member sees it.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 const (
@@ -299,6 +300,9 @@ func (p *peer) deliver(ctx context.Context, conn *grpc.ClientConn, msg *raftpb.M
 	began := time.Now()
 	err := sendMessage(call, api.NewRaftClient(conn), msg)
 	p.isActive.Store(err == nil)
+	if err == nil || wire.SaysRemoved(err) {
+		p.t.r.revoked.Store(err != nil)
+	}
 	if err == nil {
 		if msg.GetType() == raftpb.MsgHeartbeat {
 			p.trips.add(time.Since(began))

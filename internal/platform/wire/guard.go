@@ -111,7 +111,7 @@ func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, 
 			return Identity{}, denied("unauthorized forwarder")
 		}
 		if g.Removed(direct.NodeID) {
-			return Identity{}, denied("node %s was removed from swarm", direct.NodeID)
+			return Identity{}, denied("node %s "+removedText, direct.NodeID)
 		}
 	} else {
 		caller = direct
@@ -134,10 +134,16 @@ func (g *Guard) authorize(ctx context.Context, m method, known bool) (Identity, 
 	case !slices.ContainsFunc(m.rule.GetRoles(), caller.Is):
 		return Identity{}, denied("unauthorized peer role: %s", strings.Join(caller.OUs, ", "))
 	case g.Removed(caller.NodeID):
-		return Identity{}, denied("node %s was removed from swarm", caller.NodeID)
+		return Identity{}, denied("node %s "+removedText, caller.NodeID)
 	}
 	return caller, nil
 }
+
+// removedText ends the refusal of a removed node, as in Docker.
+const removedText = "was removed from swarm"
+
+// SaysRemoved reports whether a manager has refused a call because this node was removed from the swarm.
+func SaysRemoved(err error) bool { return err != nil && strings.Contains(err.Error(), removedText) }
 
 // targets returns a function that picks a call's current destination: a connection to the leader, or nil to serve
 // the call locally.

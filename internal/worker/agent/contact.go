@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // contact tracks whether the agent has a session, and why not.
@@ -16,18 +17,21 @@ type contact struct {
 	mu   sync.Mutex
 	lost time.Time // since when there is no session; zero during one
 	err  error     // of the last attempt
+	// removed is set once a manager has said so. Others may only be unreachable.
+	removed bool
 }
 
 func (c *contact) established() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost, c.err = time.Time{}, nil
+	c.lost, c.err, c.removed = time.Time{}, nil, false
 }
 
 // failed records the end of a session or of an attempt; err is nil before the first attempt.
 func (c *contact) failed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.removed = c.removed || wire.SaysRemoved(err)
 	if c.err = err; c.lost.IsZero() {
 		c.lost = time.Now()
 	}
@@ -45,8 +49,8 @@ func (a *Agent) SessionError() error {
 	}
 	const rejoin = "run `docker swarm leave`, then join again"
 	switch {
-	case strings.Contains(why, "was removed from swarm"):
-		return model.Errorf(model.Denied, "this node was removed from the swarm: %s", rejoin)
+	case c.removed:
+		return model.Errorf(model.Denied, "this node was removed from the swarm: %s. Its containers run until then", rejoin)
 	case c.lost.IsZero() || time.Since(c.lost) < health.Grace:
 		return nil
 	case strings.Contains(why, "node not found"):

@@ -134,6 +134,9 @@ func readStatus(ctx context.Context, a *cmdutil.App) (status, error) {
 	if err != nil {
 		text := err.Error()
 		if strings.Contains(text, "does not have a leader") {
+			if strings.Contains(info.Info.Swarm.Error, "was removed from the swarm") {
+				return s, nil
+			}
 			text += findAdvice
 		}
 		s.Problems = append(s.Problems, text)
