@@ -34,8 +34,10 @@ func secretRotateCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rotate SECRET < FILE",
 		Short: "Give a secret a new value and update the services that use it",
 		Long: `Read a new value for a secret from standard input, and update the services that use the secret. Each
-service is updated by its own update settings, and the command waits until all have the new value.
-Jobs get it with their next run. --plan shows which tasks would restart, and reads no value.
+service is updated by its own update settings, and the command waits until all have the new value,
+or until their canaries wait for skep promote. Jobs get it with their next run.
+
+--plan shows which tasks would restart, and reads no value.
 
 --skip leaves the tasks of a service running, such as a database that reads its password only once. Its
 later tasks get the new value. The service label skep.secret.no-restart=SECRET does that for every
