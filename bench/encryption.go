@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 )
 
@@ -42,7 +42,7 @@ func (b *bench) encryption(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	closed, err := l.publishedElsewhere(ctx, 5, &skepv1.OverlayNetwork{Encrypted: true, Encryption: model.WireGuard, EncryptionPort: 51821})
+	closed, err := l.publishedElsewhere(ctx, 5, &skepv1.OverlayNetwork{Encrypted: true, Encryption: netspec.WireGuard, EncryptionPort: 51821})
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (l *netLab) clearAndSealed(ctx context.Context) (*netPath, netns.NsHandle, 
 		Networks: []*skepv1.OverlayNetwork{
 			{Id: "clear", Name: "clear", Subnets: []*skepv1.OverlaySubnet{{Subnet: "10.0.1.0/24", Gateway: "10.0.1.1", Vni: 4097}}},
 			{
-				Id: "sealed", Name: "sealed", Encrypted: true, Encryption: model.WireGuard, EncryptionPort: 51820,
+				Id: "sealed", Name: "sealed", Encrypted: true, Encryption: netspec.WireGuard, EncryptionPort: 51820,
 				Subnets: []*skepv1.OverlaySubnet{{Subnet: "10.0.2.0/24", Gateway: "10.0.2.1", Vni: 4098}},
 			},
 		},
@@ -253,7 +253,7 @@ func (n *netNode) peer(network string) *skepv1.NetworkPeer {
 // publicKey reads a node's key from its labels.
 func publicKey(labels []string) []byte {
 	for _, l := range labels {
-		if text, ok := strings.CutPrefix(l, model.WireGuardKeyLabel+"="); ok {
+		if text, ok := strings.CutPrefix(l, netspec.WireGuardKeyLabel+"="); ok {
 			var key []byte
 			if _, err := fmt.Sscanf(text, "%x", &key); err == nil {
 				return key

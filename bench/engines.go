@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 // engine is a daemon under measurement, alone in a network namespace of its own.
@@ -204,7 +204,7 @@ func service(name string, replicas uint64) swarm.ServiceSpec {
 func (e *engine) run(ctx context.Context, name string, tasks int) error {
 	spec := service(name, uint64(tasks))
 	if e.name == skepUserNS {
-		spec.Labels = map[string]string{model.OptionLabel("userns"): model.UserNSAuto}
+		spec.Labels = map[string]string{containeropt.OptionLabel("userns"): containeropt.UserNSAuto}
 	}
 	return e.runSpec(ctx, spec)
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -219,7 +220,7 @@ func (m *scaleManager) admit(ctx context.Context) error {
 	if _, err := m.replica.Update(ctx, func(tx *store.Tx) error {
 		self := model.Clone(tx.Snapshot().Node(m.swarm.ManagerID))
 		self.Description = &api.NodeDescription{
-			Hostname: "manager", Engine: &api.EngineDescription{Labels: map[string]string{model.LevelLabel: fmt.Sprint(uint32(model.LevelNewest))}},
+			Hostname: "manager", Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(uint32(feature.LevelNewest))}},
 		}
 		return tx.Update(self)
 	}); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -27,7 +28,7 @@ import (
 // creates sandboxes for its tasks.
 func simulate(ctx context.Context, m *scaleProcess, creds *wire.Credentials, plane *netNode, last *string, joined func()) error {
 	labels := map[string]string{
-		model.OptionsLabel: model.OptionsNewest, model.ImagesLabel: "true", model.NoRootLabel: "true",
+		containeropt.OptionsLabel: containeropt.OptionsNewest, model.ImagesLabel: "true", model.NoRootLabel: "true",
 		netmap.DataAddrLabel: addrOf(creds.NodeID()).String(), // no two nodes of a swarm share one
 	}
 	if plane != nil {

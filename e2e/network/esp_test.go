@@ -17,7 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // TestESP is the counterpart of TestEncryption for kernels with ESP. The leader chooses ESP, requests pass in both
@@ -34,7 +34,7 @@ func TestESP(t *testing.T) {
 	s.Docker(t, m, "swarm", "update", "--dispatcher-heartbeat", "30s")
 	s.LoadImages(t)
 	s.Docker(t, m, "network", "create", "-d", "overlay", "--opt", "encrypted", "sealed")
-	if how, port := optionsOf(t, s, m, "sealed"); how != model.ESP || port != model.ESPPort {
+	if how, port := optionsOf(t, s, m, "sealed"); how != netspec.ESP || port != netspec.ESPPort {
 		t.Fatalf("all nodes support ESP, but the network is encrypted by %q on port %d", how, port)
 	}
 	s.Docker(t, m, "service", "create", "-d", "--name", "api", "--mode", "global", "--network", "sealed",
@@ -68,7 +68,7 @@ func kernelHasESP() error {
 		a := []byte{192, 0, 2, 1}
 		return netlink.XfrmStateAdd(&netlink.XfrmState{
 			Src: a, Dst: a, Proto: netlink.XFRM_PROTO_ESP, Mode: netlink.XFRM_MODE_TRANSPORT, Spi: 0x1000,
-			Aead: &netlink.XfrmStateAlgo{Name: "rfc4106(gcm(aes))", Key: make([]byte, model.ESPKeySize), ICVLen: 64},
+			Aead: &netlink.XfrmStateAlgo{Name: "rfc4106(gcm(aes))", Key: make([]byte, netspec.ESPKeySize), ICVLen: 64},
 		})
 	})
 }
@@ -187,7 +187,7 @@ func (tr *traffic) stop(t *testing.T) string {
 func testESPReach(t *testing.T, s *harness.Swarm, m string) {
 	for _, n := range s.Nodes {
 		labels := s.Docker(t, m, "node", "inspect", n.Name, "--format", `{{index .Description.Engine.Labels "skep.encryption"}}`)
-		if !strings.Contains(labels, model.ESP) || !strings.Contains(labels, model.WireGuard) {
+		if !strings.Contains(labels, netspec.ESP) || !strings.Contains(labels, netspec.WireGuard) {
 			t.Errorf("%s supports only %q, so the leader had no choice", n.Name, labels)
 		}
 	}
@@ -206,7 +206,7 @@ func espKinds(packet []byte, text string) (kinds []string) {
 		return kinds
 	}
 	switch p := packet[14:]; {
-	case p[9] == unix.IPPROTO_UDP && binary.BigEndian.Uint16(p[22:]) == model.ESPPort:
+	case p[9] == unix.IPPROTO_UDP && binary.BigEndian.Uint16(p[22:]) == netspec.ESPPort:
 		kinds = append(kinds, "bare")
 	case p[9] == unix.IPPROTO_ESP:
 		kinds = append(kinds, "sealed")
@@ -279,7 +279,7 @@ func testESPKeysChange(t *testing.T, s *harness.Swarm, m string) {
 // keyEpoch returns the epoch from which a node's keys are derived.
 func keyEpoch(t *testing.T, s *harness.Swarm, m, node string) string {
 	t.Helper()
-	return s.Docker(t, m, "node", "inspect", node, "--format", `{{index .Description.Engine.Labels "`+model.ESPEpochLabel+`"}}`)
+	return s.Docker(t, m, "node", "inspect", node, "--format", `{{index .Description.Engine.Labels "`+netspec.ESPEpochLabel+`"}}`)
 }
 
 // testESPLost deletes a node's associations. It requests new keys and recovers.

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	revisions "github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -56,7 +57,7 @@ func newPages(t *testing.T) *pages {
 	t.Helper()
 	p := &pages{Memory: replica.NewMemory(store.Empty()), now: time.Now()}
 	p.Clock = func() time.Time { return p.now }
-	if _, err := p.Update(t.Context(), func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") }); err != nil {
+	if _, err := p.Update(t.Context(), func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") }); err != nil {
 		t.Fatal(err)
 	}
 	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})

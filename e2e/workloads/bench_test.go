@@ -20,6 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
@@ -228,7 +229,7 @@ func simulatedWorker(t *testing.T, host *harness.ExternalHost, name string) *cli
 			DataRoot: data, ExecRoot: exec, Listeners: []net.Listener{listener},
 			Network: lanNetwork(host.NetNS), AdvertiseAddr: host.Addr.String(), Hostname: name, Version: "0.0.0+bench",
 			Engine: engine, CPUSeconds: cpu, Log: slog.New(slog.DiscardHandler),
-			Abilities: func() []string { return []string{model.PoliciesLabel + "=true", model.IsolatesLabel + "=true"} },
+			Abilities: func() []string { return []string{netspec.PoliciesLabel + "=true", netspec.IsolatesLabel + "=true"} },
 		})
 	}()
 	t.Cleanup(func() {

@@ -25,6 +25,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -82,7 +83,7 @@ func newGrownSwarm(t *testing.T) *grownSwarm {
 	s.leader = s.Node(t, "m1")
 	s.api, s.netns = dockerClient(t, s.leader.Socket), joinSimulatedWorkers(t, s.Swarm, 10).NetNS
 	s.EnableHTTPS(t, "m1")
-	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--subnet", "172.30.0.0/16", "--label", model.SharedLabel+"=true", "front")
+	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--subnet", "172.30.0.0/16", "--label", netspec.SharedLabel+"=true", "front")
 	s.addTeam(t, 0, "--stack", "shop")
 	harness.Run(t, "docker", "--config", s.dir, "context", "import", "member", filepath.Join(s.dir, "user0"))
 	if err := os.WriteFile(filepath.Join(s.dir, "token"), []byte("token"), 0o600); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/node/address"
@@ -97,7 +98,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err != nil {
 		return client.Restored{}, err
 	}
-	if level := cmp.Or(s.cfg.Level, model.LevelNewest); level >= model.LevelSafety {
+	if level := cmp.Or(s.cfg.Level, feature.LevelNewest); level >= feature.LevelSafety {
 		if err := backup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
 			return client.Restored{}, err
 		}

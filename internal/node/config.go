@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/dockerapi"
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/node/recovery"
@@ -92,9 +92,9 @@ type Config struct {
 	Hostname string
 	// Version, Commit and BuildTime describe the program. Version is a semantic version.
 	Version, Commit, BuildTime string
-	// Level is the highest feature level that this node supports as a manager; zero means model.LevelNewest. Any other
+	// Level is the highest feature level that this node supports as a manager; zero means feature.LevelNewest. Any other
 	// value makes it behave like another version of Skep.
-	Level model.Level
+	Level feature.Level
 	// Engine runs the containers. Required.
 	Engine runtime.Engine
 	// Plugins finds the node's plugins. PluginsChanged receives a value when one starts or stops, and ManagedPlugins

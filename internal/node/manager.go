@@ -45,6 +45,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/volumectl"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/recovery"
@@ -98,7 +99,7 @@ func (m *member) newManagerRole(ctx context.Context) (*managerRole, error) {
 	}
 	m.cfg.setManagerPort(address.Port(m.saved.ListenAddr))
 	if m.founding != nil {
-		m.founding.HostSubnets = m.cfg.ability(model.SubnetsLabel)
+		m.founding.HostSubnets = m.cfg.ability(netspec.SubnetsLabel)
 	}
 	role := &managerRole{
 		log: log, creds: m.creds, listen: listen, health: new(replica.Health), keys: m.keys, renew: m.renewer.Force,

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -177,7 +178,7 @@ func (m *member) runRoles(ctx context.Context) {
 		}
 		m.setFault(err)
 		again := time.After(t.Failed(err))
-		if _, old := errors.AsType[*model.TooOldError](err); old {
+		if _, old := errors.AsType[*feature.TooOldError](err); old {
 			again = nil // only an upgrade can fix it
 		}
 		m.waitRole(ctx, again)
@@ -455,7 +456,7 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	announcePorts(labels, ports.ManagerLabel, m.saved.ListenAddr, m.saved.AdvertiseAddr)
 	announcePorts(labels, ports.DaemonLabel, m.cfg.UIAddr, m.cfg.MetricsAddr)
 	m.peers.announce(labels)
-	labels[model.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, model.LevelNewest)), 10)
+	labels[feature.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, feature.LevelNewest)), 10)
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil
 }
 

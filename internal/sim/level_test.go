@@ -9,11 +9,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 )
 
 // hasLevel checks which level the swarm's records have.
-func (w *world) hasLevel(want model.Level) func() error {
+func (w *world) hasLevel(want feature.Level) func() error {
 	return func() error {
 		var overview struct{ Level struct{ Level, Newest int } }
 		if err := w.any("GET", "/skep/v1/overview", nil, &overview); err != nil {
@@ -27,7 +27,7 @@ func (w *world) hasLevel(want model.Level) func() error {
 }
 
 // replaceProgram restarts a daemon as another version.
-func (m *machine) replaceProgram(level model.Level) {
+func (m *machine) replaceProgram(level feature.Level) {
 	m.halt()
 	m.level = level
 	m.start()
@@ -36,7 +36,7 @@ func (m *machine) replaceProgram(level model.Level) {
 // A swarm is upgraded manager by manager, then one is downgraded. The swarm writes newer records only after the last
 // upgrade. The outdated manager reports that, stops, and recovers when upgraded again.
 func TestManagersOfTwoVersions(t *testing.T) {
-	const old, newer = model.LevelNewest, model.LevelNewest + 1
+	const old, newer = feature.LevelNewest, feature.LevelNewest + 1
 	inWorld(t, 71, 4, func(w *world) {
 		w.initSwarm(3)
 		web := w.mustCreate(service("web", 4))

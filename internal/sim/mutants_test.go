@@ -51,7 +51,7 @@ var rolloutMutants = []mutant{
 var volumeMutants = []mutant{
 	{"protection", "starts without its write", []edit{{"core/volumes/locate.go", "c.required = q.protected ||", "c.required = false &&"}}},
 	{"tasks follow", "to the protected volume", []edit{{"core/volumes/locate.go", "source := q.source(r, m)", "source := (*user)(nil)"}}},
-	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == model.LevelVolumes {", "if false {"}}},
+	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
 	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(b.splits(r), b.unused(r))", "slices.Concat(b.unused(r))"}}},
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},

@@ -26,7 +26,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/sim/memnet"
@@ -64,7 +64,7 @@ type machine struct {
 	version string
 	backups recovery.BackupConfig
 	// level is the feature level of its program; zero means the newest.
-	level model.Level
+	level feature.Level
 	// keeper is nil on a machine that keeps no leases.
 	keeper agent.Leases
 	cpu    cpuMeter

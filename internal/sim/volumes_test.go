@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -304,7 +305,7 @@ func TestVolumeWithoutStay(t *testing.T) {
 
 // A restore removes the managers. A database whose volume is on one of them must not start with an empty one.
 func TestRestoreKeepsVolumeRecords(t *testing.T) {
-	for _, level := range []model.Level{model.LevelPolicies, model.LevelSafety} {
+	for _, level := range []feature.Level{feature.LevelPolicies, feature.LevelSafety} {
 		t.Run(fmt.Sprint("backup of level ", level), func(t *testing.T) {
 			inWorld(t, 85, 2, func(w *world) {
 				first, home := w.machines[0], w.machines[1]
@@ -352,7 +353,7 @@ func (m *machine) plainBackup() []byte {
 func TestUpgradeRecordsVolumes(t *testing.T) {
 	inWorld(t, 86, 2, func(w *world) {
 		manager, home := w.machines[0], w.machines[1]
-		manager.replaceProgram(model.LevelPolicies)
+		manager.replaceProgram(feature.LevelPolicies)
 		w.initSwarm(1)
 		id := w.createOn(home, database("db", model.StayLabel))
 		before := w.ids()

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -62,5 +63,5 @@ func checkSocketSupport(s *store.Snapshot, was, is apigrant.Grant, spec *api.Ser
 	if is.Equal(was) {
 		return nil
 	}
-	return featurelevel.Require(s, model.LevelTeams, "API sockets for tasks (label "+apigrant.Label+")")
+	return featurelevel.Require(s, feature.LevelTeams, "API sockets for tasks (label "+apigrant.Label+")")
 }

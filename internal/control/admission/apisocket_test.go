@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -42,7 +43,7 @@ func newSocketSwarm(t *testing.T) (s socketSwarm, anna context.Context) {
 	s = socketSwarm{t, o, state}
 	_, err := o.CreateService(anna, &api.CreateServiceRequest{Spec: fixture.Spec("shop_ci", socket("viewer", ""))})
 	s.want(err, "not all managers of the swarm know API sockets")
-	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelTeams, "") })
+	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelTeams, "") })
 	return s, anna
 }
 

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -24,7 +26,7 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 		if !slices.Contains(before.Unpublished(old.GetSpec()), port) {
 			return model.Invalidf("service %s: label %s names the port %s, which the service does not publish: name a published port, "+
 				"or remove it from the label",
-				name, model.PublishAddressLabel, port)
+				name, netspec.PublishAddressLabel, port)
 		}
 	}
 	for _, c := range spec.GetEndpoint().GetPorts() {
@@ -44,8 +46,8 @@ func checkBoundPorts(ctx context.Context, s *store.Snapshot, old, service *api.S
 // cannotBind explains why the swarm cannot bind ports of a mode to addresses, and what to do; it returns "" if it
 // can. In host mode the scheduler skips the nodes that cannot.
 func cannotBind(s *store.Snapshot, mode api.PortConfig_PublishMode) string {
-	version := model.SinceVersion(model.LevelHosts)
-	if !s.Allows(model.LevelHosts) {
+	version := feature.SinceVersion(feature.LevelHosts)
+	if !s.Allows(feature.LevelHosts) {
 		return "not all managers run Skep " + version + " or later: upgrade them first"
 	}
 	if mode == api.PortConfig_HOST {
@@ -53,7 +55,7 @@ func cannotBind(s *store.Snapshot, mode api.PortConfig_PublishMode) string {
 	}
 	for n := range s.Nodes() {
 		switch d := n.GetDescription(); {
-		case d.GetEngine() == nil || model.BindsPorts(d) || n.GetStatus().GetState() == api.NodeStatus_DOWN:
+		case d.GetEngine() == nil || netspec.BindsPorts(d) || n.GetStatus().GetState() == api.NodeStatus_DOWN:
 		case model.Foreign(d):
 			return "node " + d.GetHostname() + " runs Docker Engine, which cannot do that: publish the port in host mode, or remove the node"
 		default:

@@ -6,12 +6,14 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func boundTo(value string) func(*api.ServiceSpec) {
-	return func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.PublishAddressLabel: value} }
+	return func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{netspec.PublishAddressLabel: value} }
 }
 
 func TestBoundPorts(t *testing.T) {
@@ -20,36 +22,36 @@ func TestBoundPorts(t *testing.T) {
 		n := fixture.Node(id, api.NodeRole_WORKER, api.NodeStatus_READY)
 		n.Description.Hostname, n.Description.Engine = "n"+id, new(api.EngineDescription)
 		if level != "" {
-			n.Description.Engine.Labels = map[string]string{model.LevelLabel: level}
+			n.Description.Engine.Labels = map[string]string{feature.LevelLabel: level}
 			n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
 		}
 		return n
 	}
 	for name, c := range map[string]struct {
-		level         model.Level
+		level         feature.Level
 		worker, value string
 		mode          api.PortConfig_PublishMode
 		code          codes.Code
 		text          string
 	}{
-		"all nodes can": {model.LevelHosts, "6", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.OK, ""},
+		"all nodes can": {feature.LevelHosts, "6", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.OK, ""},
 		"an older manager": {
-			model.LevelSafety, "6", "5432=127.0.0.1", api.PortConfig_HOST, codes.FailedPrecondition, prefix + "not all managers …",
+			feature.LevelSafety, "6", "5432=127.0.0.1", api.PortConfig_HOST, codes.FailedPrecondition, prefix + "not all managers …",
 		},
 		"an older worker": {
-			model.LevelHosts, "5", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition,
+			feature.LevelHosts, "5", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition,
 			prefix + "node n2 runs a version of Skep before 0.7.0…",
 		},
 		"Docker Engine": {
-			model.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition, prefix + "node n2 runs Docker Engine…",
+			feature.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_INGRESS, codes.FailedPrecondition, prefix + "node n2 runs Docker Engine…",
 		},
-		"host mode beside it": {model.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_HOST, codes.OK, ""},
+		"host mode beside it": {feature.LevelHosts, "", "5432=127.0.0.1", api.PortConfig_HOST, codes.OK, ""},
 		"the target port": {
-			model.LevelHosts, "6", "80=127.0.0.1", api.PortConfig_INGRESS, codes.InvalidArgument,
+			feature.LevelHosts, "6", "80=127.0.0.1", api.PortConfig_INGRESS, codes.InvalidArgument,
 			"service web: label skep.publish.address names the port 80/tcp, …",
 		},
 		"a name": {
-			model.LevelHosts, "6", "5432=localhost", api.PortConfig_INGRESS, codes.InvalidArgument,
+			feature.LevelHosts, "6", "5432=localhost", api.PortConfig_INGRESS, codes.InvalidArgument,
 			`service web: label skep.publish.address: "5432=localhost": …`,
 		},
 	} {
@@ -68,7 +70,7 @@ func TestBoundPorts(t *testing.T) {
 		ingress.Spec.Ingress = true
 		o, state := fixture.NewOps(t, nil, fixture.Cluster(), ingress, node("2", ""),
 			fixture.Service("id", "web", published, boundTo("5432=127.0.0.1")))
-		fixture.RaiseLevel(t, state, model.LevelHosts)
+		fixture.RaiseLevel(t, state, feature.LevelHosts)
 		_, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
 			ServiceId: "id", ServiceVersion: fixture.Version(t, state, model.Services, "id"),
 			Spec: fixture.Spec("web", published, boundTo("5432=10.0.0.5")),

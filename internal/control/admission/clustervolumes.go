@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -120,7 +121,7 @@ func checkClusterMounts(_ context.Context, s *store.Snapshot, old, service *api.
 	if !model.HasClusterMount(service.GetSpec().GetTask()) || model.HasClusterMount(old.GetSpec().GetTask()) {
 		return nil
 	}
-	return featurelevel.Require(s, model.LevelStorage, "the cluster volumes of service "+model.NameOf(service))
+	return featurelevel.Require(s, feature.LevelStorage, "the cluster volumes of service "+model.NameOf(service))
 }
 
 // clusterMountWarnings warns of mounts for which no volume exists, and of replicas that cannot share their volume.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -17,7 +18,7 @@ import (
 // that has already opted out.
 func checkNoDefault(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	spec := service.GetSpec()
-	label := spec.GetAnnotations().GetLabels()[model.NoDefaultLabel]
+	label := spec.GetAnnotations().GetLabels()[containeropt.NoDefaultLabel]
 	if label == "" {
 		return nil
 	}
@@ -31,16 +32,16 @@ func checkNoDefault(ctx context.Context, s *store.Snapshot, old, service *api.Se
 		if !slices.ContainsFunc(before, func(had string) bool { return strings.HasPrefix(had, name) }) {
 			return model.Errorf(model.Denied, "service %s: default %s refuses label %s=%s: "+
 				"leave the label out, or have an admin deploy the service or change the default (skep defaults)",
-				spec.GetAnnotations().GetName(), lost, model.NoDefaultLabel, label)
+				spec.GetAnnotations().GetName(), lost, containeropt.NoDefaultLabel, label)
 		}
 	}
 	return nil
 }
 
 // lostDefaults returns the defaults that a service's containers would get without the label that opts out of them.
-func lostDefaults(d model.Defaults, spec *api.ServiceSpec) []string {
+func lostDefaults(d containeropt.Defaults, spec *api.ServiceSpec) []string {
 	without := model.Clone(spec.GetAnnotations())
-	delete(without.GetLabels(), model.NoDefaultLabel)
+	delete(without.GetLabels(), containeropt.NoDefaultLabel)
 	has := d.For(spec.GetAnnotations(), spec.GetTask()).Values()
 	return slices.DeleteFunc(d.For(without, spec.GetTask()).Values(), func(v string) bool { return slices.Contains(has, v) })
 }

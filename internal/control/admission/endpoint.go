@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -109,7 +110,7 @@ func checkNetworks(f finder, spec *api.ServiceSpec) error {
 			return model.NotFoundError("network", a.GetTarget())
 		}
 		name := n.GetSpec().GetAnnotations().GetName()
-		switch host := model.MarkedPredefined(n) && n.GetSpec().GetDriverConfig().GetName() == "host"; {
+		switch host := netspec.MarkedPredefined(n) && n.GetSpec().GetDriverConfig().GetName() == "host"; {
 		case model.Ingress(n):
 			return model.Invalidf("Service cannot be explicitly attached to the ingress network %q", name)
 		case host && len(model.NetworksOf(spec)) > 1:

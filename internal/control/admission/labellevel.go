@@ -6,17 +6,18 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // AwaitLabelLevels waits for the level that a service's labels need, which a new swarm reaches within seconds.
 func AwaitLabelLevels(ctx context.Context, state replica.State, a *api.Annotations) {
-	level := model.LevelBase
+	level := feature.LevelBase
 	for key := range a.GetLabels() {
-		level = max(level, model.LabelLevel(key))
+		level = max(level, feature.LabelLevel(key))
 	}
-	if level > model.LevelBase {
+	if level > feature.LevelBase {
 		featurelevel.Await(ctx, state, level)
 	}
 }
@@ -33,13 +34,13 @@ func checkLabelLevels(ctx context.Context, s *store.Snapshot, old, service *api.
 func CheckLabelLevels(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	a := spec.GetAnnotations()
 	if old == nil && model.PluginOf(spec.GetTask()) != nil {
-		if err := featurelevel.Require(s, model.LevelStorage, "services with the runtime plugin"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelStorage, "services with the runtime plugin"); err != nil {
 			return err
 		}
 	}
-	for _, key := range model.ControllerLabels(a) {
+	for _, key := range feature.ControllerLabels(a) {
 		if stored, had := old.GetAnnotations().GetLabels()[key]; !had || stored != a.GetLabels()[key] {
-			if err := featurelevel.Require(s, model.LabelLevel(key), "the label "+key+" of service "+a.GetName()); err != nil {
+			if err := featurelevel.Require(s, feature.LabelLevel(key), "the label "+key+" of service "+a.GetName()); err != nil {
 				return err
 			}
 		}

@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -66,14 +68,14 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 				a.GetName(), model.NoRestartLabel, entry)
 		}
 	}
-	if value, ok := a.GetLabels()[model.EgressAlias]; ok && value != a.GetLabels()[model.EgressLabel] &&
-		(value != before[model.EgressAlias] || a.GetLabels()[model.EgressLabel] != before[model.EgressLabel]) {
+	if value, ok := a.GetLabels()[netspec.EgressAlias]; ok && value != a.GetLabels()[netspec.EgressLabel] &&
+		(value != before[netspec.EgressAlias] || a.GetLabels()[netspec.EgressLabel] != before[netspec.EgressLabel]) {
 		return model.Invalidf("service %s: label %s has no effect when set through a manager with an older version: upgrade it, or write %s",
-			a.GetName(), model.EgressAlias, model.EgressLabel)
+			a.GetName(), netspec.EgressAlias, netspec.EgressLabel)
 	}
 	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
 	for _, key := range []string{
-		model.ReachLabel, model.EgressLabel, model.EgressAlias, model.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
+		netspec.ReachLabel, netspec.EgressLabel, netspec.EgressAlias, netspec.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
 	} {
 		_, has := spec.GetTask().GetContainer().GetLabels()[key]
 		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {
@@ -82,10 +84,10 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 		}
 	}
 	// Admission rules cannot judge any option while one is unreadable, so until then options may only be corrected.
-	if _, unreadable := model.ReadOptions(a.GetLabels()); unreadable != nil {
-		for _, key := range model.OptionLabels(a.GetLabels()) {
+	if _, unreadable := containeropt.ReadOptions(a.GetLabels()); unreadable != nil {
+		for _, key := range containeropt.OptionLabels(a.GetLabels()) {
 			stored, had := before[key]
-			_, storedErr := model.ReadOptions(map[string]string{key: stored})
+			_, storedErr := containeropt.ReadOptions(map[string]string{key: stored})
 			if !had || stored != a.GetLabels()[key] && storedErr == nil {
 				return model.Invalidf("service %s: to set label %s, also correct or remove %v", a.GetName(), key, unreadable)
 			}

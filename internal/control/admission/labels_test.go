@@ -10,7 +10,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -19,7 +21,7 @@ func TestBadLabelValueIsRefused(t *testing.T) {
 	_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("db", fixture.WithLabel(model.FenceLabel, "yes"))})
 	fixture.WantStatus(t, err, codes.InvalidArgument, "service db: label skep.fence=yes must be true or false")
 	_, err = o.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: &api.NetworkSpec{
-		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{model.SharedLabel: "yes"}},
+		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{netspec.SharedLabel: "yes"}},
 	}})
 	fixture.WantStatus(t, err, codes.InvalidArgument, "network front: label skep.shared=yes must be true or false")
 }
@@ -51,7 +53,7 @@ func TestStoredBadLabelValueBlocksNoChange(t *testing.T) {
 
 func TestReturnToRevisionWithBadLabelValue(t *testing.T) {
 	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fixture.WithLabel(model.FenceLabel, "yes")))
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	if _, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
 		ServiceId: "id", ServiceVersion: fixture.Version(t, state, model.Services, "id"),
 		Spec: fixture.Spec("db", fixture.WithLabel(model.FenceLabel, "true")),

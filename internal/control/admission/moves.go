@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -105,7 +106,7 @@ func checkDrain(_ context.Context, s *store.Snapshot, e model.Event) error {
 	case "", model.DrainOf(old):
 		return nil
 	case model.DrainPaced, model.DrainForced:
-		return featurelevel.Require(s, model.LevelWorkloads, "paced drains")
+		return featurelevel.Require(s, feature.LevelWorkloads, "paced drains")
 	default:
 		return model.Invalidf("node %s: label %s is set by `skep drain`: remove it", model.NodeName(n), model.DrainLabel)
 	}

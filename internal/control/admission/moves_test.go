@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -32,7 +33,7 @@ func TestLabelsThatContradictTheirService(t *testing.T) {
 		"skep.min-ready=50% must be a number": {fixture.WithLabel(model.MinReadyLabel, "50%")},
 	} {
 		o, state := fixture.NewOps(t, nil, fixture.Cluster())
-		fixture.RaiseLevel(t, state, model.LevelNewest)
+		fixture.RaiseLevel(t, state, feature.LevelNewest)
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("web", edits...)})
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

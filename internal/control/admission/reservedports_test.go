@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -20,7 +21,7 @@ func TestReservedPortsAreRefused(t *testing.T) {
 	worker.Description.Engine = &api.EngineDescription{Labels: map[string]string{ports.ManagerLabel: "443"}}
 	ingress, secure := fixture.Overlay("in", "ingress"), fixture.Overlay("secure", "secure")
 	ingress.Spec.Ingress = true
-	secure.DriverState.Options = map[string]string{model.EncryptedOption: "", model.EncryptionPortOption: "21820"}
+	secure.DriverState.Options = map[string]string{netspec.EncryptedOption: "", netspec.EncryptionPortOption: "21820"}
 	for p, reserved := range map[ports.Port]bool{
 		ports.TCP(2377): true, ports.TCP(2376): true, ports.TCP(4377): true, ports.TCP(7946): true,
 		ports.UDP(7946): true, ports.UDP(4790): true, ports.UDP(21819): true, ports.UDP(21820): true,

@@ -15,7 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -32,11 +34,11 @@ func newRouteSwarm(t *testing.T) (s routeSwarm, anna context.Context) {
 	s.store(func(tx *store.Tx) error {
 		n := fixture.Overlay("front", "front")
 		n.DriverState = nil // as in a plan, and right after its creation
-		n.Spec.Annotations.Labels = map[string]string{model.SharedLabel: "true"}
+		n.Spec.Annotations.Labels = map[string]string{netspec.SharedLabel: "true"}
 		return tx.Create(n)
 	})
 	s.want(s.create(t.Context(), "wiki_web", routed("wiki.test")), "needs the HTTPS router: an admin can run `skep https enable`")
-	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelHTTPS, "") })
+	s.store(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "") })
 	s.store(func(tx *store.Tx) error {
 		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpPort: 8080, HttpsPort: 443})
 	})

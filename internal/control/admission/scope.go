@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -67,7 +68,7 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 // foreignNetwork reports whether other stacks resolve names in an attached network.
 func foreignNetwork(v *scope.Visibility, s *store.Snapshot, a *api.NetworkAttachmentConfig) bool {
 	name := model.NameOf(s.Network(a.GetTarget()))
-	return !v.Scope.Holds(name) && !model.PredefinedNetwork(name)
+	return !v.Scope.Holds(name) && !netspec.PredefinedNetwork(name)
 }
 
 // restrictNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the

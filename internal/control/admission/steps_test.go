@@ -18,6 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -54,7 +56,7 @@ func edits() map[string]func(*api.ServiceSpec) {
 		"shared network":  network("w3"),
 		"read-only":       container(func(c *api.ContainerSpec) { c.ReadOnly = true }),
 		"writable":        container(func(c *api.ContainerSpec) { c.ReadOnly = false }),
-		"opt out":         fixture.WithLabel(model.NoDefaultLabel, "all"),
+		"opt out":         fixture.WithLabel(containeropt.NoDefaultLabel, "all"),
 		"log size":        logTo("json-file", "max-size", "1m"),
 		"log address":     logTo("syslog", "syslog-address", "unix:///run/test.sock"),
 		"OOM score":       container(func(c *api.ContainerSpec) { c.OomScoreAdj = -1000 }),
@@ -95,7 +97,7 @@ defaults:
 func TestNothingIsAllowedInSteps(t *testing.T) {
 	t.Parallel()
 	ctx, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelNewest)
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	policy, err := policyfile.Parse("policy", []byte(strictPolicy))
 	if err == nil {
 		_, err = teamadmin.New(state, rand.Reader).ApplyPolicy(t.Context(), policy)

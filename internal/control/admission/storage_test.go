@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -15,7 +16,7 @@ import (
 
 func TestBackupLabels(t *testing.T) {
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelStorage)
+	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	s := socketSwarm{t, o, state}
 	backedUp := func(spec *api.ServiceSpec) {
 		spec.Annotations.Labels = map[string]string{model.StayLabel: "true", model.BackupLabel: "0 3 * * *"}

@@ -7,6 +7,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -26,7 +28,7 @@ func ValidateService(spec *api.ServiceSpec) error {
 		func(s *api.ServiceSpec) error { return ValidateName(s.GetAnnotations()) },
 		func(s *api.ServiceSpec) error { return validateTask(s.GetTask()) },
 		validateOptions,
-		func(s *api.ServiceSpec) error { return model.CSIServiceOf(s.GetAnnotations()).Check() },
+		func(s *api.ServiceSpec) error { return containeropt.CSIServiceOf(s.GetAnnotations()).Check() },
 		validateMode,
 		validatePlugin,
 		func(s *api.ServiceSpec) error { return validateUpdate(s.GetUpdate()) },
@@ -50,7 +52,7 @@ func validateTask(t *api.TaskSpec) error {
 	if negative(t.GetRestart().GetWindow()) {
 		return model.Invalidf("TaskSpec: restart-window cannot be negative")
 	}
-	if _, err := model.ParseConstraints(t.GetPlacement().GetConstraints()); err != nil {
+	if _, err := constraint.ParseConstraints(t.GetPlacement().GetConstraints()); err != nil {
 		// Docker returns these errors without a status code.
 		return model.Errorf(model.Internal, "%v", err)
 	}
@@ -163,16 +165,16 @@ func validateUpdate(u *api.UpdateConfig) error {
 
 // validateOptions refuses options that contradict fields of Docker's.
 func validateOptions(spec *api.ServiceSpec) error {
-	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {
 		return nil //nolint:nilerr // checkLabels refuses the value, unless it is stored already
 	}
 	if o.CPUPeriod+o.CPUQuota > 0 && spec.GetTask().GetResources().GetLimits().GetNanoCpus() > 0 {
-		return model.Invalidf("label %s and the CPU limit of the service exclude each other: keep one of them", model.OptionLabel("cpu-quota"))
+		return model.Invalidf("label %s and the CPU limit of the service exclude each other: keep one of them", containeropt.OptionLabel("cpu-quota"))
 	}
 	if o.ReadyHost != "" && (o.Ready == nil || o.Ready.Path == "") {
 		return model.Invalidf("label %s has no effect without an HTTP probe: set %s=http://:PORT/PATH, or remove it",
-			model.OptionLabel("ready.host"), model.ReadyLabel)
+			containeropt.OptionLabel("ready.host"), model.ReadyLabel)
 	}
 	if o.MAC != "" {
 		return validateMAC(spec)
@@ -183,7 +185,7 @@ func validateOptions(spec *api.ServiceSpec) error {
 // validateMAC refuses a chosen MAC address where two tasks on one node could have it: packets would reach one
 // of them only.
 func validateMAC(spec *api.ServiceSpec) error {
-	label, once := model.OptionLabel("mac-address"), spec.GetTask().GetPlacement().GetMaxReplicas() == 1
+	label, once := containeropt.OptionLabel("mac-address"), spec.GetTask().GetPlacement().GetMaxReplicas() == 1
 	switch {
 	case spec.GetReplicated().GetReplicas() > 1 && !once:
 		return model.Invalidf("label %s: several tasks on one node cannot have the same MAC address: set --replicas-max-per-node 1, "+

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -45,7 +46,7 @@ func globalWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		constraints, _ := teams.Constraints(s, spec) // validated when stored
 		for n := range s.Whole().Nodes() {
 			if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && n.GetStatus().GetState() != api.NodeStatus_DOWN &&
-				model.MatchAll(constraints, n) {
+				constraint.MatchAll(constraints, n) {
 				return true
 			}
 		}

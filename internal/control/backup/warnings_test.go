@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/backup"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -17,7 +17,7 @@ import (
 // TestRestoreNamesUsers: a user who was removed after the backup has access again.
 func TestRestoreNamesUsers(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Now())
-	if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 		t.Fatal(err)
 	}
 	if err := users.Put(tx, rand.Reader, &skepv1.User{Name: "alice"}); err != nil {

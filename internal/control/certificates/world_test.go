@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -63,7 +64,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 			Engine: &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}},
 		}
 		w := &world{t: t, state: fixture.NewState(t, fixture.Cluster(), node, fixture.Overlay("net", "net")), ca: newFakeAuthority(t), zone: map[string][]dns.RR{}}
-		fixture.RaiseLevel(t, w.state, model.LevelNewest)
+		fixture.RaiseLevel(t, w.state, feature.LevelNewest)
 		w.admin, w.ca.validate, w.stop = httpsadmin.New(w.state, rand.Reader), w.validate, func() {}
 		// Package acme caches directories by URL.
 		w.enable(&skepv1.EnableHTTPSRequest{Directory: new("https://" + rand.Text() + ".example/directory"), Resolver: new("192.0.2.53")})

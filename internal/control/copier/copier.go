@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -100,7 +101,7 @@ func (c *Copier) Keep(ctx context.Context, req *skepv1.KeepImageRequest) (*skepv
 		nodeID = holder
 	}
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		if !tx.Snapshot().Allows(model.LevelClients) {
+		if !tx.Snapshot().Allows(feature.LevelClients) {
 			return model.Errorf(model.Precondition, "not all managers support images without a registry: upgrade those that `skep status` names")
 		}
 		if req.GetInRegistry() {

@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -67,7 +68,7 @@ func newRig(t *testing.T, has ...string) *rig {
 				return err
 			}
 		}
-		return tx.RaiseLevel(rand.Reader, model.LevelClients, "0.4.0")
+		return tx.RaiseLevel(rand.Reader, feature.LevelClients, "0.4.0")
 	})
 	return r
 }

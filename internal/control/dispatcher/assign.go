@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -227,7 +228,7 @@ func (a *assigned) apply(view *store.Snapshot, events []model.Event) []*api.Assi
 				changes = append(changes, a.release(task.GetId())...)
 			}
 			if old == nil || !sameButStatus(old, task) || task.GetStatus().GetState() == api.TaskState_ASSIGNED {
-				changes = append(changes, updateTask(model.Hardened(trust.Given(view, logins.Given(view, task)))))
+				changes = append(changes, updateTask(containeropt.Hardened(trust.Given(view, logins.Given(view, task)))))
 			}
 		}
 	}
@@ -253,7 +254,7 @@ func (a *assigned) add(view *store.Snapshot, task *api.Task) []*api.AssignmentCh
 		}
 	}
 	a.tasks[task.GetId()] = true
-	return append(changes, updateTask(model.Hardened(trust.Given(view, logins.Given(view, task)))))
+	return append(changes, updateTask(containeropt.Hardened(trust.Given(view, logins.Given(view, task)))))
 }
 
 // secret returns the secret that a task gets for a reference, or nil if there is none, in which case

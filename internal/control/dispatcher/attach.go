@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -51,10 +52,10 @@ func (d *Dispatcher) AttachNetwork(ctx context.Context, req *api.AttachNetworkRe
 			return model.Errorf(model.NotFound, "network %s not found", target)
 		case !n.GetSpec().GetAttachable():
 			return model.Errorf(model.Denied, "network %s not manually attachable", target)
-		case model.Foreign(s.Node(nodeID).GetDescription()) && model.Unshared(n) != "":
+		case model.Foreign(s.Node(nodeID).GetDescription()) && netspec.Unshared(n) != "":
 			return model.Errorf(model.Precondition, "network %s %s and does not reach Docker Engine",
-				n.GetSpec().GetAnnotations().GetName(), model.Unshared(n))
-		case model.Closed(n) && !model.EnforcesPolicies(s.Node(nodeID).GetDescription()):
+				n.GetSpec().GetAnnotations().GetName(), netspec.Unshared(n))
+		case netspec.Closed(n) && !netspec.EnforcesPolicies(s.Node(nodeID).GetDescription()):
 			return model.Errorf(model.Precondition,
 				"network %s is closed, and this node does not enforce network policies: start the container on a node with a newer version of Skep",
 				n.GetSpec().GetAnnotations().GetName())

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -62,7 +63,7 @@ func TestAttachNetwork(t *testing.T) {
 	}
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		sealed := named("sealed", "vault", true)
-		sealed.Spec.DriverConfig = &api.Driver{Options: map[string]string{model.EncryptedOption: ""}}
+		sealed.Spec.DriverConfig = &api.Driver{Options: map[string]string{netspec.EncryptedOption: ""}}
 		return errors.Join(tx.Create(sealed),
 			tx.Create(&api.Node{Id: "docker", Description: &api.NodeDescription{Engine: new(api.EngineDescription)}}))
 	}); err != nil {

@@ -10,13 +10,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 func sealedOverlay() *api.Network {
 	n := anOverlay("sealed", "sealed")
-	n.DriverState.Options[model.EncryptedOption], n.DriverState.Options[model.EncryptionOption] = "", model.ESP
+	n.DriverState.Options[netspec.EncryptedOption], n.DriverState.Options[netspec.EncryptionOption] = "", netspec.ESP
 	return n
 }
 
@@ -42,7 +43,7 @@ func (r *rig) taken(timeout time.Duration) <-chan error {
 func (r *rig) encrypts(node string, how string) {
 	r.update(func(tx *store.Tx) error {
 		n := model.Clone(tx.Snapshot().Node(node))
-		n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.EncryptionLabel: how}}
+		n.Description.Engine = &api.EngineDescription{Labels: map[string]string{netspec.EncryptionLabel: how}}
 		return tx.Update(n)
 	})
 }
@@ -57,8 +58,8 @@ func TestKeysAreTaken(t *testing.T) {
 		_, id1 := r.register("n1")
 		_, id2 := r.register("n2")
 		w1, w2 := r.watch("n1", id1), r.watch("n2", id2)
-		r.encrypts("n1", model.ESP)
-		r.encrypts("n2", model.ESP)
+		r.encrypts("n1", netspec.ESP)
+		r.encrypts("n2", netspec.ESP)
 		r.programmed("n1", id1, w1.latest())
 		r.programmed("n2", id2, w2.latest())
 		rotate := func() {
@@ -115,7 +116,7 @@ func TestKeysAreTaken(t *testing.T) {
 		done = r.taken(time.Minute)
 		want("another leader, which has no reports yet", done, false)
 		_, id1 = r.register("n1")
-		r.encrypts("n1", model.ESP)
+		r.encrypts("n1", netspec.ESP)
 		r.programmed("n1", id1, r.watch("n1", id1).latest())
 		want("told by those who are there", done, true)
 

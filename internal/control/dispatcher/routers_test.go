@@ -11,7 +11,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -27,7 +29,7 @@ type routeRig struct {
 func withRoute(t *testing.T, test func(routeRig)) {
 	t.Helper()
 	network := anOverlay("back", "back")
-	network.Spec.Annotations.Labels = map[string]string{model.ClosedLabel: "true"}
+	network.Spec.Annotations.Labels = map[string]string{netspec.ClosedLabel: "true"}
 	service := &api.Service{Id: "service", Spec: &api.ServiceSpec{
 		Annotations: &api.Annotations{Name: "web", Labels: map[string]string{routes.Label: "shop.test"}},
 		Task:        &api.TaskSpec{Networks: []*api.NetworkAttachmentConfig{{Target: "back"}}},
@@ -38,7 +40,7 @@ func withRoute(t *testing.T, test func(routeRig)) {
 			_, r.sessions[node] = r.register(node)
 		}
 		r.update(func(tx *store.Tx) error {
-			errs := []error{tx.RaiseLevel(rand.Reader, model.LevelHTTPS, "")}
+			errs := []error{tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "")}
 			for _, id := range []string{"n1", "n2"} {
 				n := model.Clone(tx.Snapshot().Node(id))
 				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -58,7 +59,7 @@ func (v *nodeVolumes) ReportVolumes(ctx context.Context, req *skepv1.ReportVolum
 		return resp, nil
 	}
 	update, repeat := volumes.Report(s, s.Node(nodeID), req)
-	if resp.Repeat = repeat || !s.Allows(model.LevelVolumes); update.Empty() && !volumes.Awaited(s, nodeID) {
+	if resp.Repeat = repeat || !s.Allows(feature.LevelVolumes); update.Empty() && !volumes.Awaited(s, nodeID) {
 		return resp, nil
 	}
 	_, err = v.cfg.State.Update(ctx, func(tx *store.Tx) error {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -125,7 +126,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 // awaitLevel waits until all managers support the timeline, and this one has a name.
 func (r *Recorder) awaitLevel(ctx context.Context) error {
 	cursor := r.cfg.State.Follow()
-	for !cursor.Snapshot().Allows(model.LevelEvents) || cursor.Snapshot().Node(r.cfg.NodeID).GetDescription() == nil {
+	for !cursor.Snapshot().Allows(feature.LevelEvents) || cursor.Snapshot().Node(r.cfg.NodeID).GetDescription() == nil {
 		if _, _, err := cursor.Next(ctx); err != nil {
 			return err
 		}

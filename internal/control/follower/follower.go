@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -189,7 +190,7 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 		if !plan.Next.IsZero() {
 			wake = model.Earlier(wake, now.Add(plan.Next.Sub(clock)))
 		}
-		if plan.Ask && s.Allows(model.LevelWorkloads) {
+		if plan.Ask && s.Allows(feature.LevelWorkloads) {
 			task := logins.Given(s, &api.Task{Spec: service.GetSpec().GetTask(), ServiceAnnotations: service.GetSpec().GetAnnotations()})
 			q := question{plan.Record.GetTag(), task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()}
 			if decodeAuth(q.auth) == nil {
@@ -199,7 +200,7 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 			checks = append(checks, check{service, plan.Record, answers[q]})
 		}
 	}
-	if !s.Allows(model.LevelWorkloads) {
+	if !s.Allows(feature.LevelWorkloads) {
 		return wake, nil
 	}
 	f.ask(ctx, answers)

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -64,7 +65,7 @@ func newSwarm(t *testing.T) *store.Snapshot {
 				return err
 			}
 		}
-		if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+		if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 			return err
 		}
 		return users.Put(tx, rand.Reader,

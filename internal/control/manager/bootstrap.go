@@ -8,7 +8,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/alloc"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -33,7 +35,7 @@ type Bootstrap struct {
 	DefaultAddressPool []string
 	SubnetSize         uint32
 	VXLANUDPPort       uint32
-	// HostSubnets is the first node's model.SubnetsLabel, which the ingress network avoids.
+	// HostSubnets is the first node's netspec.SubnetsLabel, which the ingress network avoids.
 	HostSubnets string
 }
 
@@ -79,7 +81,7 @@ func (m *Manager) found(tx *store.Tx) error {
 			return err
 		}
 	}
-	if !restored && m.level >= model.LevelVolumes {
+	if !restored && m.level >= feature.LevelVolumes {
 		if err := volumes.SetProtection(tx, m.random, true); err != nil {
 			return err
 		}
@@ -109,10 +111,10 @@ func (m *Manager) found(tx *store.Tx) error {
 		DriverConfig: &api.Driver{},
 		Ipam:         &api.IPAMOptions{Driver: &api.Driver{}},
 	}
-	if model.EncryptsAll(m.boot.Spec) {
-		model.Encrypt(spec)
+	if netspec.EncryptsAll(m.boot.Spec) {
+		netspec.Encrypt(spec)
 		// Nodes that join later may lack the first node's capabilities.
-		spec.DriverConfig.Options[model.EncryptionOption] = model.FallbackEncryption
+		spec.DriverConfig.Options[netspec.EncryptionOption] = netspec.FallbackEncryption
 	}
 	return tx.Create(&api.Network{Id: m.newID(), Spec: spec, Ipam: alloc.FirstSubnet(tx.Snapshot().Cluster(), m.boot.HostSubnets)})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -33,8 +34,8 @@ func (m *Manager) runLevel(ctx context.Context) error {
 }
 
 // nextLevel returns the highest level that all managers support, including this one.
-func (m *Manager) nextLevel(s *store.Snapshot) model.Level {
-	common, _, _ := model.CommonLevel(s.Nodes())
+func (m *Manager) nextLevel(s *store.Snapshot) feature.Level {
+	common, _, _ := feature.CommonLevel(s.Nodes())
 	return min(common, m.level)
 }
 
@@ -46,7 +47,7 @@ func (m *Manager) raiseLevel(ctx context.Context) error {
 		}
 		m.log.LogAttrs(ctx, slog.LevelInfo, "feature level raised: all managers support newer record types",
 			slog.Int("level", int(to)), slog.Int("before", int(tx.Snapshot().Level())))
-		return tx.RaiseLevel(m.random, to, model.SinceVersion(to))
+		return tx.RaiseLevel(m.random, to, feature.SinceVersion(to))
 	})
 	return err
 }
@@ -58,6 +59,6 @@ func changesManagers(e model.Event) bool {
 	if was == nil && is == nil {
 		return false
 	}
-	manages := func(n *api.Node) bool { return n != nil && model.Manages(n) }
-	return manages(was) != manages(is) || manages(is) && model.LevelOf(was.GetDescription()) != model.LevelOf(is.GetDescription())
+	manages := func(n *api.Node) bool { return n != nil && feature.Manages(n) }
+	return manages(was) != manages(is) || manages(is) && feature.LevelOf(was.GetDescription()) != feature.LevelOf(is.GetDescription())
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -14,15 +14,15 @@ import (
 // not matter.
 func TestLevelWaitsForAllManagers(t *testing.T) {
 	run(t, 5, func(s *swarm) {
-		setLevel := func(i int, level model.Level) {
+		setLevel := func(i int, level feature.Level) {
 			s.editNode(nodeID(i), func(n *api.Node) {
-				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.LevelLabel: strconv.Itoa(int(level))}}
+				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: strconv.Itoa(int(level))}}
 			})
 		}
 		manager := func(i int, role api.NodeRole) {
 			s.editNode(nodeID(i), func(n *api.Node) { n.Spec.DesiredRole = role })
 		}
-		has := func(when string, want model.Level) {
+		has := func(when string, want feature.Level) {
 			t.Helper()
 			s.within(10*time.Second, func(snap *store.Snapshot) string {
 				if snap.Level() != want {
@@ -36,16 +36,16 @@ func TestLevelWaitsForAllManagers(t *testing.T) {
 		}
 		s.lead()
 		time.Sleep(time.Second)
-		has("no manager reports a level", model.LevelBase)
-		setLevel(0, model.LevelNewest)
-		setLevel(1, model.LevelNewest+1) // newer than this leader
+		has("no manager reports a level", feature.LevelBase)
+		setLevel(0, feature.LevelNewest)
+		setLevel(1, feature.LevelNewest+1) // newer than this leader
 		s.editNode(nodeID(2), func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })
 		time.Sleep(time.Second)
-		has("one is old and away", model.LevelBase)
+		has("one is old and away", feature.LevelBase)
 		manager(2, api.NodeRole_WORKER)
-		has("it is no manager any more", model.LevelNewest)
-		setLevel(0, model.LevelBase)
+		has("it is no manager any more", feature.LevelNewest)
+		setLevel(0, feature.LevelBase)
 		time.Sleep(time.Second)
-		has("a manager was put back", model.LevelNewest)
+		has("a manager was put back", feature.LevelNewest)
 	})
 }

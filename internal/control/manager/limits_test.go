@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,7 +21,7 @@ func TestStoppingTasksCount(t *testing.T) {
 	run(t, 2, func(s *swarm) {
 		four := int64(4)
 		s.update(func(tx *store.Tx) error {
-			if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+			if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 				return err
 			}
 			return limits.Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: &skepv1.Amounts{Tasks: &four}})

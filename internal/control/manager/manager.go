@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -46,8 +47,8 @@ type Config struct {
 	Membership Membership
 	// NodeID is this manager's own node.
 	NodeID string
-	// Level is the newest record level that this manager supports; zero means model.LevelNewest.
-	Level model.Level
+	// Level is the newest record level that this manager supports; zero means feature.LevelNewest.
+	Level feature.Level
 	// Bootstrap describes the swarm that this manager creates. It is nil on every manager but
 	// the first, and has no effect once the objects exist.
 	Bootstrap *Bootstrap
@@ -74,7 +75,7 @@ type Manager struct {
 	state     replica.State
 	members   Membership
 	self      string
-	level     model.Level
+	level     feature.Level
 	boot      *Bootstrap
 	log       *slog.Logger
 	metrics   *metrics
@@ -97,7 +98,7 @@ func New(c Config) *Manager {
 		c.Clock = time.Now
 	}
 	if c.Level == 0 {
-		c.Level = model.LevelNewest
+		c.Level = feature.LevelNewest
 	}
 	if c.Traffic == nil {
 		c.Traffic = func(string) (uint64, uint64) { return 0, 0 }

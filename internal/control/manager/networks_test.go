@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -166,17 +167,17 @@ func TestFoundersMakeAnIngressNetwork(t *testing.T) {
 
 // TestFoundersEncryptTheIngressNetwork: a swarm that encrypts all does so from the start.
 func TestFoundersEncryptTheIngressNetwork(t *testing.T) {
-	for value, want := range map[string]bool{"": false, model.EncryptAll: true} {
+	for value, want := range map[string]bool{"": false, netspec.EncryptAll: true} {
 		state := replica.NewMemory(store.Empty())
-		spec := &api.ClusterSpec{Annotations: &api.Annotations{Labels: map[string]string{model.EncryptLabel: value}}}
+		spec := &api.ClusterSpec{Annotations: &api.Annotations{Labels: map[string]string{netspec.EncryptLabel: value}}}
 		m := New(Config{State: state, NodeID: "node00", Bootstrap: &Bootstrap{ClusterID: "cluster", RootCA: &api.RootCA{}, Spec: spec}})
 		if err := m.bootstrap(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		v := state.View()
-		if n := v.Network(v.IDByName(model.Networks, "ingress")); n == nil || model.Encrypted(n) != want ||
-			(n.GetSpec().GetDriverConfig().GetOptions()[model.EncryptionOption] == model.WireGuard) != want {
-			t.Errorf("%s=%q: the ingress network is %v", model.EncryptLabel, value, n)
+		if n := v.Network(v.IDByName(model.Networks, "ingress")); n == nil || netspec.Encrypted(n) != want ||
+			(n.GetSpec().GetDriverConfig().GetOptions()[netspec.EncryptionOption] == netspec.WireGuard) != want {
+			t.Errorf("%s=%q: the ingress network is %v", netspec.EncryptLabel, value, n)
 		}
 	}
 }

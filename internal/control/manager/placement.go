@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -135,7 +136,7 @@ func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Ch
 					}
 					if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
 						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) && !model.KeepsUntilMoved(n, t.GetServiceAnnotations()) ||
-							!model.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) {
+							!netspec.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) {
 							back = append(back, tx.Snapshot().Task(t.GetId()))
 							continue
 						}
@@ -171,5 +172,5 @@ func nodeOf(c model.Change) string {
 
 // inClosed reports whether one of a task's networks is closed.
 func inClosed(s *store.Snapshot, t *api.Task) bool {
-	return slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.Closed(s.Network(a.GetNetwork().GetId())) })
+	return slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return netspec.Closed(s.Network(a.GetNetwork().GetId())) })
 }

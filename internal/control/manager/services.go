@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/responses"
@@ -147,7 +148,7 @@ func (c *services) note(e model.Event) {
 			c.gone[e.ID()] = true
 		}
 		if old != nil &&
-			updated.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[model.EgressLabel] {
+			updated.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] {
 			c.enforcePolicies()
 		}
 		if !proto.Equal(old.GetSpec(), updated.GetSpec()) && limits.Applies(c.cursor.Snapshot(), model.NameOf(cmp.Or(e.New, e.Old))) {
@@ -166,7 +167,7 @@ func (c *services) note(e model.Event) {
 	case model.Networks:
 		old, _ := e.Old.(*api.Network)
 		updated, _ := e.New.(*api.Network)
-		if old != nil && model.Closed(updated) && !model.Closed(old) {
+		if old != nil && netspec.Closed(updated) && !netspec.Closed(old) {
 			c.enforcePolicies()
 		}
 	case model.Tasks:
@@ -205,7 +206,7 @@ func (c *services) admitCanaries() {
 // enforcePolicies queues the nodes that do not enforce network policies, since tasks may have to be evicted from them.
 func (c *services) enforcePolicies() {
 	for n := range c.cursor.Snapshot().Nodes() {
-		if !model.EnforcesPolicies(n.GetDescription()) {
+		if !netspec.EnforcesPolicies(n.GetDescription()) {
 			c.dirtyNodes.push(n.GetId())
 		}
 	}
@@ -454,7 +455,7 @@ func (c *services) decideNode(s *store.Snapshot, id string, now time.Time, b *ba
 		v.Tasks = append(v.Tasks, t)
 		v.Services[t.GetServiceId()] = s.Service(t.GetServiceId())
 		for _, a := range t.GetNetworks() {
-			v.Closed[a.GetNetwork().GetId()] = model.Closed(s.Network(a.GetNetwork().GetId()))
+			v.Closed[a.GetNetwork().GetId()] = netspec.Closed(s.Network(a.GetNetwork().GetId()))
 		}
 	}
 	plan := orch.Enforce(v, now)

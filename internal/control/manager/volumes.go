@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -22,7 +23,7 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 			return fmt.Errorf("convert the volume records of slots: %w", err)
 		}
 		s := cursor.Snapshot()
-		if s.Allows(model.LevelSafety) {
+		if s.Allows(feature.LevelSafety) {
 			if all {
 				for service := range s.Services() {
 					dirty[service.GetId()] = true

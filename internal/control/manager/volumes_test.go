@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -16,7 +17,7 @@ import (
 // The record of a one-off command ends with it, unless it is the only record of a volume.
 func TestRecordOfRemovedCommand(t *testing.T) {
 	run(t, 1, func(s *swarm) {
-		s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelStorage, "") })
+		s.update(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelStorage, "") })
 		s.lead()
 		for name, volume := range map[string]string{"db": "data", "db-run-a": "data", "db-run-b": "other"} {
 			s.update(func(tx *store.Tx) error {

@@ -7,7 +7,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -92,7 +94,7 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		updated.Meta = withVersion(old.GetMeta(), req.GetClusterVersion())
 		updated.Spec = model.Clone(req.GetSpec())
 		if model.Distance(updated) != model.Distance(old) { // a manager that kept the short timeouts would disturb the others
-			if err := featurelevel.Require(tx.Snapshot(), model.LevelHosts, "the distance between managers"); err != nil {
+			if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts, "the distance between managers"); err != nil {
 				return err
 			}
 		}
@@ -120,7 +122,7 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 
 // rotateLabel returns the label whose change asks for new keys of encrypted networks.
 func rotateLabel(c *api.Cluster) string {
-	return c.GetSpec().GetAnnotations().GetLabels()[model.RotateLabel]
+	return c.GetSpec().GetAnnotations().GetLabels()[netspec.RotateLabel]
 }
 
 func validateCluster(spec *api.ClusterSpec) error {

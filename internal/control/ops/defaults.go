@@ -4,12 +4,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // insertDefaults modifies spec to show the values that apply to new tasks, including the swarm's
 // defaults for containers.
-func insertDefaults(spec *api.ServiceSpec, swarm model.Defaults) {
+func insertDefaults(spec *api.ServiceSpec, swarm containeropt.Defaults) {
 	if c := spec.GetTask().GetContainer(); c != nil {
 		swarm.For(spec.GetAnnotations(), spec.GetTask()).Apply(c)
 		if c.StopGracePeriod == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -37,18 +38,18 @@ func TestEncryptAll(t *testing.T) {
 		}
 		return resp.GetNetwork()
 	}
-	if model.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "before"}})) {
+	if netspec.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "before"}})) {
 		t.Error("a network is encrypted that did not ask for it")
 	}
-	fixture.WantStatus(t, setLabel(t, o, state, model.EncryptLabel, "some"), codes.InvalidArgument,
+	fixture.WantStatus(t, setLabel(t, o, state, netspec.EncryptLabel, "some"), codes.InvalidArgument,
 		"label skep.encrypt=some of the swarm: its only value is all; to turn it off, remove the label")
-	if err := setLabel(t, o, state, model.EncryptLabel, model.EncryptAll); err != nil {
+	if err := setLabel(t, o, state, netspec.EncryptLabel, netspec.EncryptAll); err != nil {
 		t.Fatal(err)
 	}
-	if !model.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "after"}})) {
+	if !netspec.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "after"}})) {
 		t.Error("a network is not encrypted in a swarm that encrypts all")
 	}
-	if !model.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "ingress"}, Ingress: true})) {
+	if !netspec.Encrypted(made(&api.NetworkSpec{Annotations: &api.Annotations{Name: "ingress"}, Ingress: true})) {
 		t.Error("the ingress network is not encrypted in a swarm that encrypts all")
 	}
 }
@@ -74,7 +75,7 @@ func TestKeysOfEncryptedNetworksRotate(t *testing.T) {
 	}
 	label := func(value string) {
 		t.Helper()
-		if err := setLabel(t, o, state, model.RotateLabel, value); err != nil {
+		if err := setLabel(t, o, state, netspec.RotateLabel, value); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -74,8 +75,8 @@ func (o *Ops) CreateNetwork(ctx context.Context, req *api.CreateNetworkRequest) 
 	}
 	n := &api.Network{Id: id, Spec: spec}
 	err = o.update(ctx, func(tx *store.Tx) error {
-		if model.EncryptsAll(tx.Snapshot().Cluster().GetSpec()) {
-			model.Encrypt(spec)
+		if netspec.EncryptsAll(tx.Snapshot().Cluster().GetSpec()) {
+			netspec.Encrypt(spec)
 		}
 		if err := netpolicy.CloseByDefault(tx.Snapshot(), spec); err != nil {
 			return err
@@ -128,7 +129,7 @@ func validateNetwork(spec *api.NetworkSpec) error {
 		return model.Invalidf("ingress network cannot be attachable")
 	case spec.GetIngress() && spec.GetInternal():
 		return model.Invalidf("ingress network cannot be internal")
-	case slices.Contains(model.NodeDrivers(), driver):
+	case slices.Contains(netspec.NodeDrivers(), driver):
 		return validateNodeNetwork(spec)
 	case spec.GetNetwork() != "" || alloc.Local(driver):
 		return model.Errorf(model.Unimplemented,
@@ -169,16 +170,16 @@ const (
 )
 
 func validateNetworkOptions(name string, options map[string]string) error {
-	if how := options[model.EncryptionOption]; how != "" && model.EncryptionMethodOf(how).Name == "" {
+	if how := options[netspec.EncryptionOption]; how != "" && netspec.EncryptionMethodOf(how).Name == "" {
 		var names []string
-		for _, m := range model.EncryptionMethods() {
+		for _, m := range netspec.EncryptionMethods() {
 			names = append(names, m.Name)
 		}
-		return model.Invalidf("network %s: %s=%s is neither %s", name, model.EncryptionOption, how, strings.Join(names, " nor "))
+		return model.Invalidf("network %s: %s=%s is neither %s", name, netspec.EncryptionOption, how, strings.Join(names, " nor "))
 	}
-	if text, on := options[model.EncryptionPortOption]; on {
+	if text, on := options[netspec.EncryptionPortOption]; on {
 		if port, err := strconv.ParseUint(text, 10, 16); err != nil || port < minPort {
-			return model.Invalidf("network %s: %s=%s is not a port from %d to 65535", name, model.EncryptionPortOption, text, minPort)
+			return model.Invalidf("network %s: %s=%s is not a port from %d to 65535", name, netspec.EncryptionPortOption, text, minPort)
 		}
 	}
 	if text, on := options[mtuOption]; on {
@@ -210,7 +211,7 @@ func (o *Ops) RemoveNetwork(ctx context.Context, req *api.RemoveNetworkRequest) 
 // checkNetworkUnused ignores tasks whose service is gone: they are shutting down, and
 // `stack rm` removes the network right after the service.
 func checkNetworkUnused(s *store.Snapshot, n *api.Network) error {
-	if model.MarkedPredefined(n) {
+	if netspec.MarkedPredefined(n) {
 		return model.Errorf(model.Precondition, "network %s (%s) is a swarm predefined network and cannot be removed",
 			n.GetSpec().GetAnnotations().GetName(), n.GetId())
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -116,7 +117,7 @@ func checkPromotion(s *store.Snapshot, n *api.Node, spec *api.NodeSpec) error {
 			"node %s runs Docker Engine %s, which can be a worker of a Skep swarm but not a manager: promote a Skep node",
 			n.GetId(), n.GetDescription().GetEngine().GetEngineVersion())
 	default:
-		return s.CheckManager(model.NodeName(n), model.LevelOf(n.GetDescription()))
+		return s.CheckManager(model.NodeName(n), feature.LevelOf(n.GetDescription()))
 	}
 }
 

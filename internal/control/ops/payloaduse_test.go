@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -63,7 +64,7 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 				&api.Secret{Id: "s", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "key"}}},
 				&api.Config{Id: "c", Spec: &api.ConfigSpec{Annotations: &api.Annotations{Name: "conf"}}})...)
 			if c.run {
-				fixture.RaiseLevel(t, state, model.LevelWorkloads)
+				fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 				spec, _ := proto.Marshal(old)
 				record := &skepv1.JobRecord{Spec: spec, Runs: []*skepv1.JobRun{{Number: 3, State: runs.Running}}}
 				if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return runs.Put(tx, rand.Reader, "web", record) }); err != nil {

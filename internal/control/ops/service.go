@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -28,7 +29,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	if model.HasClusterMount(spec.GetTask()) {
-		featurelevel.Await(ctx, o.state.Unscoped(), model.LevelStorage)
+		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelStorage)
 	}
 	id, err := o.newID()
 	if err != nil {

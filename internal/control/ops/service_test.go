@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -478,7 +479,7 @@ func TestTasksOfSilentNodes(t *testing.T) {
 // that continues a running update and so keeps the spec's version.
 func TestConcurrentUpdateOfAutoscaledService(t *testing.T) {
 	o, state := fixture.NewOps(t, nil, fixture.Cluster())
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	spec := func(limits string) *api.ServiceSpec {
 		return fixture.Spec("web", fixture.WithLabel(model.ScaleLabel, limits+", cpus=0.5"))
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -38,7 +38,7 @@ type Edit struct {
 	Request proto.Message
 	// Level is the feature level that any such request needs, and What names the feature in the error. The settings in
 	// Request may need a higher one.
-	Level model.Level
+	Level feature.Level
 	What  string
 	// Change modifies the policy. s is the state before.
 	Change func(s *store.Snapshot, p *skepv1.SwarmPolicy) error
@@ -56,7 +56,7 @@ type Result struct {
 
 // Update makes a change in one transaction. Errors are gRPC statuses.
 func (e Editor) Update(ctx context.Context, edit Edit) (r Result, err error) {
-	if level, field := model.SettingLevel(edit.Request); level > edit.Level {
+	if level, field := feature.SettingLevel(edit.Request); level > edit.Level {
 		edit.Level, edit.What = level, "the setting "+string(field.Name())
 	}
 	featurelevel.Await(ctx, e.State.Unscoped(), edit.Level)

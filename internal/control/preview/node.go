@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -51,7 +53,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 		v.Tasks = append(v.Tasks, t)
 		v.Services[t.GetServiceId()] = s.Service(t.GetServiceId())
 		for _, a := range t.GetNetworks() {
-			v.Closed[a.GetNetwork().GetId()] = model.Closed(s.Network(a.GetNetwork().GetId()))
+			v.Closed[a.GetNetwork().GetId()] = netspec.Closed(s.Network(a.GetNetwork().GetId()))
 		}
 		there[t.GetServiceId()]++
 	}
@@ -88,7 +90,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	for service := range s.Services() {
 		constraints, err := teams.Constraints(s, service.GetSpec())
 		if service.GetSpec().GetGlobal() != nil && there[service.GetId()] == 0 && err == nil &&
-			model.TakesTasks(updated) && model.MatchAll(constraints, updated) {
+			model.TakesTasks(updated) && constraint.MatchAll(constraints, updated) {
 			moves[service.GetId()] = &NodeMove{Service: service.GetSpec().GetAnnotations().GetName(), Global: true, Start: 1}
 		}
 	}

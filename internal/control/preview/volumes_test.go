@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -21,7 +22,7 @@ func TestDrainWaitsForDataOnLostNode(t *testing.T) {
 		n.Spec.Availability, n.Spec.Annotations = api.NodeSpec_DRAIN, &api.Annotations{Labels: map[string]string{model.DrainLabel: mode}}
 		state := fixture.NewState(t, fixture.Cluster(), n,
 			fixture.Service("s", "db", fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(model.MoveDataLabel, "true")))
-		fixture.RaiseLevel(t, state, model.LevelStorage)
+		fixture.RaiseLevel(t, state, feature.LevelStorage)
 		s, err := state.Update(t.Context(), func(tx *store.Tx) error {
 			return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "db", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{NodeId: "n1"}})
 		})

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -82,7 +83,7 @@ func (m *member) takePending(e *raftpb.Entry) *pending {
 	}
 }
 
-// applyNormal applies one entry. It fails only with a model.TooOldError, in which case nothing was
+// applyNormal applies one entry. It fails only with a feature.TooOldError, in which case nothing was
 // applied and this member cannot continue.
 func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, error) {
 	if own != nil {
@@ -93,7 +94,7 @@ func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, erro
 		return nil, nil // the no-op of a new leader
 	}
 	state, events, err := decodeAndApply(m.state, e, m.r.cfg.Level)
-	if _, old := errors.AsType[*model.TooOldError](err); old {
+	if _, old := errors.AsType[*feature.TooOldError](err); old {
 		return nil, err
 	}
 	if err != nil {
@@ -106,9 +107,9 @@ func (m *member) applyNormal(e *raftpb.Entry, own *pending) ([]model.Event, erro
 	return events, nil
 }
 
-// decodeAndApply returns the state after an entry. On a model.TooOldError newer versions may still
+// decodeAndApply returns the state after an entry. On a feature.TooOldError newer versions may still
 // apply the entry; on any other error no version does.
-func decodeAndApply(base *store.Snapshot, e *raftpb.Entry, known model.Level) (*store.Snapshot, []model.Event, error) {
+func decodeAndApply(base *store.Snapshot, e *raftpb.Entry, known feature.Level) (*store.Snapshot, []model.Event, error) {
 	var req api.InternalRaftRequest
 	if err := proto.Unmarshal(e.GetData(), &req); err != nil {
 		return nil, nil, fmt.Errorf("decode raft entry: %w", err)
@@ -119,7 +120,7 @@ func decodeAndApply(base *store.Snapshot, e *raftpb.Entry, known model.Level) (*
 	return store.ApplyActions(base, e.GetIndex(), req.GetAction())
 }
 
-// checkEntry returns a model.TooOldError for an entry that this member is too old for.
+// checkEntry returns a feature.TooOldError for an entry that this member is too old for.
 func (r *Replica) checkEntry(e *raftpb.Entry) error {
 	switch e.GetType() {
 	case raftpb.EntryNormal:
@@ -135,5 +136,5 @@ func (r *Replica) checkEntry(e *raftpb.Entry) error {
 		}
 	default:
 	}
-	return &model.TooOldError{Knows: r.cfg.Level, Unread: "the raft log contains an unknown type of membership change"}
+	return &feature.TooOldError{Knows: r.cfg.Level, Unread: "the raft log contains an unknown type of membership change"}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -115,8 +116,8 @@ type Config struct {
 	// JoinAddr is a manager of the swarm to join. If empty, the member resumes from the log on disk
 	// or, without one, starts a new swarm.
 	JoinAddr string
-	// Level is the newest record level that this member supports. Zero means model.LevelNewest.
-	Level model.Level
+	// Level is the newest record level that this member supports. Zero means feature.LevelNewest.
+	Level feature.Level
 	// ForceNewCluster resumes from the log on disk as the only member.
 	ForceNewCluster bool
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/disk"
@@ -31,8 +32,8 @@ func (r *Replica) Copy(ctx context.Context) (*api.Snapshot, uint64, error) {
 // member. All members listed in state are marked as removed. The next Replica that runs in dir
 // resumes from this log.
 func Restore(dir string, keys Keys, nodeID, addr string, state *api.Snapshot, index uint64, log *slog.Logger) (err error) {
-	if err := store.CheckState(state, model.LevelNewest); err != nil {
-		if old, ok := errors.AsType[*model.TooOldError](err); ok {
+	if err := store.CheckState(state, feature.LevelNewest); err != nil {
+		if old, ok := errors.AsType[*feature.TooOldError](err); ok {
 			return model.Errorf(model.Precondition, "this version of Skep is too old for the state that is to be restored (%s): install %s",
 				old.Why(), old.Install())
 		}

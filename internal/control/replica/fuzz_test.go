@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -22,7 +23,7 @@ func FuzzDecodeState(f *testing.F) {
 	f.Add(seed, uint64(7))
 	f.Add([]byte{8, 1}, uint64(1))
 	f.Fuzz(func(t *testing.T, data []byte, index uint64) {
-		state, members, err := decodeState(data, index, model.LevelNewest)
+		state, members, err := decodeState(data, index, feature.LevelNewest)
 		if err != nil {
 			return
 		}
@@ -37,7 +38,7 @@ func FuzzDecodeState(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		read, _, err := decodeState(again, index, model.LevelNewest)
+		read, _, err := decodeState(again, index, feature.LevelNewest)
 		if err != nil {
 			t.Fatal(err)
 		}

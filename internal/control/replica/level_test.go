@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // raiseLevel gives the swarm a level, as its leader does when it believes that all know it.
-func (s *testSwarm) raiseLevel(to model.Level) {
+func (s *testSwarm) raiseLevel(to feature.Level) {
 	s.t.Helper()
 	_, err := s.leader().Update(s.t.Context(), func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, to, "9.1.0") })
 	if err != nil {
@@ -25,7 +25,7 @@ func (s *testSwarm) raiseLevel(to model.Level) {
 func (n *testNode) tooOld() bool {
 	select {
 	case <-n.done:
-		_, old := errors.AsType[*model.TooOldError](n.err)
+		_, old := errors.AsType[*feature.TooOldError](n.err)
 		return old
 	default:
 		return false
@@ -87,8 +87,8 @@ func TestTooOldMemberStops(t *testing.T) {
 // A manager of an older version may not join a swarm whose level it does not know.
 func TestTooOldMemberMayNotJoin(t *testing.T) {
 	inBubble(t, 2, func(t *testing.T, s *testSwarm) {
-		s.raiseLevel(model.LevelNewest)
-		s.change = func(c *Config) { c.Level = model.LevelBase }
+		s.raiseLevel(feature.LevelNewest)
+		s.change = func(c *Config) { c.Level = feature.LevelBase }
 		n := s.start("old", t.TempDir(), "10.0.0.9:2377", s.leader().addr)
 		<-n.done
 		if n.err == nil || !strings.Contains(n.err.Error(), "node old cannot be a manager") || !strings.Contains(n.err.Error(), "9.1.0") {

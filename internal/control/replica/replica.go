@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -73,7 +74,7 @@ func New(cfg Config) *Replica {
 		cfg.Clock = time.Now
 	}
 	if cfg.Level == 0 {
-		cfg.Level = model.LevelNewest
+		cfg.Level = feature.LevelNewest
 	}
 	r := &Replica{
 		cfg:     cfg,

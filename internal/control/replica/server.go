@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 )
@@ -275,15 +276,15 @@ func (s membershipServer) Join(ctx context.Context, req *api.JoinRequest) (*api.
 // keyLevel is the metadata key in which a joining member reports the record level that it supports.
 const keyLevel = "skep-level"
 
-// levelOf returns the level reported by the caller of Join. Older versions report none and get model.LevelBase.
-func levelOf(ctx context.Context) model.Level {
+// levelOf returns the level reported by the caller of Join. Older versions report none and get feature.LevelBase.
+func levelOf(ctx context.Context) feature.Level {
 	md, _ := metadata.FromIncomingContext(ctx)
 	for _, value := range md.Get(keyLevel) {
 		if n, err := strconv.ParseUint(value, 10, 32); err == nil {
-			return model.Level(n)
+			return feature.Level(n)
 		}
 	}
-	return model.LevelBase
+	return feature.LevelBase
 }
 
 // completeAddr replaces an unspecified address by that of the caller.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -224,7 +224,7 @@ func membershipOf(ros *roster) *api.ClusterSnapshot {
 	return membership
 }
 
-func decodeState(data []byte, index uint64, known model.Level) (*store.Snapshot, *api.ClusterSnapshot, error) {
+func decodeState(data []byte, index uint64, known feature.Level) (*store.Snapshot, *api.ClusterSnapshot, error) {
 	var s api.Snapshot
 	if err := proto.Unmarshal(data, &s); err != nil {
 		return nil, nil, fmt.Errorf("decode snapshot: %w", err)

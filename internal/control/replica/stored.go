@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -22,7 +23,7 @@ func Stored(dir string, log *slog.Logger, keys ...[]byte) (*api.Snapshot, uint64
 		return nil, 0, model.Errorf(model.Precondition, "no key of this node decrypts its raft log")
 	}
 	index := p.Disk.Snapshot.GetMetadata().GetIndex()
-	if err := store.CheckState(&api.Snapshot{Store: p.State}, model.LevelNewest); err != nil {
+	if err := store.CheckState(&api.Snapshot{Store: p.State}, feature.LevelNewest); err != nil {
 		return nil, 0, err
 	}
 	state := store.Decode(p.State, index)
@@ -34,8 +35,8 @@ func Stored(dir string, log *slog.Logger, keys ...[]byte) (*api.Snapshot, uint64
 		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
 			continue
 		}
-		next, _, err := decodeAndApply(state, e, model.LevelNewest)
-		if _, old := errors.AsType[*model.TooOldError](err); old {
+		next, _, err := decodeAndApply(state, e, feature.LevelNewest)
+		if _, old := errors.AsType[*feature.TooOldError](err); old {
 			return nil, 0, err
 		}
 		if err == nil { // invalid entries are skipped, as in applyNormal

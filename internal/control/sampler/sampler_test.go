@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,7 +47,7 @@ func run(t *testing.T, test func(*rig)) {
 			objects = append(objects, n)
 		}
 		r := &rig{T: t, state: fixture.NewState(t, objects...)}
-		fixture.RaiseLevel(t, r.state, model.LevelNewest)
+		fixture.RaiseLevel(t, r.state, feature.LevelNewest)
 		r.write(func(tx *store.Tx) error {
 			return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true})
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -17,7 +18,7 @@ import (
 func TestEventsInScope(t *testing.T) {
 	ctx, _, state := fixture.Teams(t)
 	whole, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		if err := tx.RaiseLevel(rand.Reader, model.LevelEvents, ""); err != nil {
+		if err := tx.RaiseLevel(rand.Reader, feature.LevelEvents, ""); err != nil {
 			return err
 		}
 		var entries []timeline.Entry

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -141,7 +142,7 @@ func TestNamesOutsideScopeRevealNothing(t *testing.T) {
 			Annotations: &api.Annotations{Name: "shop_b"}, Ipam: &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.9.0.0/16"}}},
 		}})), codes.InvalidArgument, "network shop_b: its subnet or VXLAN network identifier is in use by a network of another stack…"},
 		{"share a network", get(o.CreateNetwork(ctx, &api.CreateNetworkRequest{Spec: &api.NetworkSpec{
-			Annotations: &api.Annotations{Name: "shop_b", Labels: map[string]string{model.SharedLabel: "true"}},
+			Annotations: &api.Annotations{Name: "shop_b", Labels: map[string]string{netspec.SharedLabel: "true"}},
 		}})), codes.PermissionDenied, "network shop_b: user anna may not share it with other stacks…"},
 		{
 			"remove a shared network", get(o.RemoveNetwork(ctx, &api.RemoveNetworkRequest{NetworkId: "w3"})), codes.PermissionDenied,

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -41,7 +42,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 	case *api.Service, *api.Secret, *api.Config, *api.Volume:
 		return v.Scope.Holds(model.NameOf(o))
 	case *api.Network:
-		return v.Scope.Holds(model.NameOf(o)) || model.Shared(o)
+		return v.Scope.Holds(model.NameOf(o)) || netspec.Shared(o)
 	case *api.Task:
 		return o.GetServiceId() != "" && v.Scope.Holds(o.GetServiceAnnotations().GetName())
 	case *api.Resource:
@@ -73,9 +74,9 @@ func (v *Visibility) Refuse(old, updated model.Object) error {
 			return err
 		}
 	}
-	if was, is := labelsOf(old)[model.SharedLabel], labelsOf(updated)[model.SharedLabel]; updated != nil && was != is {
+	if was, is := labelsOf(old)[netspec.SharedLabel], labelsOf(updated)[netspec.SharedLabel]; updated != nil && was != is {
 		return model.Errorf(model.Denied, "%s %s: user %s may not share it with other stacks: leave out the label %s, or have an admin set it",
-			model.TableOf(updated), model.NameOf(updated), v.User, model.SharedLabel)
+			model.TableOf(updated), model.NameOf(updated), v.User, netspec.SharedLabel)
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
@@ -48,7 +49,7 @@ func withBroker(t *testing.T, local bool, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		state := replica.NewMemory(store.Empty())
 		if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-			skep := map[string]string{model.LevelLabel: "3"}
+			skep := map[string]string{feature.LevelLabel: "3"}
 			plugins := []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
 			return errors.Join(
 				tx.Create(node("n1", "worker1", api.NodeStatus_READY, &api.EngineDescription{Labels: skep, Plugins: plugins})),
@@ -247,7 +248,7 @@ func TestRefusals(t *testing.T) {
 func TestOlderManager(t *testing.T) {
 	inTerm(t, func(r *rig) {
 		if _, err := r.state.Update(r.Context(), func(tx *store.Tx) error {
-			newer := node("m1", "manager1", api.NodeStatus_READY, &api.EngineDescription{Labels: map[string]string{model.LevelLabel: "3"}})
+			newer := node("m1", "manager1", api.NodeStatus_READY, &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "3"}})
 			older := node("m2", "manager2", api.NodeStatus_READY, &api.EngineDescription{EngineVersion: "0.2.0"})
 			newer.Role, older.Role = api.NodeRole_MANAGER, api.NodeRole_MANAGER
 			return errors.Join(tx.Create(newer), tx.Create(older))
@@ -348,7 +349,7 @@ func BenchmarkTunnel(b *testing.B) {
 	state := replica.NewMemory(store.Empty())
 	if _, err := state.Update(b.Context(), func(tx *store.Tx) error {
 		return tx.Create(node("n1", "worker1", api.NodeStatus_READY, &api.EngineDescription{
-			Labels: map[string]string{model.LevelLabel: "3"}, Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
+			Labels: map[string]string{feature.LevelLabel: "3"}, Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
 		}))
 	}); err != nil {
 		b.Fatal(err)

@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -58,7 +58,7 @@ func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Sna
 // Admit ends a transaction: it runs admission control on its changes, and records them in the deployments of their stacks
 // and in the history, under an author.
 func Admit(ctx context.Context, tx *store.Tx, author string) error {
-	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(model.LevelPolicies) {
+	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(feature.LevelPolicies) {
 		return err
 	}
 	if err := users.ApproveSockets(tx, rand.Reader); err != nil {

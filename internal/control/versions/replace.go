@@ -5,6 +5,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -131,7 +132,7 @@ func startOf(tx *store.Tx, s *api.Service, kind skepv1.Rollout_Kind, read *api.V
 // commands send unchanged services, which must not disturb a move or a scheduled run. Other services behave as in Docker,
 // and so do those whose update is paused or was rolled back.
 func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) bool {
-	if len(model.ControllerLabels(spec.GetAnnotations())) == 0 || !history.Same(s.GetSpec(), spec) ||
+	if len(feature.ControllerLabels(spec.GetAnnotations())) == 0 || !history.Same(s.GetSpec(), spec) ||
 		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[model.ScheduleLabel] == "" {
 		return false
 	}

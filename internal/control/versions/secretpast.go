@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -75,7 +76,7 @@ func (p SecretHistory) Had(secret *api.Secret) bool {
 // Store writes the past into a version that is or becomes the current one.
 func (p SecretHistory) Store(s *store.Snapshot, secret *api.Secret) {
 	a := secret.GetSpec().GetAnnotations()
-	if a.Indices = nil; !s.Allows(model.LevelHosts) || stackname.FromLabel(a) == "" {
+	if a.Indices = nil; !s.Allows(feature.LevelHosts) || stackname.FromLabel(a) == "" {
 		return // older managers would not keep it, and only stacks have files
 	}
 	a.Indices = append(a.Indices, &api.IndexEntry{Key: deployedIndex, Val: p.Deployed})

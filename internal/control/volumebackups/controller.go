@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -156,7 +157,7 @@ func (t *term) running(slot volumes.Slot) bool {
 // pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that are obsolete.
 // It reports whether the swarm has anything to back up.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
-	if !s.Allows(model.LevelStorage) {
+	if !s.Allows(feature.LevelStorage) {
 		return false
 	}
 	all, owners, clock := transfers.List(s), teams.Of(s), t.cfg.Clock()

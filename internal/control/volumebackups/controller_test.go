@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -34,7 +35,7 @@ func newController(t *testing.T, change func(*store.Tx) error) (*volumebackups.C
 	t.Helper()
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "db", fixture.WithLabel(model.BackupLabel, "0 3 * * *")),
 		fixture.Service("s2", "old"))
-	fixture.RaiseLevel(t, state, model.LevelStorage)
+	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		err := backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas", RecoveryKey: "HIDDEN"})
 		for _, service := range []string{"db", "old"} {

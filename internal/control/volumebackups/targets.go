@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -105,18 +106,18 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 }
 
 // levelFor returns the level of the versions that can use a location.
-func levelFor(location string) model.Level {
+func levelFor(location string) feature.Level {
 	if backend := backups.BackendOf(location); backend == backups.REST || backend == backups.SFTP {
-		return model.LevelVolumes
+		return feature.LevelVolumes
 	}
-	return model.LevelStorage
+	return feature.LevelStorage
 }
 
 // checkNode returns why a node cannot use a repository, which may be nil, now.
 func checkNode(n *api.Node, repo *skepv1.BackupRepository) error {
-	if level := levelFor(repo.GetLocation()); transfers.Supports(n) && model.LevelOf(n.GetDescription()) < level {
+	if level := levelFor(repo.GetLocation()); transfers.Supports(n) && feature.LevelOf(n.GetDescription()) < level {
 		return model.Errorf(model.Precondition, "node %s cannot use REST and SFTP targets: upgrade it to Skep %s", model.NodeName(n),
-			model.SinceVersion(level))
+			feature.SinceVersion(level))
 	}
 	return transfers.CheckNode(n)
 }

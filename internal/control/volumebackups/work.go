@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -189,7 +190,7 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	if skip != "" {
 		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
 	} else if slot.Config.Test != nil {
-		if call.Task, err = proto.Marshal(model.Hardened(trust.Given(s, logins.Given(s, slot.Task)))); err != nil {
+		if call.Task, err = proto.Marshal(containeropt.Hardened(trust.Given(s, logins.Given(s, slot.Task)))); err != nil {
 			return fmt.Errorf("encode a task: %w", err)
 		}
 	}

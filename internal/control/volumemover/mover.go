@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -161,7 +162,7 @@ func concerns(e model.Event) bool {
 
 // pass starts and cancels jobs. It returns when to look again, or zero.
 func (t *term) pass(ctx context.Context, s *store.Snapshot) (wait time.Duration) {
-	if !s.Allows(model.LevelStorage) {
+	if !s.Allows(feature.LevelStorage) {
 		return 0
 	}
 	for _, transfer := range transfers.List(s) {

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -87,8 +88,8 @@ func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTra
 		if err := cmp.Or(transfers.CheckNode(to), gather(s, t), transfers.CheckStart(s, t)); err != nil {
 			return err
 		}
-		constraints, _ := model.ParseConstraints(teams.NodesOf(s, transfers.Owner(t))) // validated when stored
-		if err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo()); model.MatchAll(constraints, to) {
+		constraints, _ := constraint.ParseConstraints(teams.NodesOf(s, transfers.Owner(t))) // validated when stored
+		if err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo()); constraint.MatchAll(constraints, to) {
 			err = m.checkNodes(ctx, t, true)
 		}
 		if kind := model.KindOf(err); err == nil || !chosen || kind != model.Exists && kind != model.Exhausted && kind != model.Denied {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/volumemover"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -17,7 +17,7 @@ import (
 func TestVolumeOfAnotherTeam(t *testing.T) {
 	for volume, denied := range map[string]bool{"blog_data": true, "shop_data": false, "unowned": false} {
 		anna, _, state := fixture.Teams(t)
-		fixture.RaiseLevel(t, state, model.LevelStorage)
+		fixture.RaiseLevel(t, state, feature.LevelStorage)
 		record := &skepv1.SlotVolumes{
 			Service: "shop_db", Slot: 1, Current: &skepv1.VolumeCopy{NodeId: "n1", Volumes: []*skepv1.LocalVolume{{Name: volume}}},
 		}

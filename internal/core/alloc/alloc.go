@@ -20,6 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
@@ -60,7 +61,7 @@ const (
 	firstVNI, lastVNI         = 4096, 1<<24 - 1
 	firstDynamic, lastDynamic = 30000, 32767
 	// vniOption is the driver option that lists a network's identifiers, by IPv4 subnet.
-	vniOption = model.VNIOption
+	vniOption = netspec.VNIOption
 )
 
 // owner identifies the stored record that holds a claim.

@@ -6,10 +6,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func encryptedSpec(name string, options ...string) *api.NetworkSpec {
-	o := map[string]string{model.EncryptedOption: ""}
+	o := map[string]string{netspec.EncryptedOption: ""}
 	for i := 0; i < len(options); i += 2 {
 		o[options[i]] = options[i+1]
 	}
@@ -21,7 +22,7 @@ func TestEncryptionIsWhatAllNodesCan(t *testing.T) {
 	node := func(id, can string, state api.NodeStatus_State) {
 		w.store(&api.Node{Id: id, Status: &api.NodeStatus{State: state}, Description: &api.NodeDescription{
 			Engine: &api.EngineDescription{
-				Labels: map[string]string{model.EncryptionLabel: can}, Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
+				Labels: map[string]string{netspec.EncryptionLabel: can}, Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
 			},
 		}})
 	}
@@ -33,29 +34,29 @@ func TestEncryptionIsWhatAllNodesCan(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if gotHow, gotPort := model.Encryption(n); gotHow != how || gotPort != port {
+		if gotHow, gotPort := netspec.Encryption(n); gotHow != how || gotPort != port {
 			t.Errorf("network %d: %s on port %d, want %s on %d", count, gotHow, gotPort, how, port)
 		}
 	}
-	want(model.WireGuard, 21820) // no node has reported its methods
+	want(netspec.WireGuard, 21820) // no node has reported its methods
 	node("n1", "esp,wireguard", api.NodeStatus_READY)
-	want(model.ESP, model.ESPPort)
-	want(model.ESP, model.ESPPort)
-	want(model.WireGuard, 21821, model.EncryptionOption, model.WireGuard)
+	want(netspec.ESP, netspec.ESPPort)
+	want(netspec.ESP, netspec.ESPPort)
+	want(netspec.WireGuard, 21821, netspec.EncryptionOption, netspec.WireGuard)
 	node("n2", "wireguard-userspace", api.NodeStatus_READY)
-	want(model.WireGuard, 21822)
-	want(model.ESP, model.ESPPort, model.EncryptionOption, model.ESP)
-	want(model.WireGuard, 6000, model.EncryptionPortOption, "6000")
+	want(netspec.WireGuard, 21822)
+	want(netspec.ESP, netspec.ESPPort, netspec.EncryptionOption, netspec.ESP)
+	want(netspec.WireGuard, 6000, netspec.EncryptionPortOption, "6000")
 	node("n2", "wireguard-userspace", api.NodeStatus_DOWN)
-	want(model.ESP, model.ESPPort)
+	want(netspec.ESP, netspec.ESPPort)
 	// What a Docker Engine can do does not matter: it gets no task of such a network.
 	w.store(dockerNode("n3"))
-	want(model.ESP, model.ESPPort)
+	want(netspec.ESP, netspec.ESPPort)
 
-	_, err := w.network(encryptedSpec("twice", model.EncryptionOption, model.WireGuard, model.EncryptionPortOption, "6000"))
-	wantBlocked(t, err, AnyNetwork, "UDP port 6000", "net7", model.EncryptionPortOption)
+	_, err := w.network(encryptedSpec("twice", netspec.EncryptionOption, netspec.WireGuard, netspec.EncryptionPortOption, "6000"))
+	wantBlocked(t, err, AnyNetwork, "UDP port 6000", "net7", netspec.EncryptionPortOption)
 	plain, err := w.network(&api.NetworkSpec{Annotations: &api.Annotations{Name: "clear"}})
-	if how, port := model.Encryption(plain); err != nil || how != "" || port != 0 {
+	if how, port := netspec.Encryption(plain); err != nil || how != "" || port != 0 {
 		t.Errorf("an unencrypted network: %s on %d, %v", how, port, err)
 	}
 }

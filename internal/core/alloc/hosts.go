@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // lanBits separates the subnets of hosts from routes to whole address ranges, such as a VPN's 10.0.0.0/8.
 const lanBits = 16
 
-// hostSubnets reads the value of model.SubnetsLabel.
+// hostSubnets reads the value of netspec.SubnetsLabel.
 func hostSubnets(label string) []netip.Prefix {
 	var out []netip.Prefix
 	for text := range strings.SplitSeq(label, ",") {
@@ -26,7 +26,7 @@ func hostSubnets(label string) []netip.Prefix {
 }
 
 func subnetsLabel(n *api.Node) string {
-	return n.GetDescription().GetEngine().GetLabels()[model.SubnetsLabel]
+	return n.GetDescription().GetEngine().GetLabels()[netspec.SubnetsLabel]
 }
 
 // freeSubnet finds a free subnet in the default pools. It is not reserved until the network is. It tries to avoid every
@@ -56,13 +56,13 @@ func (s *State) freeSubnet(from []*subnetPool) (netip.Prefix, bool) {
 }
 
 // FirstSubnet returns the addressing of a new swarm's first network, which is allocated before its node has reported
-// anything. subnets is that node's model.SubnetsLabel. The result is nil if there is nothing to avoid or to choose.
+// anything. subnets is that node's netspec.SubnetsLabel. The result is nil if there is nothing to avoid or to choose.
 func FirstSubnet(c *api.Cluster, subnets string) *api.IPAMOptions {
 	if subnets == "" {
 		return nil
 	}
 	node := &api.Node{
-		Description: &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{model.SubnetsLabel: subnets}}},
+		Description: &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{netspec.SubnetsLabel: subnets}}},
 	}
 	s := &State{subnets: newPrefixes(), present: map[string]*api.Node{"": node}}
 	s.setCluster(c)

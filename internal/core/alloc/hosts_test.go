@@ -6,13 +6,13 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func nodeWith(id, subnets string) *api.Node {
 	return &api.Node{
 		Id: id, Description: &api.NodeDescription{
-			Hostname: id, Engine: &api.EngineDescription{Labels: map[string]string{model.SubnetsLabel: subnets}},
+			Hostname: id, Engine: &api.EngineDescription{Labels: map[string]string{netspec.SubnetsLabel: subnets}},
 		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // network is a network of the swarm as it is stored.
@@ -244,7 +245,7 @@ func (s *State) network(n *api.Network) (*api.Network, *BlockedError) {
 	if err := s.networkVNIs(n); err != nil {
 		return nil, err
 	}
-	if model.Encrypted(n) {
+	if netspec.Encrypted(n) {
 		if err := s.networkEncryption(n); err != nil {
 			return nil, err
 		}
@@ -256,41 +257,41 @@ func (s *State) network(n *api.Network) (*api.Network, *BlockedError) {
 // permanent.
 func (s *State) networkEncryption(n *api.Network) *BlockedError {
 	options := n.GetDriverState().GetOptions()
-	if options[model.EncryptionOption] == "" {
-		options[model.EncryptionOption] = s.commonEncryption()
+	if options[netspec.EncryptionOption] == "" {
+		options[netspec.EncryptionOption] = s.commonEncryption()
 	}
-	if port := model.EncryptionMethodOf(options[model.EncryptionOption]).Port; port != 0 {
-		options[model.EncryptionPortOption] = strconv.Itoa(int(port))
+	if port := netspec.EncryptionMethodOf(options[netspec.EncryptionOption]).Port; port != 0 {
+		options[netspec.EncryptionPortOption] = strconv.Itoa(int(port))
 		return nil
 	}
 	taken := map[uint16]string{}
-	for _, m := range model.EncryptionMethods() {
+	for _, m := range netspec.EncryptionMethods() {
 		if m.Port != 0 {
 			taken[m.Port] = "networks encrypted by " + m.Title
 		}
 	}
 	for id, other := range s.networks {
-		if _, port := model.Encryption(other.record); id != n.GetId() && port != 0 {
+		if _, port := netspec.Encryption(other.record); id != n.GetId() && port != 0 {
 			taken[port] = "network " + nameOf(other.record)
 		}
 	}
-	if text := options[model.EncryptionPortOption]; text != "" {
-		_, port := model.Encryption(n)
+	if text := options[netspec.EncryptionPortOption]; text != "" {
+		_, port := netspec.Encryption(n)
 		if by := taken[port]; by != "" || port == 0 {
 			return blocked(AnyNetwork, "network %s: UDP port %s is used by %s: remove that network, or create this one with another %s",
-				nameOf(n), text, by, model.EncryptionPortOption)
+				nameOf(n), text, by, netspec.EncryptionPortOption)
 		}
 		return nil
 	}
-	for port := uint16(model.FirstWireGuardPort); port != 0; port++ {
+	for port := uint16(netspec.FirstWireGuardPort); port != 0; port++ {
 		published := s.ports[api.PortConfig_UDP].held[uint64(port)] > 0
 		if taken[port] == "" && !published && uint32(port) != s.cluster.GetVXLANUDPPort() {
-			options[model.EncryptionPortOption] = strconv.Itoa(int(port))
+			options[netspec.EncryptionPortOption] = strconv.Itoa(int(port))
 			return nil
 		}
 	}
 	return blocked(AnyNetwork, "network %s: no UDP port is left in the range %d to 65535: remove unused encrypted networks",
-		nameOf(n), model.FirstWireGuardPort)
+		nameOf(n), netspec.FirstWireGuardPort)
 }
 
 // commonEncryption returns the first method that every Skep node that is not down supports.
@@ -301,13 +302,13 @@ func (s *State) commonEncryption() string {
 			nodes = append(nodes, n)
 		}
 	}
-	for _, m := range model.EncryptionMethods() {
-		cannot := func(n *api.Node) bool { return !model.CanEncrypt(n, m.Name) }
+	for _, m := range netspec.EncryptionMethods() {
+		cannot := func(n *api.Node) bool { return !netspec.CanEncrypt(n, m.Name) }
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, cannot) {
 			return m.Name
 		}
 	}
-	return model.FallbackEncryption
+	return netspec.FallbackEncryption
 }
 
 // networkSubnets completes the subnets of a network that is being allocated.

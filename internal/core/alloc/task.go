@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -211,7 +212,7 @@ func (s *State) Node(v *api.Node, others ...string) (*api.Node, error) {
 	var failed error
 	for _, id := range ids {
 		n := s.networks[id]
-		if n == nil || !n.ready() || !n.overlay() || model.Foreign(v.GetDescription()) && model.Unshared(n.record) != "" {
+		if n == nil || !n.ready() || !n.overlay() || model.Foreign(v.GetDescription()) && netspec.Unshared(n.record) != "" {
 			continue
 		}
 		var present []string

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/cron"
 	"github.com/skep-dev/skep/internal/core/model"
 )
@@ -44,7 +45,7 @@ type Config struct {
 	// Keep maps hourly, daily, weekly, monthly and yearly to the number of periods whose last backup is kept.
 	Keep                      map[string]int
 	Mode                      Mode
-	Dump, Before, After, Test []model.Hook
+	Dump, Before, After, Test []containeropt.Hook
 }
 
 // Labels returns those of a service's labels that configure backups.
@@ -122,7 +123,7 @@ func (c *Config) set(key, value, zone string) (err error) {
 	switch {
 	case err == nil:
 		return nil
-	case model.HoldsHooks(key): // the value may have a password
+	case containeropt.HoldsHooks(key): // the value may have a password
 		return fmt.Errorf("label %s: %w", key, err)
 	default:
 		return fmt.Errorf("label %s=%.80q: %w", key, value, err)
@@ -130,15 +131,15 @@ func (c *Config) set(key, value, zone string) (err error) {
 }
 
 // commands reads hooks. They run without a task of their own, so no consent could be checked for privileged ones.
-func commands(value string) ([]model.Hook, error) {
-	list, err := model.ReadHooks(value)
-	if slices.ContainsFunc(list, func(h model.Hook) bool { return h.Privileged }) {
+func commands(value string) ([]containeropt.Hook, error) {
+	list, err := containeropt.ReadHooks(value)
+	if slices.ContainsFunc(list, func(h containeropt.Hook) bool { return h.Privileged }) {
 		return nil, errors.New("the commands of backups cannot be privileged")
 	}
 	return list, err
 }
 
-func oneCommand(value string) ([]model.Hook, error) {
+func oneCommand(value string) ([]containeropt.Hook, error) {
 	list, err := commands(value)
 	if len(list) > 1 {
 		return nil, errors.New("it must be one command")

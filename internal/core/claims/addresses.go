@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // addresses returns the claims of a service in shared networks: its virtual IP, and an address for each task, including
@@ -17,7 +18,7 @@ func (t *Table) addresses(service *api.Service) (list []Claim) {
 	spec := service.GetSpec()
 	var networks []*api.Network
 	for _, a := range model.NetworksOf(spec) {
-		if n := t.s.Network(a.GetTarget()); model.Shared(n) && !slices.Contains(networks, n) {
+		if n := t.s.Network(a.GetTarget()); netspec.Shared(n) && !slices.Contains(networks, n) {
 			networks = append(networks, n)
 			for _, address := range a.GetAddresses() {
 				list = append(list, Claim{Kind: FixedAddress, Name: address, Holder: service, Network: n})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -132,7 +133,7 @@ func (t *Table) names(service *api.Service) []Claim {
 	c := service.GetSpec().GetTask().GetContainer()
 	list := images(service, service.GetSpec())
 	for _, a := range model.NetworksOf(service.GetSpec()) {
-		if n := t.s.Network(a.GetTarget()); c.GetHostname() != "" && !model.PredefinedNetwork(model.NameOf(n)) {
+		if n := t.s.Network(a.GetTarget()); c.GetHostname() != "" && !netspec.PredefinedNetwork(model.NameOf(n)) {
 			list = append(list, Claim{Kind: DNSName, Name: c.GetHostname(), Holder: service, Network: n})
 		}
 	}
@@ -162,7 +163,7 @@ func networkClaims(n *api.Network) (list []Claim) {
 			list = append(list, Claim{Kind: Subnet, Name: p.String(), Holder: n, Prefix: p})
 		}
 	}
-	if port, ok := ports.Parse(n.GetSpec().GetDriverConfig().GetOptions()[model.EncryptionPortOption], api.PortConfig_UDP); ok {
+	if port, ok := ports.Parse(n.GetSpec().GetDriverConfig().GetOptions()[netspec.EncryptionPortOption], api.PortConfig_UDP); ok {
 		list = append(list, Claim{Kind: Port, Name: port.String(), Holder: n})
 	}
 	return list

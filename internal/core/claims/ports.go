@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -77,7 +78,7 @@ func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []C
 		if c.HostMode = p.GetPublishMode() == api.PortConfig_HOST; c.HostMode {
 			constraints, _ := teams.Constraints(t.s, spec) // they are valid
 			for n := range t.s.Nodes() {
-				if model.MatchAll(constraints, n) {
+				if constraint.MatchAll(constraints, n) {
 					c.nodes = append(c.nodes, n.GetId())
 				}
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -93,7 +94,7 @@ func TestBackupProblems(t *testing.T) {
 			}
 			tx := store.Begin(w.state, w.state.Index()+1, at(0))
 			if err := errors.Join(
-				tx.RaiseLevel(rand.Reader, model.LevelStorage, ""),
+				tx.RaiseLevel(rand.Reader, feature.LevelStorage, ""),
 				volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "web", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
 					NodeId: "n1", Hostname: "n1", Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
 				}}),

@@ -9,11 +9,13 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // A revision is no longer suspected once it has worked for this long. Placement fails at once or not at all.
@@ -56,9 +58,9 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	}
 	list = list[current:]
 	canCause, proven := causesOf(affected[0], p.GetCode())
-	changes := func(from, to int) []model.SpecChange {
+	changes := func(from, to int) []specdiff.SpecChange {
 		all := history.ChangesWithConfigs(e.State, list[from].Spec, list[to].Spec)
-		return slices.DeleteFunc(all, func(c model.SpecChange) bool { return !canCause(c) })
+		return slices.DeleteFunc(all, func(c specdiff.SpecChange) bool { return !canCause(c) })
 	}
 	suspect := 0
 	for suspect+1 < len(list) && len(changes(suspect+1, suspect)) == 0 {
@@ -138,13 +140,13 @@ func (e *evaluation) culprit(v *service) *api.Task {
 }
 
 // causesOf returns which changes can cause the problem of a task, and for how long a revision stays suspect.
-func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, proven time.Duration) {
-	among := func(c model.SpecChange, prefixes ...string) bool {
+func causesOf(t *api.Task, code string) (canCause func(specdiff.SpecChange) bool, proven time.Duration) {
+	among := func(c specdiff.SpecChange, prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(c.What, prefix) })
 	}
 	switch status := t.GetStatus(); {
 	case status.GetState() <= api.TaskState_PENDING:
-		return func(c model.SpecChange) bool {
+		return func(c specdiff.SpecChange) bool {
 			if c.What == "replicas" {
 				from, _ := strconv.Atoi(c.From) // zero is not stored
 				to, _ := strconv.Atoi(c.To)
@@ -154,11 +156,11 @@ func causesOf(t *api.Task, code string) (canCause func(model.SpecChange) bool, p
 				"label "+model.WithLabel, "label "+model.ApartLabel)
 		}, provenPlaced
 	case status.GetState() == api.TaskState_REJECTED && reason.OfTask(t).Has(reason.ImageUnavailable):
-		return func(c model.SpecChange) bool { return c.What == "image" }, provenRunning
+		return func(c specdiff.SpecChange) bool { return c.What == "image" }, provenRunning
 	default:
-		return func(c model.SpecChange) bool {
+		return func(c specdiff.SpecChange) bool {
 			if key, ok := strings.CutPrefix(c.What, "label "); ok {
-				return slices.Contains(model.AllOptionLabels(), key) || key == model.NoDefaultLabel ||
+				return slices.Contains(containeropt.AllOptionLabels(), key) || key == containeropt.NoDefaultLabel ||
 					(code == "route-port-closed" || status.GetState() == api.TaskState_STARTING) && strings.HasPrefix(key, routes.Label)
 			}
 			if c.What == "restart condition" {

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -32,7 +33,7 @@ func pairName(from, to *api.Node, f *skepv1.PathFault) string {
 }
 
 func transportOf(f *skepv1.PathFault) string {
-	if f.GetEncryption() == model.ESP {
+	if f.GetEncryption() == netspec.ESP {
 		return "IP protocol 50 (ESP)"
 	}
 	return fmt.Sprintf("UDP port %d", f.GetPort())

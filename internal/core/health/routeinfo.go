@@ -10,7 +10,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -180,7 +182,7 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 	}
 	if len(without) > 0 {
 		resp.Notes = append(resp.Notes, "there is no router on "+subject("node", without)+": that needs Skep "+
-			model.SinceVersion(model.LevelHTTPS)+", so keep it out of DNS and load balancers")
+			feature.SinceVersion(feature.LevelHTTPS)+", so keep it out of DNS and load balancers")
 	}
 }
 
@@ -216,7 +218,7 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 	switch name := model.NameOf(network); {
 	case site.Backend == skepv1.RoutedService_BACKEND_HTTPS:
 		return append(notes, "the last hop is HTTPS in network "+name+"; the certificates of tasks are not verified")
-	case model.Encrypted(network):
+	case netspec.Encrypted(network):
 		return append(notes, "the last hop is "+protocol+" in the encrypted network "+name)
 	default:
 		return append(notes, "the last hop is unencrypted "+protocol+" in network "+name+"; a network with the option encrypted protects it")

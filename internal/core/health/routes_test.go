@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -38,7 +39,7 @@ func newRouteWorld(t *testing.T) (w *world, taskID string) {
 
 func (w *world) setHTTPS(settings *skepv1.HTTPSSettings) {
 	tx := store.Begin(w.state, w.state.Index()+1, at(0))
-	if err := errors.Join(tx.RaiseLevel(rand.Reader, model.LevelHTTPS, ""), routes.Settings().Put(tx, rand.Reader, settings)); err != nil {
+	if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, ""), routes.Settings().Put(tx, rand.Reader, settings)); err != nil {
 		w.Fatal(err)
 	}
 	w.state = tx.Commit(w.state.Index() + 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -127,7 +128,7 @@ func (e *evaluation) selectSlots(v *service) {
 	}
 	constraints, _ := teams.Constraints(e.State, spec) // validated when stored
 	eligible := func(n *api.Node) bool {
-		return n != nil && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && model.MatchAll(constraints, n)
+		return n != nil && n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && constraint.MatchAll(constraints, n)
 	}
 	var up, lost []*slot
 	for _, s := range v.slots {

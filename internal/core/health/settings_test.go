@@ -5,15 +5,17 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func TestStoredInvalidLabel(t *testing.T) {
 	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.FenceLabel: "yes"} })
 	w.add(0, 1, "n1", running, running)
 	w.put(0, &api.Network{Id: "n", Spec: &api.NetworkSpec{
-		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{model.SharedLabel: "1"}},
+		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{netspec.SharedLabel: "1"}},
 	}})
 	w.want(1, health.Degraded, "invalid-label: service web: label skep.fence=yes must be true or false",
 		"invalid-label: network front: label skep.shared=1")
@@ -55,12 +57,12 @@ func TestDistantManagers(t *testing.T) {
 
 func TestPortBoundToAbsentAddress(t *testing.T) {
 	w := newWorld(t, func(s *api.ServiceSpec) {
-		s.Annotations.Labels = map[string]string{model.PublishAddressLabel: "80=10.0.0.5,81=127.0.0.1"}
+		s.Annotations.Labels = map[string]string{netspec.PublishAddressLabel: "80=10.0.0.5,81=127.0.0.1"}
 	})
 	w.add(0, 1, "n1", running, running)
 	has := func(addrs string) func(*api.Node) {
 		return func(n *api.Node) {
-			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.LevelLabel: "6", model.AddressesLabel: addrs}}
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "6", netspec.AddressesLabel: addrs}}
 		}
 	}
 	w.node(0, "n1", has("10.0.0.5,172.17.0.1"))
@@ -87,7 +89,7 @@ func TestSubnetOverlap(t *testing.T) {
 		}
 		w.put(0, task)
 		w.node(0, "n1", func(n *api.Node) {
-			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.SubnetsLabel: c.subnets}}
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{netspec.SubnetsLabel: c.subnets}}
 		})
 		got := evaluate(w.T, w.input(1), at(1)).GetDetails()
 		if (len(got) == 1 && got[0].GetCode() == "subnet-overlap") != c.found {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // subnetProblems reports overlay networks that overlap a node's LAN and so hide it from the node's tasks.
@@ -17,7 +18,7 @@ func subnetProblems(e *evaluation) []*skepv1.Problem {
 	var nodes Groups
 	overlapping := map[string]map[string]string{} // cached by label value, which most nodes share
 	for n := range e.State.Nodes() {
-		label := n.GetDescription().GetEngine().GetLabels()[model.SubnetsLabel]
+		label := n.GetDescription().GetEngine().GetLabels()[netspec.SubnetsLabel]
 		if overlapping[label] == nil {
 			overlapping[label] = e.overlapping(alloc.LANs(n))
 		}

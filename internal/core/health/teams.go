@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -22,8 +23,8 @@ func teamProblems(e *evaluation) []*skepv1.Problem {
 	var services Groups
 	for _, v := range e.services {
 		team := owners.Team(v.GetName())
-		allowed, _ := model.ParseConstraints(team.GetNodes()) // validated when stored
-		fits := func(n *api.Node) bool { return model.MatchAll(allowed, n) }
+		allowed, _ := constraint.ParseConstraints(team.GetNodes()) // validated when stored
+		fits := func(n *api.Node) bool { return constraint.MatchAll(allowed, n) }
 		for t := range e.State.TasksByService(v.record.GetId()) {
 			n := e.State.Node(t.GetNodeId())
 			if !orch.Runs(t, n) || fits(n) {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -65,7 +65,7 @@ func findingProblem(f volumes.Finding) *skepv1.Problem {
 
 // protectionNotes names the services that an upgraded swarm would start without their data, until an admin has decided.
 func protectionNotes(e *evaluation) []*skepv1.Problem {
-	if !e.State.Allows(model.LevelVolumes) || volumes.Settings(e.State).GetChosen() {
+	if !e.State.Allows(feature.LevelVolumes) || volumes.Settings(e.State).GetChosen() {
 		return nil
 	}
 	names := volumes.ProtectableServices(e.State)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -33,11 +34,11 @@ func NeedsConfig(s *store.Snapshot, id string) bool {
 }
 
 // ChangesWithConfigs is Changes with the configs whose content differs, although their names are the same.
-func ChangesWithConfigs(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
-	var list []model.SpecChange
+func ChangesWithConfigs(s *store.Snapshot, from, to *api.ServiceSpec) []specdiff.SpecChange {
+	var list []specdiff.SpecChange
 	was, is := from.GetTask().GetContainer().GetConfigs(), to.GetTask().GetContainer().GetConfigs()
 	for _, name := range replaced(was, is, (*api.ConfigReference).GetConfigName, (*api.ConfigReference).GetConfigId) {
-		list = append(list, model.SpecChange{What: "config " + name, From: "set", To: "set"})
+		list = append(list, specdiff.SpecChange{What: "config " + name, From: "set", To: "set"})
 	}
 	return append(list, Changes(s, from, to)...)
 }

@@ -20,8 +20,10 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -147,9 +149,9 @@ func Current(service *api.Service, list []Revision) int {
 }
 
 // Changes returns the differences between two specs of a service, with network IDs resolved to names.
-func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []model.SpecChange {
+func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []specdiff.SpecChange {
 	name := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
-	return model.SpecChanges(model.Normal(from), model.Normal(autoscale.Keep(from, to)), name)
+	return specdiff.SpecChanges(specdiff.Normal(from), specdiff.Normal(autoscale.Keep(from, to)), name)
 }
 
 // Author says who has made a change.
@@ -197,7 +199,7 @@ func RecordRollbacks(tx *store.Tx) error {
 		before, _ := e.Old.(*api.Service)
 		after, _ := e.New.(*api.Service)
 		if before == nil || after == nil || before.GetSpecVersion().GetIndex() == after.GetSpecVersion().GetIndex() ||
-			!tx.Snapshot().Allows(model.LevelPolicies) || rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
+			!tx.Snapshot().Allows(feature.LevelPolicies) || rollout.CurrentOf(tx.Snapshot(), after).GetKind() != rollout.AutomaticRollback {
 			continue
 		}
 		known := Of(tx.Snapshot(), before.GetId())

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -92,12 +93,12 @@ func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
 	for service := range s.ServicesOfStack(stack) {
 		if stackOf(service.GetSpec()) == stack && model.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
-			now[service.GetSpec().GetAnnotations().GetName()] = model.Normal(bare(service.GetSpec()))
+			now[service.GetSpec().GetAnnotations().GetName()] = specdiff.Normal(bare(service.GetSpec()))
 		}
 	}
 	return slices.IndexFunc(list, func(r StackRevision) bool {
 		return len(r.Specs) == len(now) && !slices.ContainsFunc(r.Specs, func(spec *api.ServiceSpec) bool {
-			return !proto.Equal(model.Normal(spec), now[spec.GetAnnotations().GetName()])
+			return !proto.Equal(specdiff.Normal(spec), now[spec.GetAnnotations().GetName()])
 		})
 	})
 }

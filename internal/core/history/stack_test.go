@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -32,7 +32,7 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
-			if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+			if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 				t.Fatal(err)
 			}
 			s := tx.Commit(1)

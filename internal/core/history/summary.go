@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // Summary describes a change in a few words, such as "image web:1.4 → web:1.5". It gives values only for settings that
 // are short and cannot hold a password.
-func Summary(c model.SpecChange) string {
+func Summary(c specdiff.SpecChange) string {
 	from, to := c.From, c.To
 	if c.What == "image" {
 		from, to = shortImages(from, to)

@@ -3,6 +3,7 @@ package history
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -18,7 +19,7 @@ func markRollback(tx *store.Tx, failed *api.Service, revision uint64) error {
 	stack := stackOf(failed.GetSpec())
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	if failed.GetSpec().GetAnnotations().GetLabels()[model.RollbackLabel] != RollbackStack || record == nil || record.GetRollback() != nil ||
-		!tx.Snapshot().Allows(model.LevelWorkloads) {
+		!tx.Snapshot().Allows(feature.LevelWorkloads) {
 		return nil
 	}
 	record.Rollback = &skepv1.StackRollback{ServiceId: failed.GetId(), Failed: revision, After: record.GetNewest()}

@@ -5,9 +5,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -15,11 +17,11 @@ import (
 
 // Same reports whether two specs are equivalent, ignoring registry credentials.
 func Same(a, b *api.ServiceSpec) bool {
-	if model.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
+	if specdiff.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
 		return false
 	}
 	a, b = bare(a), bare(b)
-	return proto.Equal(a, b) || proto.Equal(model.Normal(a), model.Normal(b))
+	return proto.Equal(a, b) || proto.Equal(specdiff.Normal(a), specdiff.Normal(b))
 }
 
 // Incomplete reports whether a service's update has not succeeded, so that a rollback may need its previous spec.
@@ -53,7 +55,7 @@ func IncompletePrevious(s *store.Snapshot, service *api.Service) uint64 {
 // succeeded. known are the service's revisions.
 func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) error {
 	current := Current(before, known)
-	if current < 0 || !tx.Snapshot().Allows(model.LevelSafety) || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
+	if current < 0 || !tx.Snapshot().Allows(feature.LevelSafety) || orch.SameTemplate(before.GetSpec(), after.GetSpec()) {
 		return nil
 	}
 	record := rollout.Of(tx.Snapshot(), after)

@@ -11,10 +11,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -67,12 +70,12 @@ func All() []Label {
 		{model.BackupTestLabel, service, "shell command", checkBackup},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
 		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
-		{model.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
-		{model.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
-		{model.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
-		{model.EgressLabel, service, "`none`, or a list of address ranges and ports", checkEgress},
-		{model.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
-		{model.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
+		{containeropt.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
+		{netspec.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
+		{netspec.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
+		{netspec.EgressLabel, service, "`none`, or a list of address ranges and ports", checkEgress},
+		{netspec.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
+		{netspec.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
 		{model.NoRestartLabel, service, "list of the service's secrets", nil},
 		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
 		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
@@ -103,20 +106,20 @@ func All() []Label {
 		{model.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
 		{model.RollbackLabel, service, "`stack`", checkRollback},
 		{model.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
-		{model.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
-		{model.ClosedLabel, network, "`true`, `false`", checkBool},
-		{model.SharedLabel, network, "`true`, `false`", checkBool},
+		{containeropt.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
+		{netspec.ClosedLabel, network, "`true`, `false`", checkBool},
+		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
-		{model.EncryptLabel, swarm, "`all`", checkEncrypt},
+		{netspec.EncryptLabel, swarm, "`all`", checkEncrypt},
 		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
-		{model.RotateLabel, swarm, "any value", nil},
+		{netspec.RotateLabel, swarm, "any value", nil},
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
 	}, options(), internal())
 }
 
 func checkBackup(key, value, _ string) error { return backups.CheckLabel(key, value) }
 
-// options declares the labels that stand for flags of `docker run`. model.ReadOptions reads their values.
+// options declares the labels that stand for flags of `docker run`. containeropt.ReadOptions reads their values.
 func options() []Label {
 	var out []Label
 	for _, o := range []struct{ flag, values string }{
@@ -160,7 +163,7 @@ func options() []Label {
 		{"userns", "`auto`, `host`"},
 		{"uts", "`host`"},
 	} {
-		out = append(out, Label{model.OptionLabel(o.flag), []Object{Service}, o.values, checkOption})
+		out = append(out, Label{containeropt.OptionLabel(o.flag), []Object{Service}, o.values, checkOption})
 	}
 	return out
 }
@@ -173,12 +176,12 @@ func internal() []Label {
 			out = append(out, Label{Key: key, On: on})
 		}
 	}
-	add([]Object{Engine}, model.CDILabel, model.EncryptionLabel, model.ESPEpochLabel, model.ImagesLabel, model.IsolatesLabel,
-		model.LacksLabel, model.LeaseLabel, model.LevelLabel, model.StorageLabel, ports.ManagerLabel, model.PoliciesLabel,
-		model.OptionsLabel, "skep.probes", model.AddressesLabel, model.SubnetsLabel, model.ProtectsLabel, model.UserNSLabel,
-		model.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
+	add([]Object{Engine}, containeropt.CDILabel, netspec.EncryptionLabel, netspec.ESPEpochLabel, model.ImagesLabel, netspec.IsolatesLabel,
+		model.LacksLabel, model.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
+		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, model.ProtectsLabel, containeropt.UserNSLabel,
+		netspec.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
-	add([]Object{Task}, model.AllowedLabel, model.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
+	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
@@ -233,7 +236,7 @@ func checkRollback(key, value, _ string) error {
 func checkFollow(_, value, _ string) error { return follow.CheckLabel(value) }
 
 func checkRelabel(_, value, _ string) error {
-	_, err := model.ReadRelabel(value)
+	_, err := containeropt.ReadRelabel(value)
 	return err
 }
 
@@ -255,7 +258,7 @@ func checkAPIStacks(_, value, _ string) error {
 }
 
 func checkOption(key, value, _ string) error {
-	_, err := model.ReadOptions(map[string]string{key: value})
+	_, err := containeropt.ReadOptions(map[string]string{key: value})
 	return err
 }
 
@@ -265,11 +268,11 @@ func checkBindings(key, value, _ string) error {
 }
 
 func checkMeshSource(key, value, _ string) error {
-	return model.CheckMeshSource(map[string]string{key: value})
+	return netspec.CheckMeshSource(map[string]string{key: value})
 }
 
 func checkNoDefault(key, value, _ string) error {
-	if _, err := (model.Hardening{}).Without(model.NoDefaults(map[string]string{key: value})); err != nil {
+	if _, err := (containeropt.Hardening{}).Without(containeropt.NoDefaults(map[string]string{key: value})); err != nil {
 		return fmt.Errorf("label %s=%s: %w, or all", key, value, err)
 	}
 	return nil
@@ -302,8 +305,8 @@ func checkSwarmName(key, value, _ string) error {
 }
 
 func checkEncrypt(key, value, _ string) error {
-	if value != model.EncryptAll {
-		return fmt.Errorf("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", key, value, model.EncryptAll)
+	if value != netspec.EncryptAll {
+		return fmt.Errorf("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", key, value, netspec.EncryptAll)
 	}
 	return nil
 }

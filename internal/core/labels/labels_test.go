@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/labels"
-	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // annotated returns the annotations of an object "db" with labels given as KEY=VALUE.
@@ -83,7 +83,7 @@ func TestEveryOptionIsDeclared(t *testing.T) {
 		}
 		declared[l.Key] = ""
 	}
-	if d := cmp.Diff(model.AllOptionLabels(), model.OptionLabels(declared)); d != "" {
+	if d := cmp.Diff(containeropt.AllOptionLabels(), containeropt.OptionLabels(declared)); d != "" {
 		t.Error(d)
 	}
 }

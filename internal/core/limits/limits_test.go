@@ -9,6 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -36,7 +38,7 @@ func limited(t *testing.T, most *skepv1.Amounts) *store.Snapshot {
 				return err
 			}
 		}
-		if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+		if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 			return err
 		}
 		return Put(tx, rand.Reader, &skepv1.StackLimit{Stack: "shop", Most: most})
@@ -89,7 +91,7 @@ func TestLimits(t *testing.T) {
 	job := sized("shop_job", 0, 1e9, gib, 0)
 	job.Spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 5, TotalCompletions: 2}}
 	quota := sized("shop_old", 2, 0, gib, 0)
-	quota.Spec.Annotations.Labels = map[string]string{model.OptionLabel("cpu-quota"): "100000"}
+	quota.Spec.Annotations.Labels = map[string]string{containeropt.OptionLabel("cpu-quota"): "100000"}
 	reserved := sized("shop_big", 1, 1e9, gib, 0)
 	reserved.Spec.Task.Resources.Reservations = &api.Resources{NanoCpus: 3e9}
 	for _, test := range []struct {

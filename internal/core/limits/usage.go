@@ -5,6 +5,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -78,7 +80,7 @@ func cpuLimit(spec *api.ServiceSpec) int64 {
 	if n := spec.GetTask().GetResources().GetLimits().GetNanoCpus(); n > 0 {
 		return n
 	}
-	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil || o.CPUQuota <= 0 {
 		return 0
 	}
@@ -107,7 +109,7 @@ func TasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 	}
 	var n int64
 	for node := range s.Nodes() {
-		if model.MatchAll(constraints, node) {
+		if constraint.MatchAll(constraints, node) {
 			n++
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -37,7 +38,7 @@ func TestRegistry(t *testing.T) {
 // TestGiven: a node gets credentials with a task that has yet to pull, unless the service has its own.
 func TestGiven(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
-	if err := tx.RaiseLevel(rand.Reader, model.LevelClients, ""); err != nil {
+	if err := tx.RaiseLevel(rand.Reader, feature.LevelClients, ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, password := range []string{"wax", "honey"} {
@@ -97,7 +98,7 @@ func TestGiven(t *testing.T) {
 // TestStacksHaveTheirOwn: no stack gets the credentials of another one.
 func TestStacksHaveTheirOwn(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Unix(0, 0))
-	if err := tx.RaiseLevel(rand.Reader, model.LevelPolicies, ""); err != nil {
+	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, l := range []*skepv1.RegistryLogin{

@@ -2,9 +2,6 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// AdmissionKind is the kind and name of the resource that holds the admission rules for services.
-const AdmissionKind = "skep.admission"
-
 // NoRootLabel marks a task whose node must check that its container does not start as root. The value is "enforce"
 // or "warn". As an engine label, it advertises that the node supports this check.
 const NoRootLabel = "skep.no-root"

@@ -7,9 +7,6 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// JobKind is the kind of the resources that hold the schedule and the runs of a job.
-const JobKind = "skep.job"
-
 // RunLabel marks the temporary job of `skep run SERVICE -- COMMAND`. Its value is the name of the service.
 const RunLabel = "skep.run"
 

@@ -2,9 +2,6 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// NotifyKind is the kind of the resources that hold a notification target and its undelivered messages.
-const NotifyKind = "skep.notify"
-
 // NotifyNone is the only value of NotifyLabel.
 const NotifyNone = "none"
 

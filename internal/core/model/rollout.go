@@ -2,9 +2,6 @@ package model
 
 import "github.com/skep-dev/skep/api"
 
-// RolloutKind is the kind of the resources that hold the rollouts of a service.
-const RolloutKind = "skep.rollouts"
-
 // RunOnceLabel is "true" on a service whose tasks are meant to exit, such as a migration. Its rollout
 // succeeds only when they have exited with code 0.
 const RunOnceLabel = "skep.run-once"

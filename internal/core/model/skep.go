@@ -2,7 +2,6 @@ package model
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 )
@@ -23,17 +22,6 @@ func IsSkep(d *api.NodeDescription) bool {
 // Foreign reports whether a description is another engine's: Docker's. A node that has not
 // described its engine yet is not foreign.
 func Foreign(d *api.NodeDescription) bool { return d.GetEngine() != nil && !IsSkep(d) }
-
-// Unshared returns the reason why Docker Engines cannot join a Skep overlay network, or "" if they can.
-func Unshared(n *api.Network) string {
-	switch {
-	case Encrypted(n):
-		return "is encrypted" // with pairwise keys between Skep nodes
-	case slices.ContainsFunc(n.GetIpam().GetConfigs(), func(c *api.IPAMConfig) bool { return strings.Contains(c.GetSubnet(), ":") }):
-		return "has IPv6"
-	}
-	return ""
-}
 
 // TaskLabel is the label that marks a container as a swarm task for Docker's clients.
 const TaskLabel = "com.docker.swarm.task"

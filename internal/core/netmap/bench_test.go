@@ -6,12 +6,13 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // espSwarm is a network that ESP encrypts, with a task on each of n nodes.
 func espSwarm(n int) *Map {
 	network := encryptedNetwork()
-	network.DriverState.Options[model.EncryptionOption] = model.ESP
+	network.DriverState.Options[netspec.EncryptionOption] = netspec.ESP
 	m := New(&records{})
 	m.Apply(model.Event{Table: model.Clusters, New: generations(5, 4, 3)})
 	m.Apply(model.Event{Table: model.Networks, New: network})

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // reservedSPIs is the number of low SPI values that security associations must not use (RFC 4303, 2.1).
@@ -104,7 +104,7 @@ func (s espSecret) key(buf []byte, from, to *espEnd) (key, rest []byte) {
 	_, _ = s.expand.Write(to.name[:])
 	_, _ = s.expand.Write([]byte{1}) // one HKDF block is enough
 	sum := s.expand.Sum(buf)
-	return sum[:model.ESPKeySize:model.ESPKeySize], sum[len(sum):]
+	return sum[:netspec.ESPKeySize:netspec.ESPKeySize], sum[len(sum):]
 }
 
 // spi returns the SPI for traffic between two addresses under the key with the given Lamport time.

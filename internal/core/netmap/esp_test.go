@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 )
 
@@ -38,7 +39,7 @@ func TestESPKeysAreHKDFs(t *testing.T) {
 		got      []byte
 		from, to *espEnd
 	}{{got, a, b}, {again, b, a}} {
-		want, err := hkdf.Key(sha256.New, []byte("two"), nil, string(c.from.name[:])+string(c.to.name[:]), model.ESPKeySize)
+		want, err := hkdf.Key(sha256.New, []byte("two"), nil, string(c.from.name[:])+string(c.to.name[:]), netspec.ESPKeySize)
 		if err != nil || !bytes.Equal(c.got, want) {
 			t.Errorf("%x, %v; want %x", c.got, err, want)
 		}
@@ -47,7 +48,7 @@ func TestESPKeysAreHKDFs(t *testing.T) {
 
 func espNode(i int, epoch string) *api.Node {
 	n := encryptedNode(fmt.Sprintf("n%d", i), "0a")
-	n.Description.Engine.Labels = map[string]string{model.ESPEpochLabel: epoch}
+	n.Description.Engine.Labels = map[string]string{netspec.ESPEpochLabel: epoch}
 	return n
 }
 
@@ -64,7 +65,7 @@ func generations(times ...uint64) *api.Cluster {
 // change as the keys of the cluster do, and with a node's epoch or address.
 func TestESPKeys(t *testing.T) {
 	network := encryptedNetwork()
-	network.DriverState.Options[model.EncryptionOption] = model.ESP
+	network.DriverState.Options[netspec.EncryptionOption] = netspec.ESP
 	m := New(&records{})
 	m.Apply(model.Event{Table: model.Clusters, New: generations(5, 3, 4)})
 	m.Apply(model.Event{Table: model.Networks, New: network})
@@ -145,7 +146,7 @@ func TestESPKeys(t *testing.T) {
 // that is lost, which would be by the associations of the other.
 func TestESPOfAReplacedNode(t *testing.T) {
 	network := encryptedNetwork()
-	network.DriverState.Options[model.EncryptionOption] = model.ESP
+	network.DriverState.Options[netspec.EncryptionOption] = netspec.ESP
 	m := New(&records{})
 	m.Apply(model.Event{Table: model.Clusters, New: generations(3)})
 	m.Apply(model.Event{Table: model.Networks, New: network})
@@ -215,7 +216,7 @@ func TestESPKeysAreDerivedOnce(t *testing.T) {
 		task.Networks = nil
 		for _, id := range []string{"a", "b"} {
 			network := encryptedNetwork()
-			network.Id, network.DriverState.Options[model.EncryptionOption] = id, model.ESP
+			network.Id, network.DriverState.Options[netspec.EncryptionOption] = id, netspec.ESP
 			m.Apply(model.Event{Table: model.Networks, New: network})
 			task.Networks = append(task.Networks, &api.NetworkAttachment{Network: network, Addresses: []string{"10.0.1.9/24"}})
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -61,7 +62,7 @@ func (n *node) addr() string { return dataAddr(n.stored) }
 
 // keepsSource reports whether the node can reply to clients whose source address was preserved.
 func (n *node) keepsSource() bool {
-	return n.stored.GetDescription().GetEngine().GetLabels()[model.MeshSourceLabel] == model.MeshSourceKeep
+	return n.stored.GetDescription().GetEngine().GetLabels()[netspec.MeshSourceLabel] == netspec.MeshSourceKeep
 }
 
 // alive is false for a node that is down. No traffic is routed to its tasks.
@@ -268,7 +269,7 @@ func (m *Map) Rekey() []Notice {
 // Encrypts reports whether a node is known, is not down, and has the encryption label.
 func (m *Map) Encrypts(nodeID string) bool {
 	n := m.nodes[nodeID]
-	return n != nil && n.alive() && n.stored.GetDescription().GetEngine().GetLabels()[model.EncryptionLabel] != ""
+	return n != nil && n.alive() && n.stored.GetDescription().GetEngine().GetLabels()[netspec.EncryptionLabel] != ""
 }
 
 // at returns the network with the given ID, creating it if necessary.

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -35,7 +36,7 @@ func ownNames(t *api.Task, stored *api.Node) []string {
 // that are older than the team.
 func filterNames(e *skepv1.OverlayEndpoint, t *api.Task, n *api.Network, owners teams.Owners) {
 	tenant, host := owners.Tenant(t.GetServiceAnnotations().GetName()), owners.Tenant(model.NameOf(n))
-	if tenant == "" || model.Ingress(n) || !model.Shared(n) && (host == "" || host == tenant) {
+	if tenant == "" || model.Ingress(n) || !netspec.Shared(n) && (host == "" || host == tenant) {
 		return
 	}
 	foreign := func(name string) bool { return owners.Tenant(name) != tenant }

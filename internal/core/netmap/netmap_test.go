@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // records is a store for tests.
@@ -214,7 +215,7 @@ func TestIncrementsEqualCompleteUpdates(t *testing.T) {
 					of := fmt.Sprintf("svc%d", rapid.IntRange(0, 2).Draw(t, "of"))
 					task := testTask(id, of, fmt.Sprintf("node%d", rapid.IntRange(0, 2).Draw(t, "node")), subset("in"), api.TaskState_ASSIGNED,
 						api.TaskState_RUNNING)
-					task.ServiceAnnotations = &api.Annotations{Name: names[of], Labels: map[string]string{model.EgressLabel: "not 198.51.100.9"}}
+					task.ServiceAnnotations = &api.Annotations{Name: names[of], Labels: map[string]string{netspec.EgressLabel: "not 198.51.100.9"}}
 					e = put(store.tasks, model.Tasks, task)
 				}
 			case 2:
@@ -235,10 +236,10 @@ func TestIncrementsEqualCompleteUpdates(t *testing.T) {
 					s := testService(id, rapid.Bool().Draw(t, "mesh"), subset("of")...)
 					s.Spec.Annotations.Name = names[id]
 					s.Spec.Annotations.Labels = map[string]string{
-						model.ReachLabel: rapid.SampledFrom([]string{
+						netspec.ReachLabel: rapid.SampledFrom([]string{
 							"", "svc1", "svc0:80, shop_svc1", "shop_*:1-9, svc0:90", "/*:7, svc1:7", "shop_*, svc2",
 						}).Draw(t, "reach"),
-						model.EgressLabel: rapid.SampledFrom([]string{"", "none", "not 198.51.100.7"}).Draw(t, "egress"),
+						netspec.EgressLabel: rapid.SampledFrom([]string{"", "none", "not 198.51.100.7"}).Draw(t, "egress"),
 					}
 					e = put(store.services, model.Services, s)
 				}
@@ -248,7 +249,7 @@ func TestIncrementsEqualCompleteUpdates(t *testing.T) {
 					continue
 				}
 				networks[i] = model.Clone(networks[i])
-				networks[i].Spec.Annotations.Labels = map[string]string{model.ClosedLabel: rapid.SampledFrom([]string{"true", "false"}).Draw(t, "is")}
+				networks[i].Spec.Annotations.Labels = map[string]string{netspec.ClosedLabel: rapid.SampledFrom([]string{"true", "false"}).Draw(t, "is")}
 				e = put(store.networks, model.Networks, networks[i])
 			case 6:
 				e = store.set(t, &skepv1.SwarmNetPolicy{Outward: []*skepv1.OutwardRule{{
@@ -396,10 +397,10 @@ func BenchmarkChange(b *testing.B) {
 // TestMeshSource: labels of services, of the ingress network and of nodes reach those who
 // lead connections to tasks.
 func TestMeshSource(t *testing.T) {
-	keep := func() map[string]string { return map[string]string{model.MeshSourceLabel: model.MeshSourceKeep} }
+	keep := func() map[string]string { return map[string]string{netspec.MeshSourceLabel: netspec.MeshSourceKeep} }
 	r := newRecords()
 	ingress := testNetwork(0, true)
-	ingress.Spec.Annotations.Labels = map[string]string{model.MeshSourceLabel: model.MeshSourceMasquerade}
+	ingress.Spec.Annotations.Labels = map[string]string{netspec.MeshSourceLabel: netspec.MeshSourceMasquerade}
 	r.networks[ingress.GetId()] = ingress
 	r.nodes["node0"], r.nodes["node1"] = testNode(0, api.NodeStatus_READY), testNode(1, api.NodeStatus_READY)
 	r.nodes["node1"].Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: keep()}}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // toPeers notifies all members of an encrypted network about one of its nodes.
@@ -95,21 +95,21 @@ func (m *Map) twinsChanged(id string, old, now *api.Node) []Notice {
 
 // leaderKeys reports whether the leader derives the keys of the network's nodes, which depend on their addresses.
 func (n *network) leaderKeys() bool {
-	return model.EncryptionMethodOf(n.record.GetEncryption()).LeaderKeys
+	return netspec.EncryptionMethodOf(n.record.GetEncryption()).LeaderKeys
 }
 
 // sameKeys reports whether a node's key labels are unchanged for every encryption method.
 func sameKeys(old, now *api.Node) bool {
 	was, is := old.GetDescription().GetEngine().GetLabels(), now.GetDescription().GetEngine().GetLabels()
-	return !slices.ContainsFunc(model.EncryptionMethods(), func(m model.EncryptionMethod) bool { return was[m.KeyLabel] != is[m.KeyLabel] })
+	return !slices.ContainsFunc(netspec.EncryptionMethods(), func(m netspec.EncryptionMethod) bool { return was[m.KeyLabel] != is[m.KeyLabel] })
 }
 
 func epoch(n *api.Node) string {
-	return n.GetDescription().GetEngine().GetLabels()[model.ESPEpochLabel]
+	return n.GetDescription().GetEngine().GetLabels()[netspec.ESPEpochLabel]
 }
 
 func publicKey(n *api.Node) string {
-	return n.GetDescription().GetEngine().GetLabels()[model.WireGuardKeyLabel]
+	return n.GetDescription().GetEngine().GetLabels()[netspec.WireGuardKeyLabel]
 }
 
 // peerRecord builds the record about nodeID that is sent to node to in an encrypted network.

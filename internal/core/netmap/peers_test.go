@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 )
 
@@ -18,14 +19,14 @@ func encryptedNode(id, key string) *api.Node {
 	return &api.Node{
 		Id: id, Status: &api.NodeStatus{State: api.NodeStatus_READY, Addr: "192.0.2." + id[1:]},
 		Description: &api.NodeDescription{
-			Engine: &api.EngineDescription{Labels: map[string]string{model.WireGuardKeyLabel: strings.Repeat(key, 32)}},
+			Engine: &api.EngineDescription{Labels: map[string]string{netspec.WireGuardKeyLabel: strings.Repeat(key, 32)}},
 		},
 	}
 }
 
 func encryptedNetwork() *api.Network {
 	options := map[string]string{
-		model.EncryptedOption: "", model.EncryptionOption: model.WireGuard, model.EncryptionPortOption: "51820", vniOption: "4097",
+		netspec.EncryptedOption: "", netspec.EncryptionOption: netspec.WireGuard, netspec.EncryptionPortOption: "51820", vniOption: "4097",
 	}
 	return &api.Network{
 		Id: "net", Spec: &api.NetworkSpec{Annotations: &api.Annotations{Name: "sec"}},

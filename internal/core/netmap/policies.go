@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -26,7 +27,7 @@ type wishes struct {
 // wishesOf parses a service's labels. An invalid label was written by a manager that does not support
 // it, and allows no sources.
 func wishesOf(a *api.Annotations, owners teams.Owners) wishes {
-	w := wishes{labels: [3]string{owners.StackOf(a), a.GetLabels()[model.ReachLabel], a.GetLabels()[model.EgressLabel]}}
+	w := wishes{labels: [3]string{owners.StackOf(a), a.GetLabels()[netspec.ReachLabel], a.GetLabels()[netspec.EgressLabel]}}
 	w.oneOffOf = model.OneOffOf(a)
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
 		w.sources = sources
@@ -37,7 +38,7 @@ func wishesOf(a *api.Annotations, owners teams.Owners) wishes {
 // egress returns the effective egress policy of a service.
 func (m *Map) egress(s *service) reach.Egress {
 	return m.policies.rules.EgressOf(&api.Annotations{
-		Name: s.record.GetName(), Labels: map[string]string{model.EgressLabel: s.wishes.labels[2]},
+		Name: s.record.GetName(), Labels: map[string]string{netspec.EgressLabel: s.wishes.labels[2]},
 	})
 }
 
@@ -139,7 +140,7 @@ func (p *policies) retire(id string, there bool) []string {
 	case keep && known == nil:
 		known = &service{
 			record: &skepv1.BalancedService{Id: id, Name: tasks.service.GetName()},
-			wishes: wishes{labels: [3]string{2: tasks.service.GetLabels()[model.EgressLabel]}},
+			wishes: wishes{labels: [3]string{2: tasks.service.GetLabels()[netspec.EgressLabel]}},
 		}
 		p.gone[id] = known
 		p.index(id, known, true)
@@ -250,7 +251,7 @@ func (m *Map) putPolicy() []Notice {
 	var p *skepv1.SwarmNetPolicy
 	for _, r := range m.policies.resources {
 		if r.GetKind() == model.NetPolicyKind {
-			p = model.NetPolicyOf(r)
+			p = netspec.NetPolicyOf(r)
 		}
 	}
 	owners := teams.Read(maps.Values(m.policies.resources))

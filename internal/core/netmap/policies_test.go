@@ -11,18 +11,19 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func closedNetwork(i int) *api.Network {
 	n := testNetwork(i, false)
-	n.Spec.Annotations.Labels = map[string]string{model.ClosedLabel: "true"}
+	n.Spec.Annotations.Labels = map[string]string{netspec.ClosedLabel: "true"}
 	return n
 }
 
 // labelled is a service of the stack shop.
 func labelled(name, reach string, networks ...*api.Network) *api.Service {
 	s := testService("shop_"+name, false, networks...)
-	s.Spec.Annotations.Labels = map[string]string{"com.docker.stack.namespace": "shop", model.ReachLabel: reach}
+	s.Spec.Annotations.Labels = map[string]string{"com.docker.stack.namespace": "shop", netspec.ReachLabel: reach}
 	return s
 }
 
@@ -123,11 +124,11 @@ func TestPolicies(t *testing.T) {
 	step("the network is opened", put(r.networks, model.Networks, opened),
 		"node0: no shop_cache", "node0: no shop_db", "node0: no shop_web", "node1: no shop_cache", "node1: no shop_db", "node1: no shop_web")
 	limited := model.Clone(web)
-	limited.Spec.Annotations.Labels[model.EgressLabel] = "198.51.100.0/24, not 198.51.100.7"
+	limited.Spec.Annotations.Labels[netspec.EgressLabel] = "198.51.100.0/24, not 198.51.100.7"
 	step("egress alone", put(r.services, model.Services, limited),
 		"node1: shop_web <- net0/ out limited=true 198.51.100.0/24 not 198.51.100.7/32")
 	limited = model.Clone(limited)
-	limited.Spec.Annotations.Labels[model.EgressLabel] = "what?"
+	limited.Spec.Annotations.Labels[netspec.EgressLabel] = "what?"
 	step("what cannot be read lets nothing out", put(r.services, model.Services, limited), "node1: shop_web <- net0/ out limited=true  not ")
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -20,30 +21,30 @@ const DataAddrLabel = "skep.data-path-addr"
 
 // meshSource parses the source address mode from the labels of a service or of the ingress network.
 func meshSource(labels map[string]string) skepv1.MeshSource {
-	switch labels[model.MeshSourceLabel] {
-	case model.MeshSourceKeep:
+	switch labels[netspec.MeshSourceLabel] {
+	case netspec.MeshSourceKeep:
 		return skepv1.MeshSource_MESH_SOURCE_KEEP
-	case model.MeshSourceMasquerade:
+	case netspec.MeshSourceMasquerade:
 		return skepv1.MeshSource_MESH_SOURCE_MASQUERADE
 	}
 	return skepv1.MeshSource_MESH_SOURCE_UNSPECIFIED
 }
 
 // vniOption is the driver option that lists a network's VXLAN identifiers.
-const vniOption = model.VNIOption
+const vniOption = netspec.VNIOption
 
 // networkRecord builds the record of a network that is sent to nodes. The VXLAN identifiers
 // in the driver state are assigned to its IPv4 subnets in order.
 func networkRecord(n *api.Network) *skepv1.OverlayNetwork {
 	options := n.GetDriverState().GetOptions()
-	how, port := model.Encryption(n)
+	how, port := netspec.Encryption(n)
 	r := &skepv1.OverlayNetwork{
 		Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Internal: n.GetSpec().GetInternal(),
 		Ingress: model.Ingress(n), Attachable: n.GetSpec().GetAttachable(),
-		Encrypted: model.Encrypted(n), Encryption: how, EncryptionPort: uint32(port),
-		Closed: model.Closed(n), Shared: model.Shared(n) && !model.Ingress(n),
+		Encrypted: netspec.Encrypted(n), Encryption: how, EncryptionPort: uint32(port),
+		Closed: netspec.Closed(n), Shared: netspec.Shared(n) && !model.Ingress(n),
 	}
-	if mtu, err := strconv.ParseUint(options[model.MTUOption], 10, 16); err == nil {
+	if mtu, err := strconv.ParseUint(options[netspec.MTUOption], 10, 16); err == nil {
 		r.Mtu = uint32(mtu)
 	}
 	if r.GetIngress() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -24,7 +24,7 @@ func TestBoundPortsAreNeverOpen(t *testing.T) {
 	} {
 		r, _ := serviceRecord(&api.Service{
 			Spec: &api.ServiceSpec{
-				Annotations: &api.Annotations{Labels: map[string]string{model.PublishAddressLabel: c.label}}, Endpoint: c.spec,
+				Annotations: &api.Annotations{Labels: map[string]string{netspec.PublishAddressLabel: c.label}}, Endpoint: c.spec,
 			},
 			Endpoint: &api.Endpoint{Spec: both, Ports: both.GetPorts()},
 		}, teams.Owners{})

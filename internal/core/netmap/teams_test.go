@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -19,8 +20,8 @@ func TestReachOfTeams(t *testing.T) {
 	closed := closedNetwork(1)
 	r.networks[closed.GetId()], r.nodes["node0"] = closed, testNode(0, api.NodeStatus_READY)
 	for name, labels := range map[string]map[string]string{
-		"shop_api": {model.ReachLabel: "*"}, "shop_db": {model.ReachLabel: "api"},
-		"shop_eu_web": {model.ReachLabel: "*", stackname.Label: "shop"}, "blog_web": nil,
+		"shop_api": {netspec.ReachLabel: "*"}, "shop_db": {netspec.ReachLabel: "api"},
+		"shop_eu_web": {netspec.ReachLabel: "*", stackname.Label: "shop"}, "blog_web": nil,
 	} {
 		s := testService(name, false, closed)
 		s.Spec.Annotations.Labels = labels

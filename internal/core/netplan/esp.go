@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // ESPKey is an ESP key. It is redacted when printed.
-type ESPKey [model.ESPKeySize]byte
+type ESPKey [netspec.ESPKeySize]byte
 
 // String keeps the key out of logs.
 func (ESPKey) String() string { return "[redacted]" }
@@ -78,7 +78,9 @@ func (e ESP) Do(op ESPOp) {
 }
 
 // ByESP reports whether a network is encrypted by ESP.
-func ByESP(n *skepv1.OverlayNetwork) bool { return n.GetEncrypted() && n.GetEncryption() == model.ESP }
+func ByESP(n *skepv1.OverlayNetwork) bool {
+	return n.GetEncrypted() && n.GetEncryption() == netspec.ESP
+}
 
 // ESP returns the desired kernel state for the given networks. Two nodes use the same
 // associations regardless of how many networks they share.
@@ -133,7 +135,7 @@ func (s *State) espPeer(networks []string, id string) (found *skepv1.NetworkPeer
 
 // receive adds the inbound association for a peer.
 func (e *ESP) receive(id string, from, local netip.Addr, k *skepv1.EspKey) {
-	if len(k.GetInKey()) != model.ESPKeySize {
+	if len(k.GetInKey()) != netspec.ESPKeySize {
 		return
 	}
 	sa := SA{SAID: SAID{local, k.GetInSpi()}, Src: from, Key: ESPKey(k.GetInKey()), Generation: k.GetGeneration(), Node: id}
@@ -147,7 +149,7 @@ func (e *ESP) receive(id string, from, local netip.Addr, k *skepv1.EspKey) {
 
 // send adds the outbound association and policy for a peer.
 func (e *ESP) send(id string, local, to netip.Addr, k *skepv1.EspKey) {
-	if len(k.GetOutKey()) != model.ESPKeySize {
+	if len(k.GetOutKey()) != netspec.ESPKeySize {
 		return
 	}
 	sa := SA{SAID: SAID{to, k.GetOutSpi()}, Src: local, Key: ESPKey(k.GetOutKey()), Generation: k.GetGeneration(), Node: id}

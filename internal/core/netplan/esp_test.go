@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // espPeer is node2, or another, as a manager reports it to node1 after some rotations.
@@ -28,7 +28,7 @@ func espState(networks ...string) *State {
 	s := NewState()
 	u := &skepv1.NetworkUpdate{Complete: true, Version: 1, Node: &skepv1.LocalNode{Id: "node1", DataAddr: "192.0.2.1"}}
 	for _, id := range networks {
-		u.Networks = append(u.Networks, &skepv1.OverlayNetwork{Id: id, Name: id, Encrypted: true, Encryption: model.ESP})
+		u.Networks = append(u.Networks, &skepv1.OverlayNetwork{Id: id, Name: id, Encrypted: true, Encryption: netspec.ESP})
 	}
 	s.Merge(u)
 	return s

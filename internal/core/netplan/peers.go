@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // Peer is another node of an encrypted network, with the addresses of its endpoints.
@@ -140,7 +140,7 @@ func (s *State) encrypted(u *skepv1.NetworkUpdate) []string {
 	}
 	// Endpoints do not matter if VXLAN maps them to nodes, as it always does in the ingress network.
 	behind := func(id string) {
-		if n := s.networks[id]; !n.GetIngress() && !model.EncryptionMethodOf(n.GetEncryption()).VXLAN {
+		if n := s.networks[id]; !n.GetIngress() && !netspec.EncryptionMethodOf(n.GetEncryption()).VXLAN {
 			note(id)
 		}
 	}

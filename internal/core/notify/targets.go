@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -22,11 +23,11 @@ const (
 )
 
 // FormatLevel returns the level that introduced a format.
-func FormatLevel(format string) model.Level {
+func FormatLevel(format string) feature.Level {
 	if slices.Contains([]string{Discord, Teams, Gotify}, format) {
-		return model.LevelRoutes
+		return feature.LevelRoutes
 	}
-	return model.LevelWorkloads
+	return feature.LevelWorkloads
 }
 
 // minKey is the minimum length of a signing key, in bytes.

@@ -9,7 +9,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -44,7 +46,7 @@ func TestDirty(t *testing.T) {
 			task: func(t *api.Task) { t.NodeId = "" }, want: true,
 		},
 		{name: "a label that is an option of its containers", service: func(s *api.Service) {
-			s.Spec.Annotations.Labels = map[string]string{model.OptionLabel("shm-size"): "1g"}
+			s.Spec.Annotations.Labels = map[string]string{containeropt.OptionLabel("shm-size"): "1g"}
 		}, want: true},
 		{name: "another runtime", service: func(s *api.Service) {
 			s.Spec.Task.Runtime = &api.TaskSpec_Attachment{Attachment: &api.NetworkAttachmentSpec{ContainerId: "c"}}
@@ -176,11 +178,11 @@ func TestEnforce(t *testing.T) {
 		{name: "in an open network", task: inNetwork("open"), want: none},
 		{
 			name: "in a closed network, on a node that enforces policies", task: inNetwork("closed"), want: none,
-			node: func(n *api.Node) { n.Description.Engine.Labels = map[string]string{model.PoliciesLabel: "1"} },
+			node: func(n *api.Node) { n.Description.Engine.Labels = map[string]string{netspec.PoliciesLabel: "1"} },
 		},
 		{
 			name: "may not go everywhere outside", want: stopped,
-			service: func(s *api.Service) { label(s.Spec.Annotations, model.EgressLabel, "none") },
+			service: func(s *api.Service) { label(s.Spec.Annotations, netspec.EgressLabel, "none") },
 		},
 		{name: "reserves what is there", task: reserve(4, 8), want: none},
 		{name: "reserves more CPUs", task: reserve(5, 8), want: stopped},

@@ -5,7 +5,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // dirty reports whether a task differs from the service's current spec.
@@ -28,7 +32,7 @@ func Outdates(from, to *api.ServiceSpec) bool {
 // SameTemplate reports whether two specs describe the same revision: they differ at most in what running tasks do not
 // depend on, such as the replica count, most labels and registry credentials.
 func SameTemplate(a, b *api.ServiceSpec) bool {
-	if model.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
+	if specdiff.OtherImageOrSecrets(a.GetTask(), b.GetTask()) {
 		return false
 	}
 	t := taskOf(a)
@@ -48,12 +52,12 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		return false
 	}
 	want, spec := s.GetSpec().GetTask(), withRotatedSecrets(s, t)
-	if model.OtherImageOrSecrets(want, spec) || want.GetForceUpdate() != spec.GetForceUpdate() {
+	if specdiff.OtherImageOrSecrets(want, spec) || want.GetForceUpdate() != spec.GetForceUpdate() {
 		return true
 	}
 	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
 	// An unscheduled task is placed according to the labels that the service had when the task was created.
-	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[model.EgressLabel] != then[model.EgressLabel] ||
+	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[netspec.EgressLabel] != then[netspec.EgressLabel] ||
 		now[model.MoveDataLabel] != then[model.MoveDataLabel]) {
 		return true
 	}
@@ -61,8 +65,8 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
 		return true
 	}
-	if !model.SameOptions(now, then) || now[model.NoDefaultLabel] != then[model.NoDefaultLabel] ||
-		now[model.PublishAddressLabel] != then[model.PublishAddressLabel] {
+	if !containeropt.SameOptions(now, then) || now[containeropt.NoDefaultLabel] != then[containeropt.NoDefaultLabel] ||
+		now[netspec.PublishAddressLabel] != then[netspec.PublishAddressLabel] {
 		return true
 	}
 	if !apigrant.Of(s.GetSpec().GetAnnotations()).Equal(apigrant.Of(t.GetServiceAnnotations())) {
@@ -84,12 +88,12 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		return true
 	}
 	// A task can stay if its node also satisfies the new constraints.
-	constraints, err := model.ParseConstraints(s.GetSpec().GetTask().GetPlacement().GetConstraints())
-	return err != nil || !model.MatchAll(constraints, n)
+	constraints, err := constraint.ParseConstraints(s.GetSpec().GetTask().GetPlacement().GetConstraints())
+	return err != nil || !constraint.MatchAll(constraints, n)
 }
 
 func sameEndpoint(a, b *api.EndpointSpec) bool {
-	return proto.Equal(a, b) || proto.Equal(model.NormalEndpoint(a), model.NormalEndpoint(b))
+	return proto.Equal(a, b) || proto.Equal(specdiff.NormalEndpoint(a), specdiff.NormalEndpoint(b))
 }
 
 // difference records which parts of two task specs differ.
@@ -103,7 +107,7 @@ func differs(want, have *api.TaskSpec) difference {
 	if proto.Equal(want, have) {
 		return difference{}
 	}
-	a, b := model.NormalTask(want), model.NormalTask(have)
+	a, b := specdiff.NormalTask(want), specdiff.NormalTask(have)
 	d := difference{
 		pull:      !proto.Equal(a.GetContainer().GetPullOptions(), b.GetContainer().GetPullOptions()),
 		placement: !proto.Equal(a.GetPlacement(), b.GetPlacement()),

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -62,7 +63,7 @@ func Occupied(tasks iter.Seq[*api.Task]) bool {
 // tasks may need it for their logs or their traffic. So does a CSI driver in any drain: it must unmount their volumes.
 func (w *work) drainGlobal(s *slot) {
 	for _, i := range s.live() {
-		driver := model.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
+		driver := containeropt.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
 		if (w.paced(i) || driver) && w.Occupied != nil && w.Occupied(s.node) {
 			w.noteMove(i, "it stops after the node's other tasks")
 		} else {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -77,7 +78,7 @@ func inherit(t *api.Task, i *item) {
 	// These labels affect placement, and can change without replacing tasks.
 	labels := map[string]string{}
 	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
-	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, model.EgressLabel} {
+	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, netspec.EgressLabel} {
 		delete(labels, key)
 		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
 			labels[key] = value

@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/constraint"
 )
 
 // constraints returns what the nodes of a global service or job must satisfy.
-func (w *work) constraints() ([]model.Constraint, error) {
-	return model.ParseConstraints(slices.Concat(w.service.GetSpec().GetTask().GetPlacement().GetConstraints(), w.TeamNodes))
+func (w *work) constraints() ([]constraint.Constraint, error) {
+	return constraint.ParseConstraints(slices.Concat(w.service.GetSpec().GetTask().GetPlacement().GetConstraints(), w.TeamNodes))
 }
 
 // global reconciles a global service, which has one task on every eligible node.
@@ -39,7 +39,7 @@ func (w *work) global() {
 		}
 		availability := n.GetSpec().GetAvailability()
 		switch {
-		case !model.MatchAll(constraints, n):
+		case !constraint.MatchAll(constraints, n):
 			w.shutdown(s)
 		case availability == api.NodeSpec_DRAIN:
 			w.drainGlobal(s)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -79,7 +80,7 @@ func (w *work) globalJob() {
 		switch {
 		case n == nil:
 			w.drop(s)
-		case n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || !model.MatchAll(constraints, n):
+		case n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN || !constraint.MatchAll(constraints, n):
 			for _, i := range s.tasks {
 				if !i.stopped() && !w.paced(i) {
 					w.desire(i, api.TaskState_SHUTDOWN)
@@ -94,7 +95,7 @@ func (w *work) globalJob() {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(w.Nodes)) {
-		if n := w.Nodes[id]; has[id] || !model.TakesTasks(n) || !model.MatchAll(constraints, n) {
+		if n := w.Nodes[id]; has[id] || !model.TakesTasks(n) || !constraint.MatchAll(constraints, n) {
 			continue
 		}
 		if w.room() == 0 {

@@ -8,7 +8,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
@@ -91,7 +93,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		service := v.Services[t.GetServiceId()]
 		allowed := satisfies(v.Node, t.GetSpec()) || service != nil && satisfies(v.Node, service.GetSpec().GetTask())
 		text := rejectedReason
-		if !model.EnforcesPolicies(v.Node.GetDescription()) && v.needsPolicies(t) {
+		if !netspec.EnforcesPolicies(v.Node.GetDescription()) && v.needsPolicies(t) {
 			text = policyReason
 		} else if allowed && (takesOverLater(t) || left.take(t)) {
 			continue
@@ -113,8 +115,8 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 
 // satisfies reports whether a node meets the constraints of a spec.
 func satisfies(n *api.Node, spec *api.TaskSpec) bool {
-	constraints, err := model.ParseConstraints(spec.GetPlacement().GetConstraints())
-	return err == nil && model.MatchAll(constraints, n)
+	constraints, err := constraint.ParseConstraints(spec.GetPlacement().GetConstraints())
+	return err == nil && constraint.MatchAll(constraints, n)
 }
 
 // takesOverLater reports whether a task is held until another has stopped, and may be placed on that one's resources.

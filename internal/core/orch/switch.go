@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // This file decides when a slot switches from its old task to the new one: never before the new task is prepared, that
@@ -131,7 +132,7 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 
 // sameNeeds reports whether two tasks have the same placement and reservations.
 func sameNeeds(a, b *item) bool {
-	x, y := model.NormalTask(a.GetSpec()), model.NormalTask(b.GetSpec())
+	x, y := specdiff.NormalTask(a.GetSpec()), specdiff.NormalTask(b.GetSpec())
 	return proto.Equal(x.GetPlacement(), y.GetPlacement()) &&
 		proto.Equal(x.GetResources().GetReservations(), y.GetResources().GetReservations())
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -456,12 +457,12 @@ func (w *world) schedule() bool {
 			w.apply([]model.Change{{Kind: model.Update, Object: edited}}, false)
 			return true
 		}
-		constraints, _ := model.ParseConstraints(t.GetSpec().GetPlacement().GetConstraints())
+		constraints, _ := constraint.ParseConstraints(t.GetSpec().GetPlacement().GetConstraints())
 		best, least := "", 0
 		for _, id := range slices.Sorted(maps.Keys(w.nodes)) {
 			n := w.nodes[id]
 			if n.GetStatus().GetState() != api.NodeStatus_READY || n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE ||
-				t.GetNodeId() != "" && t.GetNodeId() != id || !model.MatchAll(constraints, n) {
+				t.GetNodeId() != "" && t.GetNodeId() != id || !constraint.MatchAll(constraints, n) {
 				continue
 			}
 			has, counted := 0, uint64(0)
@@ -913,9 +914,9 @@ func (w *world) neverServed(t *api.Task, tasks []*api.Task) bool {
 // eligible reports whether a node is to have a task of a global service.
 func (w *world) eligible(id string) bool {
 	n := w.nodes[id]
-	constraints, err := model.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
+	constraints, err := constraint.ParseConstraints(w.service.GetSpec().GetTask().GetPlacement().GetConstraints())
 	return n != nil && n.GetSpec().GetAvailability() == api.NodeSpec_ACTIVE && n.GetStatus().GetState() != api.NodeStatus_DOWN &&
-		err == nil && model.MatchAll(constraints, n)
+		err == nil && constraint.MatchAll(constraints, n)
 }
 
 // checkTasks holds the tasks after a plan against the rules for states. Some hold only when

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 const (
@@ -37,10 +37,10 @@ func adminOnly(spec *api.ServiceSpec) []string {
 	if score := spec.GetTask().GetContainer().GetOomScoreAdj(); score < 0 {
 		list = append(list, fmt.Sprintf("the OOM score adjustment %d", score))
 	}
-	if o, err := model.ReadOptions(spec.GetAnnotations().GetLabels()); err == nil && o.DisablesSELinux() {
+	if o, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels()); err == nil && o.DisablesSELinux() {
 		list = append(list, "the security option label=disable")
 	}
-	label := model.OptionLabel("oom-score-adj")
+	label := containeropt.OptionLabel("oom-score-adj")
 	if score := strings.TrimSpace(spec.GetAnnotations().GetLabels()[label]); strings.HasPrefix(score, "-") {
 		list = append(list, "the label "+label+"="+score)
 	}

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // TestClasses wants a class for everything that an operator can write, and none for anything else. Other tests check the labels
@@ -32,7 +33,7 @@ func TestClasses(t *testing.T) {
 	}
 	wantClasses(t, "fieldClasses", fields, names)
 
-	for _, option := range model.NetworkOptions() {
+	for _, option := range netspec.NetworkOptions() {
 		if networkOptionClasses()[option] == Unclassified {
 			t.Errorf("networkOptionClasses lacks %s", option)
 		}
@@ -61,13 +62,13 @@ func TestAdminOnlyOptions(t *testing.T) {
 		"cgroupns": "host", "cgroup-parent": "/x", "csi": "node", "userns": "host", "security-opt": "seccomp=unconfined",
 		"annotation": "a=b", "oom-kill-disable": "true", "oom-score-adj": "-1", "cpu-rt-period": "5", "cpu-rt-runtime": "5",
 	}
-	for _, label := range model.AllOptionLabels() {
+	for _, label := range containeropt.AllOptionLabels() {
 		value, listed := values[label[len("skep."):]]
 		if listed != (labelClasses()[label] == AdminOnly) {
 			t.Errorf("%s has the class %d, and the value %q here", label, labelClasses()[label], value)
 		}
 		spec := &api.ServiceSpec{Annotations: &api.Annotations{Labels: map[string]string{label: value}}}
-		if _, err := model.ReadOptions(spec.GetAnnotations().GetLabels()); listed && (err != nil || NeedsAdmin(nil, spec, "") == "") {
+		if _, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels()); listed && (err != nil || NeedsAdmin(nil, spec, "") == "") {
 			t.Errorf("an operator may set %s=%s: %v", label, value, err)
 		}
 	}
@@ -89,7 +90,7 @@ func TestUlimits(t *testing.T) {
 
 func TestNetworkOptions(t *testing.T) {
 	for option, admin := range map[string]bool{
-		"encrypted": false, model.MTUOption: false, "owner": false,
+		"encrypted": false, netspec.MTUOption: false, "owner": false,
 		"com.docker.network.bridge.name": true, "com.docker.network.host_ipv4": true, "skep.future": true,
 	} {
 		if by := NetworkNeedsAdmin("overlay", map[string]string{option: "1"}, false); (by != "") != admin {

@@ -2,7 +2,7 @@ package policy
 
 import (
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 const containerKind = "container"
@@ -11,7 +11,7 @@ const containerKind = "container"
 // whether its image is known to start as root. Consents are not required: only administrators start such containers,
 // and they are the ones who grant consents.
 func (s Set) CheckContainer(spec *api.ServiceSpec, asRoot bool) []Finding {
-	s.Allowed, s.kind = model.Consents(), containerKind
+	s.Allowed, s.kind = containeropt.Consents(), containerKind
 	found := s.Check(nil, spec)
 	c := spec.GetTask().GetContainer()
 	mode := s.Mode(Rule{Name: NoRoot}, spec.GetAnnotations().GetName())

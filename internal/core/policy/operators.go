@@ -8,7 +8,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 var classesOfFields = fieldClasses() //nolint:gochecknoglobals // constant, and too slow to parse for each service
@@ -88,7 +90,7 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 // reachingLabels describes the option labels that give a service access to its hosts.
 func reachingLabels(spec *api.ServiceSpec) []string {
 	labels := spec.GetAnnotations().GetLabels()
-	o, err := model.ReadOptions(labels)
+	o, err := containeropt.ReadOptions(labels)
 	if err != nil { // managers reject such a spec
 		return []string{"a label that cannot be read"}
 	}
@@ -96,7 +98,7 @@ func reachingLabels(spec *api.ServiceSpec) []string {
 	for _, p := range o.Privileges() {
 		by = append(by, "the label "+p.Label)
 	}
-	for _, label := range model.OptionLabels(labels) {
+	for _, label := range containeropt.OptionLabels(labels) {
 		if labelClasses()[label] == Unclassified {
 			by = append(by, "the label "+label)
 		}
@@ -137,7 +139,7 @@ func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
 // SameProgram reports whether two specs differ at most in the number of replicas, a forced restart and registry
 // credentials. Another value of a secret counts as a change, because a secret can be a script or a configuration file.
 func SameProgram(old, spec *api.ServiceSpec) bool {
-	old, spec = model.Normal(old), model.Normal(spec)
+	old, spec = specdiff.Normal(old), specdiff.Normal(spec)
 	for _, s := range []*api.ServiceSpec{old, spec} {
 		if r := s.GetReplicated(); r != nil {
 			r.Replicas = 0

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -36,7 +37,7 @@ type Set struct {
 	// Admission holds the configured rules; nil if there are none.
 	Admission *skepv1.AdmissionRules
 	// Allowed are the consents granted for the whole swarm. Their rules are off.
-	Allowed []model.Consent
+	Allowed []containeropt.Consent
 	// HostNetwork is the ID of the "host" network, or "" if there is none.
 	HostNetwork string
 	// Teams says who owns a service, and has the rules of the teams.
@@ -62,7 +63,7 @@ func FromPolicy(p *skepv1.SwarmPolicy) Set {
 		}
 	}
 	for _, name := range p.GetAllow() {
-		s.Allowed = append(s.Allowed, model.Consent(name))
+		s.Allowed = append(s.Allowed, containeropt.Consent(name))
 	}
 	return s
 }
@@ -145,9 +146,9 @@ func (s Set) Mode(r Rule, service string) Mode {
 }
 
 // Consents returns the consents granted to the service with a name.
-func (s Set) Consents(service string) []model.Consent {
-	var given []model.Consent
-	for _, c := range model.Consents() {
+func (s Set) Consents(service string) []containeropt.Consent {
+	var given []containeropt.Consent
+	for _, c := range containeropt.Consents() {
 		if s.Mode(Rule{Name: consentRuleName(c), Consent: c}, service) != Enforce {
 			given = append(given, c)
 		}
@@ -171,7 +172,7 @@ type Finding struct {
 	key    string
 	amount int64
 	// consent is the missing consent, for consent rules.
-	consent model.Consent
+	consent containeropt.Consent
 	// kind is what the finding is about, if not a service: a container or a secret.
 	kind string
 }
@@ -238,7 +239,7 @@ func (s Set) check(r Rule, old, spec *api.ServiceSpec) []Finding {
 
 // sameTasks reports whether an update leaves a service's tasks unchanged. New tasks would need consent again.
 func sameTasks(old, spec *api.ServiceSpec) bool {
-	return model.SameOptions(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()) && proto.Equal(old.GetTask(), spec.GetTask())
+	return containeropt.SameOptions(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()) && proto.Equal(old.GetTask(), spec.GetTask())
 }
 
 // ValuesOf returns the values of one of the rule's settings, or its defaults.

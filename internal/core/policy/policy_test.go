@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
@@ -201,7 +202,7 @@ func TestStacks(t *testing.T) {
 			for _, service := range []string{"shop_web", "monitoring_agent", "monitoring", "monitor"} {
 				mode := s.Mode(r, service)
 				modes = append(modes, string(mode))
-				if given := slices.Contains(s.Consents(service), model.ConsentDevices); r.Consent != "" && given != (mode != policy.Enforce) {
+				if given := slices.Contains(s.Consents(service), containeropt.ConsentDevices); r.Consent != "" && given != (mode != policy.Enforce) {
 					t.Errorf("%v: service %s has the consent: %v", c.setting, service, given)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -31,13 +32,13 @@ func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 	if root, _ := StartsAs(c.GetUser()); root {
 		out = append(out, Finding{key: c.GetUser() + " " + c.GetImage(), What: "the user " + c.GetUser(), Instead: "specify another user"})
 	}
-	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {
 		return out // the invalid label is rejected elsewhere
 	}
 	hooks := slices.Concat(o.PostStart, o.PreStop)
 	for _, label := range []string{model.BackupBeforeLabel, model.BackupAfterLabel, model.BackupDumpLabel, model.BackupTestLabel} {
-		more, _ := model.ReadHooks(spec.GetAnnotations().GetLabels()[label]) // none if it is unset or invalid
+		more, _ := containeropt.ReadHooks(spec.GetAnnotations().GetLabels()[label]) // none if it is unset or invalid
 		hooks = append(hooks, more...)
 	}
 	for _, h := range hooks {

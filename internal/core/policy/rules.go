@@ -9,6 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -26,11 +28,11 @@ type Rule struct {
 	Default []string
 	Bare    bool
 	// Consent is the consent that a consent rule guards. Such a rule applies until an administrator grants it.
-	Consent model.Consent
+	Consent containeropt.Consent
 	// OnNodes is whether nodes check the rule as well, when they have the image.
 	OnNodes bool
 	// Since is the feature level that the rule needs, if it is newer than admission rules are.
-	Since model.Level
+	Since feature.Level
 
 	// read validates and normalizes a value. It is nil if the rule takes no values.
 	read func(value string) (string, error)
@@ -77,23 +79,23 @@ func Rules() []Rule {
 		{
 			Name: RestrictedLabels, Meaning: "labels with reserved keys or other values", find: restrictedLabels, read: readLabelPattern,
 			Values: "KEY[=VALUE]...", ValuesMean: "KEY reserves matching keys, and KEY=VALUE allows matching labels; * is a wildcard",
-			Since: model.LevelTeams,
+			Since: feature.LevelTeams,
 		},
 		{
 			Name: NoRoot, Meaning: "containers that start as root", find: explicitRoot, OnNodes: true,
 		},
-		consentRule(model.ConsentPrivileged, "privileged containers, which have root access to their node"),
-		consentRule(model.ConsentDevices, "access to the node's devices, including GPUs"),
-		consentRule(model.ConsentHostNamespaces, "sharing the node's PID, IPC, UTS or cgroup namespace"),
+		consentRule(containeropt.ConsentPrivileged, "privileged containers, which have root access to their node"),
+		consentRule(containeropt.ConsentDevices, "access to the node's devices, including GPUs"),
+		consentRule(containeropt.ConsentHostNamespaces, "sharing the node's PID, IPC, UTS or cgroup namespace"),
 		pluginsRule(),
 	}
 }
 
-// pluginsRule returns the rule that guards model.ConsentPlugins.
+// pluginsRule returns the rule that guards containeropt.ConsentPlugins.
 func pluginsRule() Rule {
-	r := consentRule(model.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
+	r := consentRule(containeropt.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
 	byLabel := r.find
-	r.Since, r.find = model.LevelStorage, func(s Set, spec *api.ServiceSpec, values []string) []Finding {
+	r.Since, r.find = feature.LevelStorage, func(s Set, spec *api.ServiceSpec, values []string) []Finding {
 		if model.PluginOf(spec.GetTask()) != nil {
 			return []Finding{{key: "plugin", What: "the runtime plugin", Instead: "install it on each node with `docker plugin install`"}}
 		}
@@ -116,7 +118,7 @@ func ByName(name string) (Rule, error) {
 }
 
 // ForConsent returns the rule that guards a consent.
-func ForConsent(c model.Consent) (Rule, bool) {
+func ForConsent(c containeropt.Consent) (Rule, bool) {
 	i := slices.IndexFunc(Rules(), func(r Rule) bool { return r.Consent == c && c != "" })
 	if i < 0 {
 		return Rule{}, false
@@ -180,9 +182,9 @@ func missingLimits(s Set, spec *api.ServiceSpec, values []string) []Finding {
 		return nil
 	}
 	limits := spec.GetTask().GetResources().GetLimits()
-	o, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
 	if err != nil {
-		o = new(model.Options)
+		o = new(containeropt.Options)
 	}
 	has := map[string]bool{
 		"memory": limits.GetMemoryBytes() > 0,
@@ -337,13 +339,13 @@ func manyReplicas(_ Set, spec *api.ServiceSpec, values []string) []Finding {
 	return nil
 }
 
-func consentRuleName(c model.Consent) string { return "no-" + string(c) }
+func consentRuleName(c containeropt.Consent) string { return "no-" + string(c) }
 
 // consentRule returns the rule for a privilege that Docker's services cannot have.
-func consentRule(c model.Consent, meaning string) Rule {
+func consentRule(c containeropt.Consent, meaning string) Rule {
 	return Rule{Name: consentRuleName(c), Meaning: meaning, Consent: c, find: func(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 		labels := spec.GetAnnotations().GetLabels()
-		o, err := model.ReadOptions(labels)
+		o, err := containeropt.ReadOptions(labels)
 		if err != nil {
 			return nil // the invalid label is rejected elsewhere
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -18,8 +19,8 @@ func Absent(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	}
 	has := map[string]bool{}
 	for n := range s.Nodes() {
-		addrs, reported := n.GetDescription().GetEngine().GetLabels()[model.AddressesLabel]
-		if !reported && model.BindsPorts(n.GetDescription()) {
+		addrs, reported := n.GetDescription().GetEngine().GetLabels()[netspec.AddressesLabel]
+		if !reported && netspec.BindsPorts(n.GetDescription()) {
 			return nil
 		}
 		for _, a := range model.ListOf(addrs) {

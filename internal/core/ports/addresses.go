@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // Bindings maps published ports to the addresses they are restricted to. An unlisted port is open on all addresses.
@@ -18,10 +18,10 @@ type Bindings map[Port][]netip.Addr
 // Of returns the published port of a port configuration.
 func Of(c *api.PortConfig) Port { return Port{c.GetProtocol(), c.GetPublishedPort()} }
 
-// ReadBindings parses model.PublishAddressLabel from a service's labels. On error, callers publish none of the
+// ReadBindings parses netspec.PublishAddressLabel from a service's labels. On error, callers publish none of the
 // service's ports, because it is unknown which of them should be restricted.
 func ReadBindings(labels map[string]string) (Bindings, error) {
-	value := labels[model.PublishAddressLabel]
+	value := labels[netspec.PublishAddressLabel]
 	if strings.TrimSpace(value) == "" {
 		return nil, nil //nolint:nilnil // nothing is bound
 	}
@@ -29,7 +29,7 @@ func ReadBindings(labels map[string]string) (Bindings, error) {
 	for entry := range strings.SplitSeq(value, ",") {
 		port, addr, err := readBinding(entry)
 		if err != nil {
-			return nil, fmt.Errorf("label %s: %q: %w", model.PublishAddressLabel, strings.TrimSpace(entry), err)
+			return nil, fmt.Errorf("label %s: %q: %w", netspec.PublishAddressLabel, strings.TrimSpace(entry), err)
 		}
 		out[port] = append(out[port], addr)
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func TestReadBindings(t *testing.T) {
@@ -22,7 +22,7 @@ func TestReadBindings(t *testing.T) {
 		"80=fe80::1":                                   "link-local",
 		"80/sctp=::1":                                  "write an IPv4 address",
 	} {
-		b, err := ReadBindings(map[string]string{model.PublishAddressLabel: value})
+		b, err := ReadBindings(map[string]string{netspec.PublishAddressLabel: value})
 		if got := fmt.Sprint(b); err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %s, %v; want %s", value, got, err, want)
 		}
@@ -32,7 +32,7 @@ func TestReadBindings(t *testing.T) {
 func FuzzReadBindings(f *testing.F) {
 	f.Add("5432=127.0.0.1,53/udp=10.0.0.5,8080=[::1]")
 	f.Fuzz(func(t *testing.T, value string) {
-		b, _ := ReadBindings(map[string]string{model.PublishAddressLabel: value})
+		b, _ := ReadBindings(map[string]string{netspec.PublishAddressLabel: value})
 		for port, addrs := range b {
 			if port.Number == 0 || len(addrs) == 0 || !addrs[0].IsValid() || addrs[0].IsUnspecified() {
 				t.Errorf("%q binds %s to %v", value, port, addrs)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -65,7 +66,7 @@ func Reserved(s *store.Snapshot) Set {
 	const management, usersAPI, encrypted = "cluster management", "the users' API", "encrypted overlay networks"
 	s = s.Whole()
 	r := Set{
-		TCP(Manager): management, TCP(Users): usersAPI, TCP(Gossip): "gossip", UDP(Gossip): "gossip", UDP(model.ESPPort): encrypted,
+		TCP(Manager): management, TCP(Users): usersAPI, TCP(Gossip): "gossip", UDP(Gossip): "gossip", UDP(netspec.ESPPort): encrypted,
 	}
 	if https := routes.Settings().Get(s); https.GetEnabled() {
 		r[TCP(https.GetHttpPort())], r[TCP(https.GetHttpsPort())] = Router, Router
@@ -86,7 +87,7 @@ func Reserved(s *store.Snapshot) Set {
 		}
 	}
 	for n := range s.Networks() {
-		_, number := model.Encryption(n)
+		_, number := netspec.Encryption(n)
 		r[UDP(uint32(number))] = encrypted
 	}
 	r[UDP(cmp.Or(s.Cluster().GetVXLANUDPPort(), model.DefaultVXLANPort))] = "overlay networks (VXLAN)"

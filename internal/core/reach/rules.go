@@ -6,7 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -73,7 +73,7 @@ func (r Rules) Of(service string) Egress {
 // EgressOf returns a service's effective egress policy: the intersection of its label and the rules. An
 // invalid label was written by a manager that does not support it, and denies all egress.
 func (r Rules) EgressOf(a *api.Annotations) Egress {
-	own, err := ParseEgress(a.GetLabels()[model.EgressLabel])
+	own, err := ParseEgress(a.GetLabels()[netspec.EgressLabel])
 	if err != nil {
 		own = Egress{Limited: true}
 	}

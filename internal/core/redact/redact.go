@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 // Hidden replaces a redacted value.
@@ -101,7 +101,7 @@ func hideValues(options map[string]string) {
 
 func hideHooks(labels map[string]string) {
 	for key := range labels {
-		if model.HoldsHooks(key) {
+		if containeropt.HoldsHooks(key) {
 			labels[key] = Hidden
 		}
 	}

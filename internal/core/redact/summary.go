@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // Changes describes how two messages of one type differ, as in "image: web:1 → web:2; environment TZ: changed". It shows
@@ -29,12 +29,12 @@ func publicSetting(name string) bool {
 }
 
 func summary[M proto.Message](before, after M, network func(id string) string, sealed bool) string {
-	shown := map[string]model.SpecChange{}
-	for _, c := range model.SpecChanges(Copy(before), Copy(after), network) {
+	shown := map[string]specdiff.SpecChange{}
+	for _, c := range specdiff.SpecChanges(Copy(before), Copy(after), network) {
 		shown[c.What] = c
 	}
 	var parts []string
-	for _, c := range model.SpecChanges(before, after, network) {
+	for _, c := range specdiff.SpecChanges(before, after, network) {
 		visible, ok := shown[c.What]
 		if sealed {
 			ok = ok && publicSetting(c.What)

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // This file reads the update status that Docker's managers and Skep before 0.17.0 wrote. No other code parses its message.
@@ -25,7 +26,7 @@ func adopt(record *Record, service *api.Service) *Record {
 	if r.GetStarted() == nil {
 		r.TasksSince = service.GetMeta().GetUpdatedAt()
 		// Earlier versions judged only a spec that differs from the previous one.
-		r.Stable = previous == nil || proto.Equal(model.NormalTask(previous.GetTask()), model.NormalTask(service.GetSpec().GetTask()))
+		r.Stable = previous == nil || proto.Equal(specdiff.NormalTask(previous.GetTask()), specdiff.NormalTask(service.GetSpec().GetTask()))
 	}
 	if r.GetPhase() == Succeeded && !IsRollback(r) && service.GetSpec().GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE {
 		r.Phase, r.Stable = Monitoring, false // it has completed whether or not its tasks run

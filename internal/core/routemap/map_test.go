@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routemap"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -66,7 +67,7 @@ func task(id, serviceID, nodeID string, state api.TaskState) *api.Task {
 func start(t testing.TB) *store.Snapshot {
 	t.Helper()
 	s, _ := write(t, store.Empty(), func(tx *store.Tx) error {
-		return errors.Join(tx.RaiseLevel(crand.Reader, model.LevelNewest, ""), tx.Create(model.Clone(network)))
+		return errors.Join(tx.RaiseLevel(crand.Reader, feature.LevelNewest, ""), tx.Create(model.Clone(network)))
 	})
 	return s
 }
@@ -215,7 +216,7 @@ func TestIncrementsAddUp(t *testing.T) {
 func TestUnrelatedChanges(t *testing.T) {
 	s, _ := write(t, start(t), func(tx *store.Tx) error {
 		engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
-		return errors.Join(tx.RaiseLevel(crand.Reader, model.LevelEvents, ""),
+		return errors.Join(tx.RaiseLevel(crand.Reader, feature.LevelEvents, ""),
 			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}), tx.Create(service("web", "a.test")),
 			tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}))
 	})

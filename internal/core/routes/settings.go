@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -18,9 +19,9 @@ func Settings() store.Setting[*skepv1.HTTPSSettings] {
 // Routing returns a function that reports whether a node runs a router while the swarm has routes. Availability and
 // state do not matter: a drained node routes, and a node that is down keeps its addresses.
 func Routing(settings *skepv1.HTTPSSettings) func(*api.Node) bool {
-	constraints, err := model.ParseConstraints(settings.GetConstraints())
+	constraints, err := constraint.ParseConstraints(settings.GetConstraints())
 	return func(n *api.Node) bool {
-		return settings.GetEnabled() && err == nil && model.HasRouter(n.GetDescription()) && model.MatchAll(constraints, n)
+		return settings.GetEnabled() && err == nil && model.HasRouter(n.GetDescription()) && constraint.MatchAll(constraints, n)
 	}
 }
 

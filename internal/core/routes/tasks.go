@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -31,7 +32,7 @@ func choose(networks []*api.Network) *api.Network {
 		return 0
 	}
 	return slices.MinFunc(networks, func(a, b *api.Network) int {
-		return cmp.Or(last(!model.Encrypted(a))-last(!model.Encrypted(b)), last(model.Shared(a))-last(model.Shared(b)),
+		return cmp.Or(last(!netspec.Encrypted(a))-last(!netspec.Encrypted(b)), last(netspec.Shared(a))-last(netspec.Shared(b)),
 			cmp.Compare(a.GetId(), b.GetId()))
 	})
 }

@@ -9,7 +9,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -50,7 +53,7 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),
 			strconv.FormatUint(slot, 10))
 	}
-	if node != "" && (!s.Allows(model.LevelVolumes) || !volumes.Follows(service, slot)) {
+	if node != "" && (!s.Allows(feature.LevelVolumes) || !volumes.Follows(service, slot)) {
 		if spec.GetTask().GetPlacement() == nil {
 			spec.Task.Placement = new(api.Placement)
 		}
@@ -62,8 +65,8 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
 	labels := map[string]string{model.RunLabel: a.GetName()}
-	dropped := append(model.ControllerLabels(a), model.RunLabel, model.StayLabel, model.PublishAddressLabel, model.OptionLabel("mac-address"),
-		model.OptionLabel("post-start"), model.OptionLabel("pre-stop"))
+	dropped := append(feature.ControllerLabels(a), model.RunLabel, model.StayLabel, netspec.PublishAddressLabel, containeropt.OptionLabel("mac-address"),
+		containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"))
 	for key, value := range maps.All(a.GetLabels()) {
 		// Labels of other tools would make proxies route to the command, or add-ons start it again.
 		own := model.IsOwn(key) || strings.HasPrefix(key, "com.docker.stack.")

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -183,7 +184,7 @@ func (d *decision) mayRun(number uint64) bool {
 func (d *decision) outdated() bool {
 	spec := new(api.ServiceSpec)
 	return model.Scheduled(d.job.GetSpec()) && proto.Unmarshal(d.Record.GetSpec(), spec) == nil &&
-		!proto.Equal(model.Normal(spec), model.Normal(d.job.GetSpec()))
+		!proto.Equal(specdiff.Normal(spec), specdiff.Normal(d.job.GetSpec()))
 }
 
 // hasStarted reports whether the program of any task of a run may have started.

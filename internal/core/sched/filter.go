@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 )
 
@@ -183,7 +185,7 @@ func plugins(t *api.Task) []filter {
 		name := a.GetNetwork().GetDriverState().GetName()
 		// A node creates such a bridge network locally, unless it is predefined. Skep nodes before 0.5.0 cannot, and
 		// are recognized by their lack of macvlan.
-		makes := name == "bridge" && !model.PredefinedNetwork(a.GetNetwork().GetSpec().GetAnnotations().GetName())
+		makes := name == "bridge" && !netspec.PredefinedNetwork(a.GetNetwork().GetSpec().GetAnnotations().GetName())
 		if name != "" && name != "overlay" {
 			need("network plugin", name, func(e *api.EngineDescription) bool {
 				return hasPlugin(e, "Network", name) && (!makes || hasPlugin(e, "Network", "macvlan"))
@@ -210,7 +212,7 @@ func hasPlugin(e *api.EngineDescription, kind, name string) bool {
 func unshared(t *api.Task) string {
 	for _, a := range t.GetNetworks() {
 		n := a.GetNetwork()
-		if why := model.Unshared(n); why != "" && model.Overlay(n) {
+		if why := netspec.Unshared(n); why != "" && model.Overlay(n) {
 			return "network " + n.GetSpec().GetAnnotations().GetName() + " " + why
 		}
 	}
@@ -229,11 +231,11 @@ func constraints(list []string) func(*node) bool {
 	if len(list) == 0 {
 		return nil
 	}
-	parsed, err := model.ParseConstraints(list)
+	parsed, err := constraint.ParseConstraints(list)
 	if err != nil { // never accepted by the API; nothing can satisfy it
 		return func(*node) bool { return false }
 	}
-	return func(n *node) bool { return model.MatchAll(parsed, n.Node) }
+	return func(n *node) bool { return constraint.MatchAll(parsed, n.Node) }
 }
 
 func platforms(t *api.Task) func(*node) bool {
@@ -286,9 +288,9 @@ func boundPorts(t *api.Task) filter {
 		return filter{}
 	}
 	return filter{
-		"Option", plural("Docker Engine or an older version of Skep ignores the label " + model.PublishAddressLabel + " on %s"),
+		"Option", plural("Docker Engine or an older version of Skep ignores the label " + netspec.PublishAddressLabel + " on %s"),
 		func(n *node) bool {
-			return model.BindsPorts(n.GetDescription())
+			return netspec.BindsPorts(n.GetDescription())
 		},
 	}
 }
@@ -305,8 +307,8 @@ func maxReplicas(t *api.Task) func(*node) bool {
 func encryption(t *api.Task) string {
 	var methods []string
 	for _, a := range t.GetNetworks() {
-		if n := a.GetNetwork(); model.Encrypted(n) {
-			how, _ := model.Encryption(n)
+		if n := a.GetNetwork(); netspec.Encrypted(n) {
+			how, _ := netspec.Encryption(n)
 			methods = append(methods, how)
 		}
 	}
@@ -317,12 +319,12 @@ func encryption(t *api.Task) string {
 // encrypts rejects nodes that do not support the encryption method of one of a task's networks. That includes Docker
 // Engines, which advertise none.
 func encrypts(t *api.Task) func(*node) bool {
-	if !slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.Encrypted(a.GetNetwork()) }) {
+	if !slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return netspec.Encrypted(a.GetNetwork()) }) {
 		return nil
 	}
 	return func(n *node) bool {
 		for _, a := range t.GetNetworks() {
-			if how, _ := model.Encryption(a.GetNetwork()); model.Encrypted(a.GetNetwork()) && !model.CanEncrypt(n.Node, how) {
+			if how, _ := netspec.Encryption(a.GetNetwork()); netspec.Encrypted(a.GetNetwork()) && !netspec.CanEncrypt(n.Node, how) {
 				return false
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/sim/golden"
@@ -86,19 +87,19 @@ func command(t *testing.T, c *cluster, words []string) []string {
 		}
 		return formatPlan(c.schedule(lost...))
 	case "allow":
-		var given []model.Consent
+		var given []containeropt.Consent
 		for _, name := range args {
-			given = append(given, model.Consent(name))
+			given = append(given, containeropt.Consent(name))
 		}
 		c.allow(given...)
 	case "close":
 		c.state.Close(args, reach.Rules{})
 	case "default":
-		h, err := model.ReadHardening(args)
+		h, err := containeropt.ReadHardening(args)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.state.Harden(model.Defaults{"": h})
+		c.state.Harden(containeropt.Defaults{"": h})
 	case "keep":
 		c.state.KeepImages(args)
 	case "explain":
@@ -247,7 +248,7 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 			if task.GetServiceAnnotations().GetLabels() == nil {
 				task.ServiceAnnotations = &api.Annotations{Labels: map[string]string{}}
 			}
-			task.ServiceAnnotations.Labels[model.OptionLabel(name)] = value
+			task.ServiceAnnotations.Labels[containeropt.OptionLabel(name)] = value
 		case "label":
 			task.ServiceAnnotations = &api.Annotations{Labels: map[string]string{name: value}}
 		case "limit":

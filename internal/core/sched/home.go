@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -167,7 +168,7 @@ func (s *State) forNewVolumes(t *api.Task, h *home, pipe pipeline, own *node, no
 	if n := s.beside(t, peers.Volumes, pipe); n != nil || len(peers.Constraints) == 0 {
 		return n
 	}
-	fits := func(n *node) bool { return model.MatchAll(peers.Constraints, n.Node) }
+	fits := func(n *node) bool { return constraint.MatchAll(peers.Constraints, n.Node) }
 	return s.choose(t, append(slices.Clone(pipe), filter{name: "Peers", fits: fits}), own, now)
 }
 

@@ -3,6 +3,7 @@ package sched
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // KernelFilter is the name of the filters that reject nodes for missing host features.
@@ -26,7 +27,7 @@ func kernels(t *api.Task) []filter {
 	overlay, vxlan := false, false
 	for _, a := range t.GetNetworks() {
 		if model.Overlay(a.GetNetwork()) {
-			overlay, vxlan = true, vxlan || model.NeedsVXLAN(a.GetNetwork())
+			overlay, vxlan = true, vxlan || netspec.NeedsVXLAN(a.GetNetwork())
 		}
 	}
 	if vxlan {

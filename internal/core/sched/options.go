@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
@@ -22,7 +23,7 @@ func (s *State) SetRules(rules policy.Set) {
 
 // Harden sets the default security options for containers. Pending tasks are retried if they changed; tasks that are
 // already assigned are not affected.
-func (s *State) Harden(d model.Defaults) {
+func (s *State) Harden(d containeropt.Defaults) {
 	if !reflect.DeepEqual(s.defaults, d) {
 		s.defaults = d
 		s.tryAll()
@@ -30,7 +31,7 @@ func (s *State) Harden(d model.Defaults) {
 }
 
 // defaultsOf returns the default security options that a task's container gets.
-func (s *State) defaultsOf(t *api.Task) model.Hardening {
+func (s *State) defaultsOf(t *api.Task) containeropt.Hardening {
 	a := t.GetServiceAnnotations()
 	return s.rules.Teams.Defaults(s.defaults, a.GetName()).For(a, t.GetSpec())
 }
@@ -51,17 +52,17 @@ func (s *State) tryAll() {
 
 // optionsOf parses the options of a task's service. Invalid options were stored by a manager that does not support
 // them, and are ignored here: the task's node rejects them with an explanation.
-func optionsOf(t *api.Task) *model.Options {
-	o, err := model.ReadOptions(t.GetServiceAnnotations().GetLabels())
+func optionsOf(t *api.Task) *containeropt.Options {
+	o, err := containeropt.ReadOptions(t.GetServiceAnnotations().GetLabels())
 	if err != nil {
-		return new(model.Options)
+		return new(containeropt.Options)
 	}
 	return o
 }
 
 // consent rejects every node while a service's options need a consent that has not been granted.
 func (s *State) consent(t *api.Task) filter {
-	if model.PluginOf(t.GetSpec()) != nil && !slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), model.ConsentPlugins) {
+	if model.PluginOf(t.GetSpec()) != nil && !slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), containeropt.ConsentPlugins) {
 		const why = "plugins need an administrator's consent: run `skep allow plugins`"
 		return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}
 	}
@@ -69,7 +70,7 @@ func (s *State) consent(t *api.Task) filter {
 	if len(powers) == 0 {
 		return filter{}
 	}
-	p, missing := model.Missing(powers, s.rules.Consents(t.GetServiceAnnotations().GetName()))
+	p, missing := containeropt.Missing(powers, s.rules.Consents(t.GetServiceAnnotations().GetName()))
 	if !missing {
 		return filter{}
 	}
@@ -89,12 +90,12 @@ func (s *State) checksRoot(t *api.Task) filter {
 
 // options rejects nodes that would ignore a service's option labels, and nodes without the requested devices.
 func options(t *api.Task) []filter {
-	labels := model.OptionLabels(t.GetServiceAnnotations().GetLabels())
+	labels := containeropt.OptionLabels(t.GetServiceAnnotations().GetLabels())
 	if len(labels) == 0 {
 		return nil
 	}
 	o := optionsOf(t)
-	supportsOptions := func(n *node) bool { return n.GetDescription().GetEngine().GetLabels()[model.OptionsLabel] != "" }
+	supportsOptions := func(n *node) bool { return n.GetDescription().GetEngine().GetLabels()[containeropt.OptionsLabel] != "" }
 	out := []filter{
 		{
 			"Option", plural("Docker Engine ignores the label " + labels[0] + " on %s"), func(n *node) bool {
@@ -104,30 +105,30 @@ func options(t *api.Task) []filter {
 	}
 	asked := 0 // the newest generation of options that has a filter
 	for _, label := range labels {
-		if model.OptionGeneration(label) <= asked {
+		if containeropt.OptionGeneration(label) <= asked {
 			continue // an earlier filter covers this generation
 		}
-		asked = model.OptionGeneration(label)
+		asked = containeropt.OptionGeneration(label)
 		out = append(out, filter{"Option", plural("an older version of Skep ignores the label " + label + " on %s"), func(n *node) bool {
-			return model.KnowsOption(n.GetDescription().GetEngine().GetLabels(), label)
+			return containeropt.KnowsOption(n.GetDescription().GetEngine().GetLabels(), label)
 		}})
 	}
 	for _, device := range o.CDI {
 		out = append(out, filter{"Device", plural("missing device " + strings.ReplaceAll(device, "%", "%%") + " on %s"), func(n *node) bool {
-			return slices.Contains(model.CDIDevices(n.GetDescription()), device)
+			return slices.Contains(containeropt.CDIDevices(n.GetDescription()), device)
 		}})
 	}
 	if g := o.GPUs; g != nil {
 		out = append(out, filter{"Device", plural("missing " + strings.ReplaceAll(g.String(), "%", "%%") + " on %s"), func(n *node) bool {
-			_, ok := g.Choose(model.CDIDevices(n.GetDescription()))
+			_, ok := g.Choose(containeropt.CDIDevices(n.GetDescription()))
 			return ok
 		}})
 	}
 	if o.StorageSize > 0 {
 		out = append(out, filter{
 			"Option",
-			plural("label " + model.OptionLabel("storage-opt") + " needs xfs or ext4 with the mount option prjquota on %s"), func(n *node) bool {
-				return n.GetDescription().GetEngine().GetLabels()[model.StorageLabel] != ""
+			plural("label " + containeropt.OptionLabel("storage-opt") + " needs xfs or ext4 with the mount option prjquota on %s"), func(n *node) bool {
+				return n.GetDescription().GetEngine().GetLabels()[containeropt.StorageLabel] != ""
 			},
 		})
 	}

@@ -5,7 +5,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
 
@@ -43,7 +45,7 @@ func TestRootRule(t *testing.T) {
 func TestBoundPorts(t *testing.T) {
 	skep := func(level string) func(*api.Node) {
 		return func(n *api.Node) {
-			n.Description.Engine.Labels[model.LevelLabel] = level
+			n.Description.Engine.Labels[feature.LevelLabel] = level
 			n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
 		}
 	}
@@ -51,7 +53,7 @@ func TestBoundPorts(t *testing.T) {
 	c.put(testNode("docker", skep("6"), func(n *api.Node) { n.Description.Engine.Plugins = nil }))
 	c.put(testNode("old", skep("5")))
 	c.put(testTask("db", 1, func(t *api.Task) {
-		t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{model.PublishAddressLabel: "5432=127.0.0.1"}}
+		t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{netspec.PublishAddressLabel: "5432=127.0.0.1"}}
 	}))
 	c.schedule()
 	if got := c.tasks["db.1"].GetStatus().

@@ -12,7 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
@@ -170,11 +172,11 @@ func (s *State) assign(p *model.Plan, old *api.Task, n *node, message string, no
 	t.NodeId = n.GetId()
 	s.giveVolumes(t, n)
 	t.AssignedGenericResources = n.claim(t)
-	model.SetAllowed(t, model.NeededConsents(optionsOf(t).Privileges()))
+	containeropt.SetAllowed(t, containeropt.NeededConsents(optionsOf(t).Privileges()))
 	if a := t.GetServiceAnnotations(); !s.egress.EgressOf(a).Unrestricted() || s.rules.Teams.Stack(a.GetName()) != "" {
-		model.SetLimited(t)
+		netspec.SetLimited(t)
 	}
-	model.SetHardening(t, s.defaultsOf(t))
+	containeropt.SetHardening(t, s.defaultsOf(t))
 	if mode := s.rules.OnNode(t); mode != policy.Off {
 		model.SetTaskLabel(t, model.NoRootLabel, string(mode))
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 )
 
@@ -37,10 +38,10 @@ func (s *State) policies(t *api.Task) []filter {
 	what = strings.ReplaceAll(what, "%", "%%")
 	return []filter{
 		{"Policy", plural(what + ", and Docker Engine enforces no policies on %s"), func(n *node) bool {
-			return model.EnforcesPolicies(n.GetDescription()) || !model.Foreign(n.GetDescription())
+			return netspec.EnforcesPolicies(n.GetDescription()) || !model.Foreign(n.GetDescription())
 		}},
 		{"Policy", plural(what + ", and an older version of Skep enforces no policies on %s"), func(n *node) bool {
-			return model.EnforcesPolicies(n.GetDescription())
+			return netspec.EnforcesPolicies(n.GetDescription())
 		}},
 	}
 }

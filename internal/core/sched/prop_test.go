@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -42,7 +43,7 @@ func TestDecidesLikeTheOracle(t *testing.T) {
 			"end":      m.end,
 			"fail":     m.fail,
 			"delete":   m.delete,
-			"consent":  func(t *rapid.T) { m.allow(model.Consents()[:3*rapid.IntRange(0, 1).Draw(t, "given")]...) },
+			"consent":  func(t *rapid.T) { m.allow(containeropt.Consents()[:3*rapid.IntRange(0, 1).Draw(t, "given")]...) },
 			"time":     func(t *rapid.T) { m.now = m.now.Add(time.Duration(rapid.IntRange(0, 400).Draw(t, "s")) * time.Second) },
 			"schedule": m.check,
 			"":         m.account,

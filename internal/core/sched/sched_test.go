@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
 
@@ -22,7 +24,7 @@ type cluster struct {
 	tasks map[string]*api.Task
 	now   time.Time
 	// allowed are the consents that the swarm gives.
-	allowed []model.Consent
+	allowed []containeropt.Consent
 }
 
 func newCluster() *cluster {
@@ -321,7 +323,7 @@ func TestFilters(t *testing.T) {
 
 func encrypting(how string) func(*api.Node) {
 	return func(n *api.Node) {
-		n.Description.Engine.Labels[model.EncryptionLabel] = how
+		n.Description.Engine.Labels[netspec.EncryptionLabel] = how
 		n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
 	}
 }
@@ -329,10 +331,10 @@ func encrypting(how string) func(*api.Node) {
 func encryptedBy(how string) []*api.NetworkAttachment {
 	n := &api.Network{
 		Id: "net", Spec: &api.NetworkSpec{Annotations: &api.Annotations{Name: "front"}},
-		DriverState: &api.Driver{Name: "overlay", Options: map[string]string{model.EncryptedOption: ""}},
+		DriverState: &api.Driver{Name: "overlay", Options: map[string]string{netspec.EncryptedOption: ""}},
 	}
 	if how != "" {
-		n.DriverState.Options[model.EncryptionOption] = how
+		n.DriverState.Options[netspec.EncryptionOption] = how
 	}
 	return []*api.NetworkAttachment{{Network: n}}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -58,7 +59,7 @@ type State struct {
 	// rules are the swarm's admission rules.
 	rules policy.Set
 	// defaults are the default security options for containers.
-	defaults model.Defaults
+	defaults containeropt.Defaults
 	// keptImages are the sorted digests of the images that are in no registry.
 	keptImages []string
 	// closed holds the IDs of the closed networks, and egress the egress rules.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -17,20 +18,20 @@ func consentSetting() Setting[*skepv1.SwarmConsents] {
 
 // Consents returns the consents that an administrator has granted to services, sorted. The result may contain names
 // that only newer versions know.
-func (s *Snapshot) Consents() []model.Consent {
+func (s *Snapshot) Consents() []containeropt.Consent {
 	stored := consentSetting().Get(s)
 	if stored == nil {
 		return nil // a missing or undecodable record allows nothing
 	}
-	out := make([]model.Consent, 0, len(stored.GetAllowed()))
+	out := make([]containeropt.Consent, 0, len(stored.GetAllowed()))
 	for _, name := range stored.GetAllowed() {
-		out = append(out, model.Consent(name))
+		out = append(out, containeropt.Consent(name))
 	}
 	return out
 }
 
 // SetConsents stores the consents granted to services. IDs are taken from random.
-func (tx *Tx) SetConsents(random io.Reader, allowed []model.Consent) error {
+func (tx *Tx) SetConsents(random io.Reader, allowed []containeropt.Consent) error {
 	stored := new(skepv1.SwarmConsents)
 	for _, c := range allowed {
 		stored.Allowed = append(stored.Allowed, string(c))

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -17,14 +18,14 @@ func defaultsSetting() Setting[*skepv1.SwarmDefaults] {
 }
 
 // Defaults returns the default security options for containers, or nil if none are stored.
-func (s *Snapshot) Defaults() model.Defaults {
+func (s *Snapshot) Defaults() containeropt.Defaults {
 	stored := defaultsSetting().Get(s)
 	if stored == nil {
 		return nil
 	}
-	out := make(model.Defaults, len(stored.GetDefaults()))
+	out := make(containeropt.Defaults, len(stored.GetDefaults()))
 	for _, d := range stored.GetDefaults() {
-		h, err := model.ReadHardening(d.GetValues())
+		h, err := containeropt.ReadHardening(d.GetValues())
 		if err != nil {
 			continue // written by a newer version of Skep, whose managers lead the swarm
 		}
@@ -34,7 +35,7 @@ func (s *Snapshot) Defaults() model.Defaults {
 }
 
 // SetDefaults stores the default security options for containers. IDs are taken from random.
-func (tx *Tx) SetDefaults(random io.Reader, d model.Defaults) error {
+func (tx *Tx) SetDefaults(random io.Reader, d containeropt.Defaults) error {
 	stored := new(skepv1.SwarmDefaults)
 	for _, stack := range slices.Sorted(maps.Keys(d)) {
 		if values := d[stack].Values(); len(values) > 0 {

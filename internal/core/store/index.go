@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -38,7 +39,7 @@ func keysOf(o model.Object) (keys []string) {
 			keys = append(keys, hostKey+host)
 		}
 	case *api.Network:
-		if model.Closed(o) {
+		if netspec.Closed(o) {
 			keys = append(keys, closedKey)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -20,24 +21,24 @@ func levelSetting() Setting[*skepv1.SwarmLevel] {
 }
 
 // Level returns the swarm's feature level: the newest that all managers support.
-func (s *Snapshot) Level() model.Level {
+func (s *Snapshot) Level() feature.Level {
 	r, _ := s.OnlyOf(model.LevelKind)
 	level, err := levelIn(r)
 	if err != nil {
-		return model.LevelBase // undecodable: use the base level, so that nothing newer is written
+		return feature.LevelBase // undecodable: use the base level, so that nothing newer is written
 	}
-	return max(model.Level(level.GetLevel()), model.LevelBase)
+	return max(feature.Level(level.GetLevel()), feature.LevelBase)
 }
 
 // Allows reports whether the records and fields that a level introduces may be written. In a transaction, call it on
 // the transaction's Snapshot.
-func (s *Snapshot) Allows(l model.Level) bool { return s.Level() >= l }
+func (s *Snapshot) Allows(l feature.Level) bool { return s.Level() >= l }
 
 // CheckManager returns an error if a node cannot be a manager because it does not support the swarm's level.
-func (s *Snapshot) CheckManager(name string, knows model.Level) error {
+func (s *Snapshot) CheckManager(name string, knows feature.Level) error {
 	r, _ := s.OnlyOf(model.LevelKind)
 	err := checkLevel(r, knows)
-	if old, ok := errors.AsType[*model.TooOldError](err); ok {
+	if old, ok := errors.AsType[*feature.TooOldError](err); ok {
 		return model.Errorf(model.Precondition,
 			"node %s cannot be a manager: its version of Skep is too old for this swarm (%s). Install %s on it first",
 			name, old.Why(), old.Install())
@@ -54,7 +55,7 @@ func levelIn(r *api.Resource) (*skepv1.SwarmLevel, error) {
 }
 
 // RaiseLevel raises the swarm's level. It never lowers it. IDs are taken from random.
-func (tx *Tx) RaiseLevel(random io.Reader, to model.Level, since string) error {
+func (tx *Tx) RaiseLevel(random io.Reader, to feature.Level, since string) error {
 	if tx.Snapshot().Allows(to) {
 		return nil
 	}
@@ -73,7 +74,7 @@ func (tx *Tx) checkKind(o model.Object) error {
 	if !model.IsOwn(kind) || kind == model.LevelKind {
 		return nil
 	}
-	needed, ok := model.KindLevel(kind)
+	needed, ok := feature.KindLevel(kind)
 	switch {
 	case !ok:
 		return model.Errorf(model.Internal, "resources of kind %s belong to no level: add the kind to Levels in core/model", kind)
@@ -84,9 +85,9 @@ func (tx *Tx) checkKind(o model.Object) error {
 	}
 }
 
-// CheckEntry returns a model.TooOldError if a manager that supports level known cannot apply a raft log entry the way
+// CheckEntry returns a feature.TooOldError if a manager that supports level known cannot apply a raft log entry the way
 // newer managers do. Unknown fields in records are not an error, because they are preserved.
-func CheckEntry(entry *api.InternalRaftRequest, known model.Level) error {
+func CheckEntry(entry *api.InternalRaftRequest, known feature.Level) error {
 	if hasUnknown(entry) {
 		return unread(known, "a raft log entry has unknown fields")
 	}
@@ -105,7 +106,7 @@ func CheckEntry(entry *api.InternalRaftRequest, known model.Level) error {
 }
 
 // CheckState is like CheckEntry, but for a complete state from a raft snapshot or a backup.
-func CheckState(state *api.Snapshot, known model.Level) error {
+func CheckState(state *api.Snapshot, known feature.Level) error {
 	for _, r := range state.GetStore().GetResources() { // first, because this error names the required version
 		if err := checkLevel(r, known); err != nil {
 			return err
@@ -122,7 +123,7 @@ func CheckState(state *api.Snapshot, known model.Level) error {
 	}
 }
 
-func checkLevel(r *api.Resource, known model.Level) error {
+func checkLevel(r *api.Resource, known feature.Level) error {
 	if r.GetKind() != model.LevelKind {
 		return nil
 	}
@@ -130,14 +131,14 @@ func checkLevel(r *api.Resource, known model.Level) error {
 	if err != nil {
 		return unread(known, "the swarm's feature level has an unknown format")
 	}
-	if model.Level(level.GetLevel()) > known {
-		return &model.TooOldError{Swarm: model.Level(level.GetLevel()), Knows: known, Since: level.GetSince()}
+	if feature.Level(level.GetLevel()) > known {
+		return &feature.TooOldError{Swarm: feature.Level(level.GetLevel()), Knows: known, Since: level.GetSince()}
 	}
 	return nil
 }
 
 func hasUnknown(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown()) > 0 }
 
-func unread(known model.Level, what string) error {
-	return &model.TooOldError{Knows: known, Unread: what}
+func unread(known feature.Level, what string) error {
+	return &feature.TooOldError{Knows: known, Unread: what}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -21,16 +22,16 @@ func unknownField() []byte {
 	return protowire.AppendString(protowire.AppendTag(nil, 1000, protowire.BytesType), "new")
 }
 
-func raise(to model.Level, since string) func(*Tx) error {
+func raise(to feature.Level, since string) func(*Tx) error {
 	return func(tx *Tx) error { return tx.RaiseLevel(strings.NewReader(strings.Repeat("x", 100)), to, since) }
 }
 
 func TestLevelRises(t *testing.T) {
 	s := Empty()
-	if s.Level() != model.LevelBase || !s.Allows(model.LevelBase) || s.Allows(model.LevelBase+1) {
+	if s.Level() != feature.LevelBase || !s.Allows(feature.LevelBase) || s.Allows(feature.LevelBase+1) {
 		t.Errorf("an empty state has level %d", s.Level())
 	}
-	for _, to := range []model.Level{2, 2, 5, 3} {
+	for _, to := range []feature.Level{2, 2, 5, 3} {
 		s = commit(t, s, raise(to, "9.0.0"))
 	}
 	if s.Level() != 5 {
@@ -82,14 +83,14 @@ func TestCheckEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = CheckEntry(read, 2)
-		old, isOld := errors.AsType[*model.TooOldError](err)
+		old, isOld := errors.AsType[*feature.TooOldError](err)
 		if isOld != c.old || isOld && old.Since != c.since || !isOld && err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func levelActions(t *testing.T, to model.Level) []*api.StoreAction {
+func levelActions(t *testing.T, to feature.Level) []*api.StoreAction {
 	t.Helper()
 	tx := Begin(Empty(), 1, now())
 	if err := raise(to, "9.0.0")(tx); err != nil {
@@ -116,11 +117,11 @@ func TestCheckState(t *testing.T) {
 	} {
 		s := whole()
 		change(s)
-		if _, old := errors.AsType[*model.TooOldError](CheckState(s, 3)); !old {
+		if _, old := errors.AsType[*feature.TooOldError](CheckState(s, 3)); !old {
 			t.Errorf("a new %s is not noticed", name)
 		}
 	}
-	if old, ok := errors.AsType[*model.TooOldError](CheckState(whole(), 2)); !ok || old.Since != "9.1.0" {
+	if old, ok := errors.AsType[*feature.TooOldError](CheckState(whole(), 2)); !ok || old.Since != "9.1.0" {
 		t.Errorf("a newer level: %v", old)
 	}
 }
@@ -171,10 +172,10 @@ func TestKindsNeedTheirLevel(t *testing.T) {
 		tx := Begin(Empty(), 1, now())
 		return tx.DefineKind(strings.NewReader(strings.Repeat("x", 100)), kind, "")
 	}
-	for _, news := range model.Levels() {
+	for _, news := range feature.Levels() {
 		for _, kind := range news.Kinds {
 			err := create(kind)
-			if early := news.Level > model.LevelBase && kind != model.LevelKind; early != (model.KindOf(err) == model.Precondition && err != nil) {
+			if early := news.Level > feature.LevelBase && kind != model.LevelKind; early != (model.KindOf(err) == model.Precondition && err != nil) {
 				t.Errorf("%s of level %d on level 1: %v", kind, news.Level, err)
 			}
 		}
@@ -188,7 +189,7 @@ func TestKindsNeedTheirLevel(t *testing.T) {
 }
 
 // Every field that the state can have belongs to a level: those of the first are in a list that never
-// changes, and newer ones are in model.Levels, or nodes report them.
+// changes, and newer ones are in feature.Levels, or nodes report them.
 func TestEveryFieldHasALevel(t *testing.T) {
 	const file = "testdata/level1.txt"
 	var fields []string
@@ -206,12 +207,12 @@ func TestEveryFieldHasALevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := strings.Fields(string(list))
-	for _, news := range model.Levels() {
+	for _, news := range feature.Levels() {
 		for _, f := range news.Fields {
 			known = append(known, string(f))
 		}
 	}
-	for _, f := range model.ReportedFields() {
+	for _, f := range feature.ReportedFields() {
 		known = append(known, string(f))
 	}
 	for _, f := range fields {

@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func netPolicySetting() Setting[*skepv1.SwarmNetPolicy] {
@@ -18,7 +19,7 @@ func netPolicySetting() Setting[*skepv1.SwarmNetPolicy] {
 // NetPolicy returns the swarm-wide network policy.
 func (s *Snapshot) NetPolicy() *skepv1.SwarmNetPolicy {
 	r, _ := s.OnlyOf(model.NetPolicyKind)
-	return model.NetPolicyOf(r)
+	return netspec.NetPolicyOf(r)
 }
 
 // SetNetPolicy stores the swarm-wide network policy. IDs are taken from random.

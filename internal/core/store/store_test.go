@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -184,7 +185,7 @@ func draw(t *rapid.T) model.Object {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "id")
 	name := rapid.SampledFrom([]string{"", "x", "X", "y", "z"}).Draw(t, "name")
 	ann := &api.Annotations{Name: name, Labels: rapid.MapOfN(
-		rapid.SampledFrom([]string{stackname.Label, hostname.RoutesLabel, model.ClosedLabel}),
+		rapid.SampledFrom([]string{stackname.Label, hostname.RoutesLabel, netspec.ClosedLabel}),
 		rapid.SampledFrom([]string{"true", "a.test", "A.test/x b.test"}), 0, 3).Draw(t, "labels")}
 	switch model.Table(rapid.IntRange(0, model.TableCount-1).Draw(t, "table")) {
 	case model.Nodes:

@@ -8,8 +8,11 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -123,7 +126,7 @@ func readTeam(t *skepv1.Team) (*skepv1.Team, error) {
 		}
 	}
 	for i, text := range t.GetNodes() {
-		parsed, err := model.ParseConstraints([]string{text})
+		parsed, err := constraint.ParseConstraints([]string{text})
 		if err == nil && !parsed[0].Known() {
 			err = errors.New("its key must be node.id, node.hostname, node.ip, node.role, node.platform.os, node.platform.arch, " +
 				"node.labels.NAME or engine.labels.NAME")
@@ -175,7 +178,7 @@ func readUser(given *skepv1.PolicyUser) (*skepv1.PolicyUser, error) {
 // ReadConsent validates the name of a host access permission.
 func ReadConsent(name string) (string, error) {
 	var names []string
-	for _, c := range model.Consents() {
+	for _, c := range containeropt.Consents() {
 		names = append(names, string(c))
 	}
 	if !slices.Contains(names, name) {
@@ -186,7 +189,7 @@ func ReadConsent(name string) (string, error) {
 
 // denies returns a function that selects the swarm-wide setting of the rule that denies a host access permission.
 func denies(consent string) func(*skepv1.RuleSetting) bool {
-	r, _ := policy.ForConsent(model.Consent(consent))
+	r, _ := policy.ForConsent(containeropt.Consent(consent))
 	return func(set *skepv1.RuleSetting) bool { return set.GetRule() == r.Name && set.GetTeam() == "" }
 }
 
@@ -221,7 +224,7 @@ func describeDefaults(d *skepv1.StackDefaults) Entry {
 }
 
 func readDefaults(d *skepv1.StackDefaults) (*skepv1.StackDefaults, error) {
-	h, err := model.ReadHardening(d.GetValues())
+	h, err := containeropt.ReadHardening(d.GetValues())
 	if err != nil {
 		return nil, err
 	}
@@ -274,7 +277,7 @@ func readClosed(c *skepv1.ClosedNetworks) (*skepv1.ClosedNetworks, error) {
 	switch name := c.GetNetwork(); {
 	case name != "" && c.GetTeam()+c.GetStack() != "":
 		return nil, model.Invalidf("closed network %s: name a network, a team or a stack, but only one", name)
-	case name != "" && (!stackname.Valid(name) || name == "ingress" || model.PredefinedNetwork(name)):
+	case name != "" && (!stackname.Valid(name) || name == "ingress" || netspec.PredefinedNetwork(name)):
 		return nil, model.Invalidf("network %s cannot be closed: name a network that services have in common", name)
 	}
 	return c, readScope("closed networks", &c.Team, c.GetStack())

@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -14,7 +15,7 @@ import (
 // are created. Its owner or `skep net policy close` can also set it without a rule.
 
 // Closable reports whether a network can be closed: whether services have it in common by choice.
-func Closable(n *api.Network) bool { return !model.Ingress(n) && !model.MarkedPredefined(n) }
+func Closable(n *api.Network) bool { return !model.Ingress(n) && !netspec.MarkedPredefined(n) }
 
 // ClosedBy returns the rule for a network, a team or a stack that keeps the network with a name closed, or nil.
 func ClosedBy(owners teams.Owners, network string) *skepv1.ClosedNetworks {
@@ -33,7 +34,7 @@ func closedBy(owners teams.Owners, network string, warn bool) *skepv1.ClosedNetw
 
 // SetClosed sets or clears a network's closed label, if that changes it.
 func SetClosed(tx *store.Tx, n *api.Network, closed bool) error {
-	if model.Closed(n) == closed {
+	if netspec.Closed(n) == closed {
 		return nil
 	}
 	n = model.Clone(n)
@@ -41,9 +42,9 @@ func SetClosed(tx *store.Tx, n *api.Network, closed bool) error {
 		if n.GetSpec().GetAnnotations().GetLabels() == nil {
 			n.Spec.Annotations.Labels = map[string]string{}
 		}
-		n.Spec.Annotations.Labels[model.ClosedLabel] = "true"
+		n.Spec.Annotations.Labels[netspec.ClosedLabel] = "true"
 	} else {
-		delete(n.GetSpec().GetAnnotations().GetLabels(), model.ClosedLabel)
+		delete(n.GetSpec().GetAnnotations().GetLabels(), netspec.ClosedLabel)
 	}
 	return tx.Update(n)
 }
@@ -67,7 +68,7 @@ func ClosedWithoutRule(s *store.Snapshot) []string {
 	owners := teams.Of(s)
 	var names []string
 	for n := range s.Networks() {
-		if model.Closed(n) && ClosedBy(owners, model.NameOf(n)) == nil {
+		if netspec.Closed(n) && ClosedBy(owners, model.NameOf(n)) == nil {
 			names = append(names, model.NameOf(n))
 		}
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -148,7 +150,7 @@ type writer struct {
 func split[T proto.Message](entries []T, rest *[]T) []T {
 	var older []T
 	for _, e := range entries {
-		if level, _ := model.SettingLevel(e); level < model.LevelTeams {
+		if level, _ := feature.SettingLevel(e); level < feature.LevelTeams {
 			older = append(older, e)
 		} else {
 			*rest = append(*rest, e)
@@ -162,9 +164,9 @@ func same[T proto.Message](a, b []T) bool {
 }
 
 func (w writer) allow(p *skepv1.SwarmPolicy) error {
-	var consents []model.Consent
+	var consents []containeropt.Consent
 	for _, name := range p.GetAllow() {
-		consents = append(consents, model.Consent(name))
+		consents = append(consents, containeropt.Consent(name))
 	}
 	if slices.Equal(consents, w.tx.Snapshot().Consents()) {
 		return nil
@@ -202,11 +204,11 @@ func (w writer) limits(p *skepv1.SwarmPolicy) error {
 }
 
 func (w writer) defaults(p *skepv1.SwarmPolicy) error {
-	defaults := model.Defaults{}
+	defaults := containeropt.Defaults{}
 	for _, d := range split(p.GetDefaults(), &w.rest.Defaults) {
-		defaults[d.GetStack()], _ = model.ReadHardening(d.GetValues()) // validated
+		defaults[d.GetStack()], _ = containeropt.ReadHardening(d.GetValues()) // validated
 	}
-	if maps.EqualFunc(defaults, w.tx.Snapshot().Defaults(), func(a, b model.Hardening) bool { return a.Covers(b) && b.Covers(a) }) {
+	if maps.EqualFunc(defaults, w.tx.Snapshot().Defaults(), func(a, b containeropt.Hardening) bool { return a.Covers(b) && b.Covers(a) }) {
 		return nil
 	}
 	return w.tx.SetDefaults(w.random, defaults)

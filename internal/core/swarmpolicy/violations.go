@@ -8,8 +8,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -44,9 +47,9 @@ func warnings(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []s
 		if !d.GetWarn() || !owners.Restricts(d.GetTeam(), d.GetStack(), a.GetName()) {
 			continue
 		}
-		h, _ := model.ReadHardening(d.GetValues()) // validated when stored
+		h, _ := containeropt.ReadHardening(d.GetValues()) // validated when stored
 		gets := owners.Defaults(s.Defaults(), a.GetName()).For(a, spec.GetTask())
-		if lacks := (model.Defaults{"": h}).For(a, spec.GetTask()); !gets.Covers(lacks) {
+		if lacks := (containeropt.Defaults{"": h}).For(a, spec.GetTask()); !gets.Covers(lacks) {
 			list = append(list, fmt.Sprintf("the defaults for %s warn that its containers lack %s: set that in the service",
 				teams.Describe(d.GetTeam(), d.GetStack()), strings.Join(lacks.Values(), ", ")))
 		}
@@ -58,14 +61,14 @@ func warnings(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []s
 		rule, _ := reach.ParseEgress(r.GetRule()) // validated when stored
 		if has := reach.RulesOf(s.NetPolicy(), owners).EgressOf(a); !has.And(rule).Equal(has) {
 			list = append(list, fmt.Sprintf("the egress rule %q for %s warns that the service may connect to more: restrict it with the label %s",
-				r.GetRule(), teams.Describe(r.GetTeam(), r.GetStack()), model.EgressAlias))
+				r.GetRule(), teams.Describe(r.GetTeam(), r.GetStack()), netspec.EgressAlias))
 		}
 	}
 	for _, attachment := range model.NetworksOf(spec) {
 		n := s.Whole().Network(attachment.GetTarget())
-		if n != nil && Closable(n) && !model.Closed(n) && closedBy(owners, model.NameOf(n), true) != nil {
+		if n != nil && Closable(n) && !netspec.Closed(n) && closedBy(owners, model.NameOf(n), true) != nil {
 			list = append(list, fmt.Sprintf("a rule for closed networks warns that network %s is open: list its clients in the label %s, "+
-				"then run `skep net policy close %[1]s`", model.NameOf(n), model.ReachLabel))
+				"then run `skep net policy close %[1]s`", model.NameOf(n), netspec.ReachLabel))
 		}
 	}
 	return list
@@ -120,21 +123,21 @@ func FindingText(f policy.Finding) string {
 }
 
 // taskViolations reports running tasks that lack a default, or are on nodes that their team may not use.
-func taskViolations(s *store.Snapshot, owners teams.Owners, defaults model.Defaults, service *api.Service) []string {
+func taskViolations(s *store.Snapshot, owners teams.Owners, defaults containeropt.Defaults, service *api.Service) []string {
 	a := service.GetSpec().GetAnnotations()
 	gets, team := owners.Defaults(defaults, a.GetName()).For(a, service.GetSpec().GetTask()), owners.Team(a.GetName())
-	allowed, _ := model.ParseConstraints(team.GetNodes()) // validated when stored
+	allowed, _ := constraint.ParseConstraints(team.GetNodes()) // validated when stored
 	var list []string
 	for t := range s.TasksByService(service.GetId()) {
 		n := s.Node(t.GetNodeId())
 		if !orch.Runs(t, n) {
 			continue
 		}
-		if !model.HardeningOf(t).Covers(gets) {
+		if !containeropt.HardeningOf(t).Covers(gets) {
 			list = append(list, fmt.Sprintf("its running tasks lack the defaults %s: new tasks get them (docker service update --force %s)",
 				strings.Join(gets.Values(), ", "), a.GetName()))
 		}
-		if !model.MatchAll(allowed, n) {
+		if !constraint.MatchAll(allowed, n) {
 			then := "its next task starts elsewhere"
 			if model.HasLocalVolume(t.GetSpec()) {
 				then = "its data is there, and its next task cannot start on it"

@@ -7,7 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -20,19 +23,19 @@ func NodesOf(s *store.Snapshot, service string) []string {
 }
 
 // Constraints returns all constraints on the nodes of a service: its own and its team's.
-func Constraints(s *store.Snapshot, spec *api.ServiceSpec) ([]model.Constraint, error) {
+func Constraints(s *store.Snapshot, spec *api.ServiceSpec) ([]constraint.Constraint, error) {
 	own := spec.GetTask().GetPlacement().GetConstraints()
-	return model.ParseConstraints(slices.Concat(own, NodesOf(s, spec.GetAnnotations().GetName())))
+	return constraint.ParseConstraints(slices.Concat(own, NodesOf(s, spec.GetAnnotations().GetName())))
 }
 
 // Defaults returns the default security options d with those added that its team has for the service with a name.
-func (o Owners) Defaults(d model.Defaults, service string) model.Defaults {
+func (o Owners) Defaults(d containeropt.Defaults, service string) containeropt.Defaults {
 	for _, entry := range o.known.Policy.GetDefaults() {
 		if entry.GetTeam() == "" || entry.GetWarn() || !o.Restricts(entry.GetTeam(), "", service) {
 			continue
 		}
-		more, _ := model.ReadHardening(entry.GetValues()) // validated when stored
-		with := model.Defaults{}
+		more, _ := containeropt.ReadHardening(entry.GetValues()) // validated when stored
+		with := containeropt.Defaults{}
 		maps.Copy(with, d)
 		with[""] = with[""].With(more)
 		return with
@@ -52,7 +55,7 @@ func (o Owners) FillLimits(old, spec *api.ServiceSpec) {
 	}
 	has, reserved := task.GetResources().GetLimits(), task.GetResources().GetReservations()
 	cpus, memory := has.GetNanoCpus(), has.GetMemoryBytes()
-	options, err := model.ReadOptions(spec.GetAnnotations().GetLabels())
+	options, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels())
 	if cpus == 0 && limits.GetNanoCpus() > 0 && (err != nil || options.CPUQuota <= 0 && options.CPUPeriod <= 0) {
 		cpus = max(limits.GetNanoCpus(), reserved.GetNanoCpus())
 	}
@@ -71,7 +74,7 @@ func (o Owners) FillLimits(old, spec *api.ServiceSpec) {
 // sameTemplate reports whether two task templates differ at most in registry credentials, which clients send with each
 // write.
 func sameTemplate(a, b *api.TaskSpec) bool {
-	a, b = model.Clone(model.NormalTask(a)), model.Clone(model.NormalTask(b))
+	a, b = model.Clone(specdiff.NormalTask(a)), model.Clone(specdiff.NormalTask(b))
 	for _, t := range []*api.TaskSpec{a, b} {
 		if c := t.GetContainer(); c != nil {
 			c.PullOptions = nil

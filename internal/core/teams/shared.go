@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -41,7 +42,7 @@ func (o Owners) Foreign(s *store.Snapshot, spec *api.ServiceSpec, teamsOnly bool
 		check("config", s.Whole().Config(r.GetConfigId()).GetSpec().GetAnnotations().GetName())
 	}
 	for _, a := range model.NetworksOf(spec) {
-		if n := s.Whole().Network(a.GetTarget()); n != nil && !model.Shared(n) {
+		if n := s.Whole().Network(a.GetTarget()); n != nil && !netspec.Shared(n) {
 			check("network", model.NameOf(n))
 		}
 	}

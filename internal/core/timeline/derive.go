@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -55,7 +56,7 @@ func Derive(s *store.Snapshot, from uint64, changes []model.Event, now time.Time
 			d.record(both[*api.Resource](c))
 		}
 	}
-	if len(d.entries) == 0 || !s.Allows(model.LevelEvents) {
+	if len(d.entries) == 0 || !s.Allows(feature.LevelEvents) {
 		return nil
 	}
 	return d.entries

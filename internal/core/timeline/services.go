@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // maxChanges bounds the settings that the event of an update names.
@@ -59,7 +60,7 @@ func (d *deriver) specChanged(about *skepv1.Event, old, v *api.Service) {
 	revision := d.revision(v)
 	about.Who = revision.Who
 	changes := history.ChangesWithConfigs(d.state, old.GetSpec(), v.GetSpec())
-	if i := slices.IndexFunc(changes, func(c model.SpecChange) bool { return c.What == "image" }); i > 0 {
+	if i := slices.IndexFunc(changes, func(c specdiff.SpecChange) bool { return c.What == "image" }); i > 0 {
 		changes[0], changes[i] = changes[i], changes[0]
 	}
 	var texts []string

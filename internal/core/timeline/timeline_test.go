@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -40,7 +41,7 @@ func newWorld(tb testing.TB) *world {
 	tb.Helper()
 	w := &world{TB: tb, state: store.Empty(), now: time.Unix(1e9, 0), random: rand.NewChaCha8([32]byte{})}
 	w.put(node("n1"), node("n2"))
-	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(w.random, model.LevelNewest, "") })
+	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(w.random, feature.LevelNewest, "") })
 	w.put(service("shop_web"))
 	w.want("service-created info: Service shop_web created by ci", "stack-deployed info: Stack shop deployed as revision 1 by ci")
 	return w

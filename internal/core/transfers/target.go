@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -52,14 +53,14 @@ func Reservations(s *store.Snapshot, except string) []*api.Task {
 }
 
 // Supports reports whether a node runs a version of Skep that transfers and backs up volumes.
-func Supports(n *api.Node) bool { return model.LevelOf(n.GetDescription()) >= model.LevelStorage }
+func Supports(n *api.Node) bool { return feature.LevelOf(n.GetDescription()) >= feature.LevelStorage }
 
 // CheckNode returns why a node cannot take part in a transfer or a backup now.
 func CheckNode(n *api.Node) error {
 	switch {
 	case !Supports(n):
 		return model.Errorf(model.Precondition, "node %s runs Docker Engine or a version of Skep before %s, which cannot copy volumes",
-			model.NodeName(n), model.SinceVersion(model.LevelStorage))
+			model.NodeName(n), feature.SinceVersion(feature.LevelStorage))
 	case n.GetStatus().GetState() != api.NodeStatus_READY:
 		return model.Errorf(model.Unavailable, "node %s is not reachable", model.NodeName(n))
 	}

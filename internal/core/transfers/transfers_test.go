@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -30,11 +31,11 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	w := &world{t: t, s: store.Empty(), now: time.Unix(1e9, 0)}
-	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelStorage, "") })
+	w.write(func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelStorage, "") })
 	for _, id := range []string{"n1", "n2", "n3"} {
 		w.put(&api.Node{Id: id, Spec: new(api.NodeSpec), Status: &api.NodeStatus{State: api.NodeStatus_READY}, Description: &api.NodeDescription{
 			Hostname: id, Resources: &api.Resources{MemoryBytes: 4e9},
-			Engine: &api.EngineDescription{Labels: map[string]string{model.LevelLabel: fmt.Sprint(model.LevelStorage)}},
+			Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelStorage)}},
 		}})
 	}
 	return w

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -207,7 +208,7 @@ type Update struct{ book *book }
 
 // Empty reports whether there is nothing to store.
 func (u Update) Empty() bool {
-	if !u.book.s.Allows(model.LevelVolumes) {
+	if !u.book.s.Allows(feature.LevelVolumes) {
 		return len(u.book.changedSlots()) == 0
 	}
 	return len(u.book.changed()) == 0
@@ -216,7 +217,7 @@ func (u Update) Empty() bool {
 // Save stores the update in the transaction from whose snapshot it was made. It stops once that has about limit changes,
 // and reports whether more remain.
 func (u Update) Save(tx *store.Tx, random io.Reader, limit int) (more bool, _ error) {
-	if !u.book.s.Allows(model.LevelVolumes) {
+	if !u.book.s.Allows(feature.LevelVolumes) {
 		return u.book.saveSlots(tx, random, limit)
 	}
 	for _, r := range u.book.changed() {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -24,7 +25,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	switch {
 	case service == nil || node == nil || !wanted(t):
 		return "the task is no longer wanted", nil
-	case !s.Allows(model.LevelSafety) || global(service.GetSpec()):
+	case !s.Allows(feature.LevelSafety) || global(service.GetSpec()):
 		return "", nil
 	}
 	b := open(s)
@@ -71,7 +72,7 @@ func (c claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]stri
 func (b *book) recordable(service *api.Service, slot Slot, m mount) bool {
 	r := b.get(m.name)
 	return userOf(r, slot) != nil ||
-		(!m.readOnly || b.s.Allows(model.LevelVolumes)) && (len(r.GetUsers()) < maxUsers || Protects(b.s, service.GetSpec()))
+		(!m.readOnly || b.s.Allows(feature.LevelVolumes)) && (len(r.GetUsers()) < maxUsers || Protects(b.s, service.GetSpec()))
 }
 
 // copyFor returns the copy of a task's volume on a node, and adds it if the record has none.

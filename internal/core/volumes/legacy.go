@@ -11,11 +11,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file converts between the records of volumes and those of slots, which swarms below model.LevelVolumes store. No
+// This file converts between the records of volumes and those of slots, which swarms below feature.LevelVolumes store. No
 // other code reads or writes the latter.
 
 func slotRecords() store.Collection[*skepv1.SlotVolumes] {
@@ -126,7 +127,7 @@ func holdIn(text string) *skepv1.VolumeHold {
 
 // changedSlots returns the records of the slots that the book's changes affect. One that is to be removed has only a slot.
 func (b *book) changedSlots() (list []*skepv1.SlotVolumes) {
-	if !b.s.Allows(model.LevelSafety) {
+	if !b.s.Allows(feature.LevelSafety) {
 		return nil
 	}
 	slots, uses := map[string]*skepv1.Slot{}, map[string][]use{}
@@ -184,11 +185,11 @@ func (b *book) saveSlots(tx *store.Tx, random io.Reader, limit int) (more bool, 
 	return false, nil
 }
 
-// Convertible reports whether a swarm has reached model.LevelVolumes, and still has records of slots.
+// Convertible reports whether a swarm has reached feature.LevelVolumes, and still has records of slots.
 func Convertible(s *store.Snapshot) bool {
 	for r := range s.Whole().Below(model.SlotVolumesKind) {
 		if r.GetKind() == model.SlotVolumesKind {
-			return s.Allows(model.LevelVolumes)
+			return s.Allows(feature.LevelVolumes)
 		}
 	}
 	return false

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -140,7 +141,7 @@ func (q *query) further(m mount) bool {
 func (q *query) eligible(c *nodeCopy) bool {
 	constraints, _ := teams.Constraints(q.s, &api.ServiceSpec{Annotations: q.spec.GetAnnotations(), Task: q.task.GetSpec()}) // they are valid
 	n := q.s.Node(c.GetNodeId())
-	return n == nil || model.MatchAll(constraints, n)
+	return n == nil || constraint.MatchAll(constraints, n)
 }
 
 // choose applies the rules of docs/decisions/volume-records.md to one volume.

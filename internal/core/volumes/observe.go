@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -42,7 +43,7 @@ func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 		}
 		for _, m := range mountsOf(t) {
 			// The records of slots omit the volumes that are not on a node's disk.
-			omitted := !s.Allows(model.LevelVolumes) && len(uses) > 0 && userOf(b.get(m.name), slotOfTask(t)) == nil
+			omitted := !s.Allows(feature.LevelVolumes) && len(uses) > 0 && userOf(b.get(m.name), slotOfTask(t)) == nil
 			if !omitted && b.recordable(service, slotOfTask(t), m) {
 				b.observe(service, m, slices.DeleteFunc(slices.Clone(tasks), func(t *api.Task) bool { return !mounts(t, m) }), now)
 			}

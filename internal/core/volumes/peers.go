@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -22,7 +23,7 @@ type Peers struct {
 	Volumes []string
 	NodeID  string
 	// Constraints are those of all peers.
-	Constraints []model.Constraint
+	Constraints []constraint.Constraint
 }
 
 // Announce fills in what placement must know of a service that a deployment has yet to write.
@@ -64,7 +65,7 @@ func (q *query) peers(own []string) (p Peers) {
 			if !slices.Contains(s.GetVolumes(), names[i]) {
 				return false
 			}
-			constraints, _ := model.ParseConstraints(s.GetConstraints()) // the service is refused for invalid ones
+			constraints, _ := constraint.ParseConstraints(s.GetConstraints()) // the service is refused for invalid ones
 			p.Constraints = append(p.Constraints, constraints...)
 			for _, name := range s.GetVolumes() {
 				if !slices.Contains(names, name) {
@@ -121,13 +122,13 @@ func writerOf(s *store.Snapshot, except, name string) *api.ServiceSpec {
 
 // nodesFor counts the nodes that meet the constraints of some services.
 func nodesFor(s *store.Snapshot, specs ...*api.ServiceSpec) (count int) {
-	var all []model.Constraint
+	var all []constraint.Constraint
 	for _, spec := range specs {
 		constraints, _ := teams.Constraints(s, spec) // they are valid
 		all = append(all, constraints...)
 	}
 	for n := range s.Nodes() {
-		if model.MatchAll(all, n) {
+		if constraint.MatchAll(all, n) {
 			count++
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -20,7 +21,7 @@ const maxReported = 10_000
 // Report returns the changes that follow from a node's report of its local volumes. It never binds a user to other data.
 // If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
-	complete := req.GetComplete() && s.Allows(model.LevelVolumes)
+	complete := req.GetComplete() && s.Allows(feature.LevelVolumes)
 	p := &report{book: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
 	for _, v := range req.GetVolumes() {
 		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -28,7 +28,7 @@ func data(id string) []*skepv1.LocalVolume {
 func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolume) *store.Snapshot {
 	t.Helper()
 	tx := store.Begin(store.Empty(), 1, time.Unix(1e9, 0))
-	err := errors.Join(tx.RaiseLevel(rand.Reader, model.LevelSafety, ""), volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{
+	err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelSafety, ""), volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{
 		Service: "db", Slot: 1, Stay: stay, Current: &skepv1.VolumeCopy{NodeId: "old", Hostname: "w1", Volumes: recorded},
 	}))
 	if old != nil {
@@ -43,7 +43,7 @@ func state(t *testing.T, old *api.Node, stay bool, recorded []*skepv1.LocalVolum
 // report returns the slot db.1 after a node's report. The result must be the same at both levels.
 func report(t *testing.T, s *store.Snapshot, n *api.Node, have []*skepv1.LocalVolume) (slot *skepv1.SlotVolumes, repeat bool) {
 	t.Helper()
-	for _, level := range []model.Level{model.LevelSafety, model.LevelVolumes} {
+	for _, level := range []feature.Level{feature.LevelSafety, feature.LevelVolumes} {
 		tx := store.Begin(s, 2, time.Unix(1e9, 0))
 		err := tx.RaiseLevel(rand.Reader, level, "")
 		if volumes.Convertible(tx.Snapshot()) {
@@ -54,7 +54,7 @@ func report(t *testing.T, s *store.Snapshot, n *api.Node, have []*skepv1.LocalVo
 			t.Fatal(err, unsaved)
 		}
 		got := volumes.Find(tx.Snapshot(), "db", 1)
-		if level == model.LevelVolumes && (!proto.Equal(got, slot) || again != repeat) {
+		if level == feature.LevelVolumes && (!proto.Equal(got, slot) || again != repeat) {
 			t.Errorf("at level %d the slot is %v (repeat %v), and below it %v (repeat %v)", level, got, again, slot, repeat)
 		}
 		slot, repeat = got, again

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -63,7 +64,7 @@ func MarkRestored(tx *store.Tx, random io.Reader) error {
 	}
 	var nodes []string
 	for n := range tx.Snapshot().Nodes() {
-		if model.LevelOf(n.GetDescription()) >= model.LevelVolumes { // the others do not report again
+		if feature.LevelOf(n.GetDescription()) >= feature.LevelVolumes { // the others do not report again
 			nodes = append(nodes, n.GetId())
 		}
 	}

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
@@ -216,5 +216,5 @@ func stored(t *testing.T, s swarm.ServiceSpec) *api.ServiceSpec {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return model.Normal(out)
+	return specdiff.Normal(out)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 // apiSocket is where programs look for Docker's API.
@@ -98,7 +98,7 @@ func (s *Stack) LocalBinds() (sources []string) {
 	return slices.Compact(sources)
 }
 
-// relabelled returns the entries of model.RelabelLabel for a service's bind mounts.
+// relabelled returns the entries of containeropt.RelabelLabel for a service's bind mounts.
 func relabelled(c types.ServiceConfig) []string {
 	var out []string
 	for _, v := range c.Volumes {
@@ -200,7 +200,7 @@ func tmpfs(at, text string) (mount.Mount, error) {
 		case key == "noexec" || key == "nosuid" || key == "nodev": // the defaults; they undo an earlier exec, suid or dev
 			o.Options = slices.DeleteFunc(o.Options, func(given []string) bool { return "no"+given[0] == key })
 		default:
-			if err := model.CheckTmpfsOption(parts); err != nil {
+			if err := containeropt.CheckTmpfsOption(parts); err != nil {
 				return m, fmt.Errorf("%s: %w", at, err)
 			}
 			o.Options = append(o.Options, parts)

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // Network is a network to create, or an external one that must exist.
@@ -35,7 +35,7 @@ func (s *Stack) networks(p *types.Project) ([]Network, error) {
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(used)) {
 		config := p.Networks[key]
-		if bool(config.External) && model.PredefinedNetwork(s.networkName(p, key)) {
+		if bool(config.External) && netspec.PredefinedNetwork(s.networkName(p, key)) {
 			continue
 		}
 		one, err := s.network(p, key, config)
@@ -128,7 +128,7 @@ func (s *Stack) replaceBridge(at string, c *types.NetworkConfig) error {
 		case !ofBridges:
 			continue
 		case name == "enable_icc" && !on:
-			instead = "give the network the label " + model.ClosedLabel + "=true"
+			instead = "give the network the label " + netspec.ClosedLabel + "=true"
 		case name == "enable_ip_masquerade" && !on:
 			instead = "write internal: true"
 		case name == "host_binding_ipv4" && c.DriverOpts[option] != "0.0.0.0":
@@ -178,7 +178,7 @@ func (s *Stack) attachments(p *types.Project, c types.ServiceConfig) []swarm.Net
 				a.DriverOpts[interfaceOption] = config.InterfaceName
 			}
 		}
-		if !model.PredefinedNetwork(a.Target) {
+		if !netspec.PredefinedNetwork(a.Target) {
 			if c.Networks[key].ServiceNameAliasEnabled() {
 				a.Aliases = append(a.Aliases, c.Name)
 			}
@@ -220,7 +220,7 @@ func (s *Stack) alias(service, name string) {
 			continue
 		}
 		for i, a := range one.Spec.TaskTemplate.Networks {
-			if !model.PredefinedNetwork(a.Target) {
+			if !netspec.PredefinedNetwork(a.Target) {
 				one.Spec.TaskTemplate.Networks[i].Aliases = append(a.Aliases, name)
 			}
 		}

@@ -13,7 +13,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // options returns labels for the settings that the service API has no field for. Each label has the meaning of the
@@ -22,12 +23,12 @@ func options(at string, c types.ServiceConfig, d *types.DeployConfig) (map[strin
 	out := map[string]string{}
 	set := func(flag, value string) {
 		if value != "" {
-			out[model.OptionLabel(flag)] = value
+			out[containeropt.OptionLabel(flag)] = value
 		}
 	}
 	list := func(flag string, values []string) {
 		if len(values) > 0 {
-			set(flag, model.OptionList(values))
+			set(flag, containeropt.OptionList(values))
 		}
 	}
 	number := func(flag string, n int64) {
@@ -54,7 +55,7 @@ func options(at string, c types.ServiceConfig, d *types.DeployConfig) (map[strin
 	set("cgroup-parent", c.CgroupParent)
 	set("domainname", c.DomainName)
 	set("mac-address", c.MacAddress)
-	if c.UserNSMode == model.UserNSAuto { // the label for host would need an admin, and a node that is not a Docker Engine
+	if c.UserNSMode == containeropt.UserNSAuto { // the label for host would need an admin, and a node that is not a Docker Engine
 		set("userns", c.UserNSMode)
 	}
 	if c.Umask != nil {
@@ -113,8 +114,8 @@ func hooks(given []types.ServiceHook) string {
 	if len(given) == 0 {
 		return ""
 	}
-	return model.HookList(each(given, func(h types.ServiceHook) model.Hook {
-		return model.Hook{
+	return containeropt.HookList(each(given, func(h types.ServiceHook) containeropt.Hook {
+		return containeropt.Hook{
 			Command: h.Command, User: h.User, WorkingDir: h.WorkingDir, Environment: environment(h.Environment), Privileged: h.Privileged,
 		}
 	}))
@@ -192,14 +193,14 @@ func checkModes(at string, c types.ServiceConfig) error {
 		refuse("runtime", fmt.Sprintf("the nodes run containers with their own OCI runtime, not with %q: remove the key runtime, "+
 			"and use an image for Linux", c.Runtime))
 	}
-	if c.UserNSMode != "" && c.UserNSMode != "host" && c.UserNSMode != model.UserNSAuto {
+	if c.UserNSMode != "" && c.UserNSMode != "host" && c.UserNSMode != containeropt.UserNSAuto {
 		refuse("userns_mode", fmt.Sprintf("%q must be auto or host", c.UserNSMode))
 	}
 	if c.Isolation != "" && c.Isolation != "default" {
 		refuse("isolation", onlyWindows)
 	}
 	switch mode := c.NetworkMode; {
-	case mode == "" || slices.Contains(model.PredefinedNetworks(), mode) || mode == "default":
+	case mode == "" || slices.Contains(netspec.PredefinedNetworks(), mode) || mode == "default":
 	case strings.HasPrefix(mode, "service:") || strings.HasPrefix(mode, "container:"):
 		refuse("network_mode", tasksMove)
 	default:

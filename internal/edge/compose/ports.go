@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // ports returns a service's published ports, and their bind addresses as label entries.
@@ -90,12 +90,12 @@ func bindPorts(labels map[string]string, addresses []string) {
 		return
 	}
 	var all []string
-	for entry := range strings.SplitSeq(labels[model.PublishAddressLabel]+","+strings.Join(addresses, ","), ",") {
+	for entry := range strings.SplitSeq(labels[netspec.PublishAddressLabel]+","+strings.Join(addresses, ","), ",") {
 		if entry = trimmed(entry); entry != "" && !slices.Contains(all, entry) {
 			all = append(all, entry)
 		}
 	}
-	labels[model.PublishAddressLabel] = strings.Join(all, ",")
+	labels[netspec.PublishAddressLabel] = strings.Join(all, ",")
 }
 
 // endpointOf returns an endpoint even for a service that specifies none, as Docker's client does: tools such as

@@ -17,8 +17,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // service converts one service.
@@ -68,14 +68,14 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 		return Service{}, err
 	}
 	if len(security) > 0 {
-		own[model.OptionLabel("security-opt")] = model.OptionList(security)
+		own[containeropt.OptionLabel("security-opt")] = containeropt.OptionList(security)
 	}
 	if list := relabelled(c); len(list) > 0 {
-		own[model.RelabelLabel] = model.OptionList(list)
+		own[containeropt.RelabelLabel] = containeropt.OptionList(list)
 	}
 	maps.Copy(own, d.Labels)
 	bindPorts(own, addresses)
-	if own[model.OptionLabel("oom-score-adj")] != "" {
+	if own[containeropt.OptionLabel("oom-score-adj")] != "" {
 		spec.OomScoreAdj = 0 // like `docker stack deploy`, which drops the key
 	}
 	labels := s.labels(own)

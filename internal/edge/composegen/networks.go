@@ -8,7 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // attach adds the networks of a service to its definition.
@@ -22,7 +22,7 @@ func (f *file) attach(service *mapping, serviceKey string, attachments []swarm.N
 	for _, a := range attachments {
 		var settings mapping
 		settings.set("aliases", words(slices.DeleteFunc(slices.Clone(a.Aliases), func(alias string) bool { return alias == serviceKey })))
-		if !slices.Contains(a.Aliases, serviceKey) && !model.PredefinedNetwork(a.Target) {
+		if !slices.Contains(a.Aliases, serviceKey) && !netspec.PredefinedNetwork(a.Target) {
 			settings.put("use_service_name_alias", false)
 		}
 		settings.set("driver_opts", sorted(a.DriverOpts))

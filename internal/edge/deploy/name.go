@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
@@ -81,8 +81,8 @@ func sameSettings(have, want swarm.ServiceSpec) bool {
 		return false
 	}
 	// One spec has the ids of its networks, the other their names.
-	changes := model.SpecChanges(model.Normal(a), model.Normal(b), func(string) string { return "" })
-	return !slices.ContainsFunc(changes, func(c model.SpecChange) bool {
+	changes := specdiff.SpecChanges(specdiff.Normal(a), specdiff.Normal(b), func(string) string { return "" })
+	return !slices.ContainsFunc(changes, func(c specdiff.SpecChange) bool {
 		return !slices.Contains([]string{"image", "placement platforms", "force update", "replicas"}, c.What)
 	})
 }

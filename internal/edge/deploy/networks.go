@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -38,9 +38,9 @@ func (p *Deployment) networks(ctx context.Context) error {
 		case !n.External && have.Labels[stackname.Label] != p.stack.Name:
 			return fmt.Errorf("network %s already exists and does not belong to the stack %s: mark it `external: true` in the compose file, "+
 				"or choose another name", name, p.stack.Name)
-		case !n.External && n.Spec.Labels[model.ClosedLabel] == "true" && have.Labels[model.ClosedLabel] != "true":
+		case !n.External && n.Spec.Labels[netspec.ClosedLabel] == "true" && have.Labels[netspec.ClosedLabel] != "true":
 			p.report("network %s exists and is open: the label %s counts only for a new network. To close this one, "+
-				"run `skep net policy close %s`", name, model.ClosedLabel, name)
+				"run `skep net policy close %s`", name, netspec.ClosedLabel, name)
 		}
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -60,7 +60,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 func Rejection(what string, plan *skepv1.StackPlan) error {
 	var list []string
 	for _, s := range plan.GetSteps() {
-		if s.GetAction() != model.PlanRefuse {
+		if s.GetAction() != specdiff.PlanRefuse {
 			continue
 		}
 		text := s.GetRefusal()

@@ -14,7 +14,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -87,24 +89,24 @@ func (p *Deployment) prepare(ctx context.Context) error {
 // checkBoundPorts refuses ports that are bound to an address if a manager is too old to refuse them itself: it would
 // publish them at every address.
 func (p *Deployment) checkBoundPorts(ctx context.Context) error {
-	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Labels[model.PublishAddressLabel] != "" })
+	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Spec.Labels[netspec.PublishAddressLabel] != "" })
 	if i < 0 {
 		return nil
 	}
-	old, err := p.managerBelow(ctx, model.LevelHosts)
+	old, err := p.managerBelow(ctx, feature.LevelHosts)
 	if old == "" {
 		return err
 	}
 	return fmt.Errorf("services.%s.ports: manager %s cannot bind a port to an address: upgrade it to Skep %s, or leave the port out",
-		p.stack.Services[i].Key, old, model.SinceVersion(model.LevelHosts))
+		p.stack.Services[i].Key, old, feature.SinceVersion(feature.LevelHosts))
 }
 
 // checkLabelLevels refuses the labels that a manager is too old to refuse itself: it would store and ignore them.
 func (p *Deployment) checkLabelLevels(ctx context.Context) error {
-	supported := model.LevelBase
+	supported := feature.LevelBase
 	for _, s := range p.stack.Services {
-		for _, key := range model.ControllerLabels(&api.Annotations{Labels: s.Spec.Labels}) {
-			level := model.LabelLevel(key)
+		for _, key := range feature.ControllerLabels(&api.Annotations{Labels: s.Spec.Labels}) {
+			level := feature.LabelLevel(key)
 			if level <= supported {
 				continue
 			}
@@ -114,7 +116,7 @@ func (p *Deployment) checkLabelLevels(ctx context.Context) error {
 			}
 			if old != "" {
 				return fmt.Errorf("services.%s.deploy.labels: manager %s would ignore the label %s: upgrade it to Skep %s, or leave the label out",
-					s.Key, old, key, model.SinceVersion(level))
+					s.Key, old, key, feature.SinceVersion(level))
 			}
 			supported = level
 		}
@@ -137,13 +139,13 @@ func (p *Deployment) warnOfPartners() {
 }
 
 // managerBelow returns the name of a manager that does not support a level, or "" if all do.
-func (p *Deployment) managerBelow(ctx context.Context, level model.Level) (string, error) {
+func (p *Deployment) managerBelow(ctx context.Context, level feature.Level) (string, error) {
 	managers, err := p.docker.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
 	if err != nil {
 		return "", fmt.Errorf("list managers: %w", err)
 	}
 	for _, n := range managers.Items {
-		if model.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < level {
+		if feature.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: n.Description.Engine.Labels}}) < level {
 			return cmp.Or(n.Description.Hostname, n.ID), nil
 		}
 	}

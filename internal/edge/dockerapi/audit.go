@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -29,7 +30,7 @@ func (a *API) auditService(r *http.Request, old, spec *api.ServiceSpec) {
 	}
 	network := func(id string) string { return cmp.Or(s.Network(id).GetSpec().GetAnnotations().GetName(), id) }
 	if old != nil {
-		old, spec = model.Normal(old), model.Normal(spec)
+		old, spec = specdiff.Normal(old), specdiff.Normal(spec)
 	}
 	authz.SetChange(r, cmp.Or(redact.ObjectChanges(old, spec, network), "no settings"))
 }

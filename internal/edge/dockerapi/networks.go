@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -91,7 +92,7 @@ func (a *API) swarmNetworks(ctx context.Context, f *api.ListNetworksRequest_Filt
 	}
 	var list []network.Inspect
 	for _, n := range resp.GetNetworks() {
-		if !model.PredefinedNetwork(n.GetSpec().GetAnnotations().GetName()) {
+		if !netspec.PredefinedNetwork(n.GetSpec().GetAnnotations().GetName()) {
 			list = append(list, network.Inspect{Network: convert.DockerSwarmNetwork(n), Containers: map[string]network.EndpointResource{}})
 		}
 	}
@@ -168,7 +169,7 @@ func (a *API) listNetworks(w http.ResponseWriter, r *http.Request) error {
 	out := make([]network.Summary, 0, len(list))
 	for _, n := range list {
 		kind := "custom"
-		if model.PredefinedNetwork(n.Name) {
+		if netspec.PredefinedNetwork(n.Name) {
 			kind = "builtin"
 		}
 		if f.Match("name", n.Name) && f.Match("id", n.ID) && f.Exact("driver", n.Driver) && f.Exact("scope", n.Scope) &&
@@ -221,7 +222,7 @@ func (a *API) getNetwork(w http.ResponseWriter, r *http.Request) error {
 	scope := r.URL.Query().Get("scope")
 	typed := r.PathValue("id")
 	n, err := a.findNetwork(r.Context(), typed, scope)
-	if model.KindOf(err) == model.NotFound && scope == "swarm" && model.PredefinedNetwork(typed) {
+	if model.KindOf(err) == model.NotFound && scope == "swarm" && netspec.PredefinedNetwork(typed) {
 		// `service create --network host` asks for the swarm's copy.
 		return a.predefinedCopy(w, r, typed)
 	}
@@ -332,16 +333,16 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	authz.SetObject(r, req.Name)
 	auditChange(r, nil, convert.StoreNetworkSpec(req))
 	switch {
-	case model.PredefinedNetwork(req.Name):
+	case netspec.PredefinedNetwork(req.Name):
 		return model.Errorf(model.Denied, "operation is not permitted on predefined %s network", req.Name)
 	case req.Name == gatewayNetwork:
 		return model.Errorf(model.Denied,
 			"%s is this node's own bridge, which already exists: choose its addresses with the daemon's --bip, as in --bip 172.30.0.1/16", req.Name)
 	case req.Labels["com.docker.swarm.predefined"] != "":
 		return model.Errorf(model.Denied, "label com.docker.swarm.predefined is reserved for the swarm's own networks")
-	case req.Labels[model.ClosedLabel] == "true" && req.Driver != "overlay" && req.Scope != "swarm":
+	case req.Labels[netspec.ClosedLabel] == "true" && req.Driver != "overlay" && req.Scope != "swarm":
 		return model.Errorf(model.Invalid,
-			"network %s: only networks of the swarm can be closed: add --driver overlay, or leave the label %s out", req.Name, model.ClosedLabel)
+			"network %s: only networks of the swarm can be closed: add --driver overlay, or leave the label %s out", req.Name, netspec.ClosedLabel)
 	case req.ConfigOnly, req.Driver != "overlay" && req.Scope != "swarm":
 		by := policy.NetworkNeedsAdmin(req.Driver, req.Options, req.ConfigOnly || req.ConfigFrom != nil && req.ConfigFrom.Network != "")
 		if caller := authz.CallerOf(r.Context()); by != "" && caller.Role < users.Admin {
@@ -447,7 +448,7 @@ func (a *API) removeNetwork(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if model.PredefinedNetwork(n.Name) || n.Name == gatewayNetwork {
+	if netspec.PredefinedNetwork(n.Name) || n.Name == gatewayNetwork {
 		return model.Errorf(model.Denied, "%s is a pre-defined network and cannot be removed", n.Name)
 	}
 	if n.Scope == "local" {
@@ -477,8 +478,8 @@ func (a *API) pruneNetworks(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	kept := func(n network.Inspect) bool {
-		return n.Ingress || authz.ViewOf(r.Context()) != nil && n.Labels[model.SharedLabel] != "" || n.Name == gatewayNetwork ||
-			model.PredefinedNetwork(n.Name) || !f.Labels("label", n.Labels) || f.Has("label!") && f.Labels("label!", n.Labels) ||
+		return n.Ingress || authz.ViewOf(r.Context()) != nil && n.Labels[netspec.SharedLabel] != "" || n.Name == gatewayNetwork ||
+			netspec.PredefinedNetwork(n.Name) || !f.Labels("label", n.Labels) || f.Has("label!") && f.Labels("label!", n.Labels) ||
 			!until.IsZero() && !n.Created.Before(until)
 	}
 	var report network.PruneReport

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -46,7 +47,7 @@ func TestOlderLeadersDoNotAsk(t *testing.T) {
 		}
 	}
 	if _, err := state.Update(t.Context(),
-		func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelPolicies, "") }); err != nil {
+		func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelPolicies, "") }); err != nil {
 		t.Fatal(err)
 	}
 	if err := as("operator", nil, onHost); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -22,7 +23,7 @@ import (
 
 // visibleToScoped reports whether scoped callers see a network of this node. User-created ones are hidden.
 func visibleToScoped(n network.Inspect) bool {
-	return n.Scope == "swarm" || n.Name == gatewayNetwork || model.PredefinedNetwork(n.Name)
+	return n.Scope == "swarm" || n.Name == gatewayNetwork || netspec.PredefinedNetwork(n.Name)
 }
 
 // serveScoped serves a single-container route to a scoped caller. Only the caller's tasks are searched, so the

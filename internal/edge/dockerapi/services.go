@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -203,16 +204,16 @@ func (a *API) createService(ctx context.Context, c api.ControlClient, w http.Res
 // does not know and, before 0.5.0, those of an operator's privileges.
 func (a *API) admitForOlder(ctx context.Context, old, spec *api.ServiceSpec) error {
 	cursor, err := a.manager.Follow()
-	if err != nil || cursor.Snapshot().Allows(model.LevelNewest) {
+	if err != nil || cursor.Snapshot().Allows(feature.LevelNewest) {
 		return err
 	}
 	s := cursor.Snapshot()
-	if _, _, behind := model.CommonLevel(s.Nodes()); len(behind) > 0 { // otherwise the leader is about to raise the level
+	if _, _, behind := feature.CommonLevel(s.Nodes()); len(behind) > 0 { // otherwise the leader is about to raise the level
 		if err := admission.CheckLabelLevels(s, old, spec); err != nil {
 			return err
 		}
 	}
-	if s.Allows(model.LevelPolicies) {
+	if s.Allows(feature.LevelPolicies) {
 		return nil
 	}
 	return admission.CheckPrivileges(ctx, s, old, spec)

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -85,7 +86,7 @@ func drivers(nodes []*api.Node, kind string) (names []string, known bool) {
 func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSpec, fresh bool) (out []string) {
 	a := spec.GetAnnotations()
 	stack := stackname.OfService(a)
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], stack)
+	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], stack)
 	if err != nil {
 		return nil // the service is refused for it
 	}
@@ -101,7 +102,7 @@ func reachWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceSp
 		}
 		found, err := c.ListServices(ctx, &api.ListServicesRequest{Filters: &api.ListServicesRequest_Filters{Names: names}})
 		if err == nil && len(found.GetServices()) == 0 {
-			out = append(out, fmt.Sprintf("label %s lets the service %s in, but there is none of this name yet", model.ReachLabel, s.Service))
+			out = append(out, fmt.Sprintf("label %s lets the service %s in, but there is none of this name yet", netspec.ReachLabel, s.Service))
 		}
 	}
 	return out

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -74,7 +75,7 @@ func copyImages(s *store.Snapshot) bool {
 			return false
 		}
 	}
-	return s.Allows(model.LevelClients)
+	return s.Allows(feature.LevelClients)
 }
 
 // notCopied warns of an image that this node has and others may lack.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 )
 
@@ -21,7 +22,7 @@ func (a *Resolver) CheckPlan(ctx context.Context, c api.ControlClient, plan *ske
 		}
 		service, _ := cluster.FindService(ctx, c, step.GetName(), false) // a removed service has no credentials
 		if err := a.checkImages(ctx, service.GetSpec().GetTask().GetContainer(), step.GetImages(), keep); err != nil {
-			step.Action, step.Refusal = model.PlanRefuse, err.Error()
+			step.Action, step.Refusal = specdiff.PlanRefuse, err.Error()
 		}
 	})
 }

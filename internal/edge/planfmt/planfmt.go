@@ -15,7 +15,7 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // Line describes what happens to one object, with details in More.
@@ -27,12 +27,12 @@ type Line struct {
 // Lines describes the steps of a plan that need review, and counts the unchanged objects.
 func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 	for _, s := range plan.GetSteps() {
-		if s.GetAction() == model.PlanKeep && s.GetNote() == "" && len(s.GetWarnings()) == 0 {
+		if s.GetAction() == specdiff.PlanKeep && s.GetNote() == "" && len(s.GetWarnings()) == 0 {
 			same++
 			continue
 		}
 		line := Line{Text: fmt.Sprintf("%-7s %s %s", s.GetAction(), s.GetKind(), s.GetName())}
-		if s.GetAction() == model.PlanLeave && s.GetNote() == "" {
+		if s.GetAction() == specdiff.PlanLeave && s.GetNote() == "" {
 			line.Text += ": it is not in the files; --prune removes it"
 		}
 		if text := tasks(s); text != "" {
@@ -92,7 +92,7 @@ func Steps(steps []*skepv1.PlannedStep) string {
 
 // Refused reports whether the swarm refuses a part of a plan. Then nothing of it is done.
 func Refused(plan *skepv1.StackPlan) bool {
-	return slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetAction() == model.PlanRefuse })
+	return slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetAction() == specdiff.PlanRefuse })
 }
 
 // FirstFew shortens a list of names for one line.
@@ -105,7 +105,7 @@ func FirstFew(names []string) []string {
 
 // tasks says what happens to the tasks of a service.
 func tasks(s *skepv1.PlannedStep) string {
-	if s.GetKind() != "service" || s.GetAction() == model.PlanRefuse {
+	if s.GetKind() != "service" || s.GetAction() == specdiff.PlanRefuse {
 		return ""
 	}
 	if s.GetRunsAgain() {
@@ -124,7 +124,7 @@ func tasks(s *skepv1.PlannedStep) string {
 			list = append(list, fmt.Sprintf("%d tasks %s", one.n, one.what))
 		}
 	}
-	if len(list) == 0 && s.GetAction() == model.PlanUpdate {
+	if len(list) == 0 && s.GetAction() == specdiff.PlanUpdate {
 		return "no task restarts"
 	}
 	switch n := s.GetCanaries(); n {

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
@@ -20,7 +20,7 @@ func TestEgressLabelAlias(t *testing.T) {
 	d, ctx := newDaemon(t, false), t.Context()
 	c := newClient(t, d)
 	must[client.SwarmInitResult](t)(c.SwarmInit(ctx, client.SwarmInitOptions{ListenAddr: "0.0.0.0:2377"}))
-	if _, err := d.state.Update(ctx, func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), model.LevelNewest, "") }); err != nil {
+	if _, err := d.state.Update(ctx, func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") }); err != nil {
 		t.Fatal(err)
 	}
 	// want checks the value that is enforced, and the labels that clients see.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -42,7 +42,7 @@ func TestRegistries(t *testing.T) {
 		t.Fatal(text)
 	}
 	if _, err := d.state.Update(t.Context(),
-		func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelClients, "") }); err != nil {
+		func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelClients, "") }); err != nil {
 		t.Fatal(err)
 	}
 	for _, step := range []struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -35,7 +36,7 @@ func (d *daemon) found(t *testing.T, copying bool) {
 				return err
 			}
 		}
-		return tx.RaiseLevel(rand.Reader, model.LevelClients, "0.4.0")
+		return tx.RaiseLevel(rand.Reader, feature.LevelClients, "0.4.0")
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/authz"
 )
 
@@ -32,7 +32,7 @@ func auditPlan(r *http.Request, intro string, plan *skepv1.StackPlan) {
 	}
 	refusal := ""
 	for _, step := range plan.GetSteps() {
-		if step.GetAction() == model.PlanKeep || step.GetAction() == model.PlanLeave {
+		if step.GetAction() == specdiff.PlanKeep || step.GetAction() == specdiff.PlanLeave {
 			continue
 		}
 		text := fmt.Sprintf("%s %s %s", step.GetAction(), step.GetKind(), step.GetName())
@@ -45,7 +45,7 @@ func auditPlan(r *http.Request, intro string, plan *skepv1.StackPlan) {
 		}
 		parts = append(parts, text)
 		switch {
-		case step.GetAction() != model.PlanRefuse || refusal != "":
+		case step.GetAction() != specdiff.PlanRefuse || refusal != "":
 		case step.GetDenied():
 			refusal = step.GetRefusal()
 		default: // other errors may quote an environment value

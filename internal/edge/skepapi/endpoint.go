@@ -17,6 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -137,15 +138,15 @@ func (a *API) checkSettings(request any) error {
 	if !ok {
 		return nil
 	}
-	level, field := model.SettingLevel(m)
-	if level == model.LevelBase {
+	level, field := feature.SettingLevel(m)
+	if level == feature.LevelBase {
 		return nil
 	}
 	cursor, err := a.Manager.Follow()
 	if err != nil {
 		return err
 	}
-	if common, _, _ := model.CommonLevel(cursor.Snapshot().Nodes()); common >= level {
+	if common, _, _ := feature.CommonLevel(cursor.Snapshot().Nodes()); common >= level {
 		return nil // the leader waits for the swarm's level to follow
 	}
 	return featurelevel.Require(cursor.Snapshot(), level, "the setting "+string(field.Name()))

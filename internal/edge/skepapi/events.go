@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -45,7 +46,7 @@ func (a *API) events(r *http.Request, _ *noBody) (*skepv1.ListEventsResponse, er
 	if err != nil {
 		return nil, err
 	}
-	if err := featurelevel.Require(cursor.Snapshot(), model.LevelEvents, "the event timeline"); err != nil {
+	if err := featurelevel.Require(cursor.Snapshot(), feature.LevelEvents, "the event timeline"); err != nil {
 		return nil, err
 	}
 	s, err := scope.View(r.Context(), cursor.Snapshot())

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -182,7 +183,7 @@ func (a *API) rollBackStack(
 // planRefusal returns the error for the first refused step of a plan, or nil.
 func planRefusal(plan *skepv1.StackPlan) error {
 	for _, step := range plan.GetSteps() {
-		if step.GetAction() == model.PlanRefuse {
+		if step.GetAction() == specdiff.PlanRefuse {
 			return model.Errorf(model.Precondition, "the swarm refuses %s %s, and nothing was changed: %s",
 				step.GetKind(), step.GetName(), step.GetRefusal())
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -45,7 +46,7 @@ func (a *API) draining(r *http.Request, _ *noBody) ([]client.DrainingTask, error
 	if node == nil {
 		return nil, model.NotFoundError("node", r.PathValue("id"))
 	}
-	if err := featurelevel.Require(state, model.LevelWorkloads, "paced drains"); err != nil {
+	if err := featurelevel.Require(state, feature.LevelWorkloads, "paced drains"); err != nil {
 		return nil, err
 	}
 	tasks := []client.DrainingTask{}

@@ -13,7 +13,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -82,7 +84,7 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 	}
 	for _, step := range answer.GetSteps() {
 		switch {
-		case step.GetAction() != model.PlanLeave:
+		case step.GetAction() != specdiff.PlanLeave:
 		case step.GetNote() == "": // the default names a flag
 			step.Note = "it is not in the file: to remove it, select the checkbox above"
 		case o.KeepImages:
@@ -93,10 +95,10 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 	if err != nil {
 		return err
 	}
-	waits, durable := len(dependencyNotes(loaded)) > 0, at.Snapshot().Allows(model.LevelEvents)
+	waits, durable := len(dependencyNotes(loaded)) > 0, at.Snapshot().Allows(feature.LevelEvents)
 	if waits && !durable {
 		notes = append(notes, "keep this page open until the deployment ends: the leader can run it only when all managers run Skep "+
-			model.SinceVersion(model.LevelEvents))
+			feature.SinceVersion(feature.LevelEvents))
 	}
 	apply := func(ctx context.Context) (_ string, err error) {
 		if !waits {

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -43,7 +44,7 @@ func networksPage(v *view) []section {
 	}
 	for _, n := range list {
 		name := cell{text(model.NameOf(n))}
-		if model.Closed(n) {
+		if netspec.Closed(n) {
 			name = append(name, text(" "), tag("closed"))
 		}
 		if n.GetSpec().GetInternal() {
@@ -54,7 +55,7 @@ func networksPage(v *view) []section {
 			subnets = append(subnets, code(c.GetSubnet()))
 		}
 		encryption := dim("None")
-		if method, _ := model.Encryption(n); model.Encrypted(n) {
+		if method, _ := netspec.Encryption(n); netspec.Encrypted(n) {
 			encryption = text(cmp.Or(method, "encrypted"))
 		}
 		driver := cmp.Or(n.GetDriverState().GetName(), n.GetSpec().GetDriverConfig().GetName(), "overlay")

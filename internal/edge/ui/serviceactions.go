@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -77,10 +78,10 @@ func (p *plan) show(answer *skepv1.StackPlan, apply func(context.Context) (strin
 		p.Lines = append(p.Lines, planfmt.Line{Text: planfmt.Plural(same, "object") + " unchanged"})
 	}
 	for _, step := range answer.GetSteps() {
-		if step.GetAction() == model.PlanRemove && step.GetKind() == "service" {
+		if step.GetAction() == specdiff.PlanRemove && step.GetKind() == "service" {
 			p.Warning = "This removes services."
 		}
-		if step.GetAction() != model.PlanKeep && step.GetAction() != model.PlanLeave && !planfmt.Refused(answer) {
+		if step.GetAction() != specdiff.PlanKeep && step.GetAction() != specdiff.PlanLeave && !planfmt.Refused(answer) {
 			p.Apply = apply
 		}
 	}

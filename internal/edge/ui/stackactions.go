@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/composegen"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -70,7 +71,7 @@ func (c *caller) runningStack(ctx context.Context, name string) (composegen.Stac
 		return stack, err
 	}
 	names := map[string]string{}
-	for _, predefined := range model.PredefinedNetworks() { // the list has the IDs that they have on this node
+	for _, predefined := range netspec.PredefinedNetworks() { // the list has the IDs that they have on this node
 		names[at.Snapshot().IDByName(model.Networks, predefined)] = predefined
 	}
 	for _, n := range networks.Items {

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -215,7 +216,7 @@ func TestRollbackButton(t *testing.T) {
 	web := service("web", 1)
 	b := newBench(t, node("n1"))
 	b.Clock = func() time.Time { return time.Now().Add(-2 * time.Minute) }
-	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
+	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	b.change(t, func(tx *store.Tx) error {
 		return errors.Join(tx.Create(web), history.Record(tx, history.Author{Who: "cn=ann"}))
 	})
@@ -364,7 +365,7 @@ func TestOverviewShowsNotes(t *testing.T) {
 	db := service("db", 1)
 	db.Spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 	b := newBench(t, node("n1"), db, task("t1", db, 1, api.TaskState_RUNNING))
-	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, model.LevelNewest, "") })
+	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (1)") || !strings.Contains(page, "<code>skep volume protect on</code>") {
 		t.Errorf("with an unprotected volume:\n%s", page)
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"reflect"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -32,7 +32,7 @@ func Schema() ([]byte, error) {
 // enums returns the values of the fields with an enum tag.
 func enums() map[string][]any {
 	all := map[string][]any{}
-	for _, c := range model.Consents() {
+	for _, c := range containeropt.Consents() {
 		all["consents"] = append(all["consents"], c)
 	}
 	for _, r := range policy.Rules() {

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -69,12 +70,12 @@ func startSwarm(t *testing.T) *swarm {
 			Id: id, Spec: &api.NodeSpec{Annotations: new(api.Annotations)},
 			Status: &api.NodeStatus{State: api.NodeStatus_READY, Addr: fmt.Sprint("192.0.2.", i+1)},
 			Description: &api.NodeDescription{
-				Hostname: id, Engine: &api.EngineDescription{Labels: map[string]string{model.LevelLabel: fmt.Sprint(model.LevelNewest)}},
+				Hostname: id, Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}},
 			},
 		})
 	}
 	s := &swarm{T: t, state: fixture.NewState(t, objects...), endTerm: func() {}}
-	fixture.RaiseLevel(t, s.state, model.LevelNewest)
+	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}, Random: rand.Reader})
 	s.history = releases.NewHistory(s.ops)
 	s.ctx, s.cancel = context.WithCancel(t.Context())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -66,7 +67,7 @@ func (h *host) node() *api.Node {
 	return &api.Node{
 		Id: h.id, Spec: &api.NodeSpec{Annotations: new(api.Annotations)}, Status: &api.NodeStatus{State: state, Addr: "192.0.2." + h.name[1:]},
 		Description: &api.NodeDescription{
-			Hostname: h.name, Engine: &api.EngineDescription{Labels: map[string]string{model.LevelLabel: fmt.Sprint(model.LevelNewest)}},
+			Hostname: h.name, Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}},
 		},
 	}
 }

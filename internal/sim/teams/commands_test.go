@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -140,7 +141,7 @@ func (s *swarm) hostile(r *rand.Rand) command {
 	}
 	secret, network := pick(r, "blog_script", "blog_token", "blog_own", "shop_key"), fmt.Sprint("blog_net", r.IntN(9))
 	subnet := pick(r, "", "10.128.0.0/9", "10.64.0.0/10", "10.200.0.0/24")
-	options := pick(r, nil, map[string]string{model.EncryptedOption: "", model.EncryptionOption: model.WireGuard, model.EncryptionPortOption: "7002"})
+	options := pick(r, nil, map[string]string{netspec.EncryptedOption: "", netspec.EncryptionOption: netspec.WireGuard, netspec.EncryptionPortOption: "7002"})
 	create := command{kind: "create", run: func() error { return s.create(blog, fixture.Spec(name, edits...)) }}
 	update := command{kind: "update", run: func() error { return s.update(blog, name, edits...) }}
 	c := pick(r, create, update, update, update, update, update, update,

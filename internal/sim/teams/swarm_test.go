@@ -19,7 +19,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -45,12 +47,12 @@ func startSwarm(t *testing.T) *swarm {
 	t.Helper()
 	var objects []model.Object
 	for _, id := range nodes {
-		n := fixture.SkepNode(id, api.NodeRole_WORKER, "", fmt.Sprint(model.LevelNewest))
+		n := fixture.SkepNode(id, api.NodeRole_WORKER, "", fmt.Sprint(feature.LevelNewest))
 		n.Spec.Annotations, n.Description.Hostname = new(api.Annotations), id
 		objects = append(objects, n)
 	}
 	s := &swarm{T: t, state: fixture.NewState(t, objects...), endTerm: func() {}}
-	fixture.RaiseLevel(t, s.state, model.LevelNewest)
+	fixture.RaiseLevel(t, s.state, feature.LevelNewest)
 	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}, Random: rand.Reader})
 	s.rotation = releases.NewRotation(s.state, rand.Reader)
 	var agents sync.WaitGroup
@@ -62,7 +64,7 @@ func startSwarm(t *testing.T) *swarm {
 		s.write(func(tx *store.Tx) error { return users.Put(tx, rand.Reader, u) })
 	}
 	admin := t.Context()
-	s.must(s.createNetwork(admin, "proxy", "10.77.0.0/27", map[string]string{model.SharedLabel: "true"}, nil))
+	s.must(s.createNetwork(admin, "proxy", "10.77.0.0/27", map[string]string{netspec.SharedLabel: "true"}, nil))
 	s.must(s.createNetwork(admin, "shop_default", "", nil, nil))
 	s.must(s.createSecret(admin, "shop_key", "shop", nil))
 	for service, secret := range map[string]string{"blog_agent": "blog_script", "agent": "blog_token"} {

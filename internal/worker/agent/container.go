@@ -16,8 +16,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -107,7 +109,7 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 	if networking, err = addMAC(networking, mode, task); err != nil {
 		return nil, err
 	}
-	relabel, err := model.ReadRelabel(task.GetServiceAnnotations().GetLabels()[model.RelabelLabel])
+	relabel, err := containeropt.ReadRelabel(task.GetServiceAnnotations().GetLabels()[containeropt.RelabelLabel])
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +142,7 @@ func (w *worker) labels(task *api.Task, spec *api.ContainerSpec) map[string]stri
 		model.TaskLabel: "", labelTaskID: task.GetId(), labelTaskName: model.TaskName(task), labelNodeID: w.cfg.NodeID,
 		model.ServiceIDLabel: task.GetServiceId(), labelServiceName: task.GetServiceAnnotations().GetName(),
 	})
-	model.LimitLabel(labels, task)
+	netspec.LimitLabel(labels, task)
 	return labels
 }
 
@@ -473,7 +475,7 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 			if o := m.GetTmpfsOptions(); o != nil {
 				c.TmpfsOptions = &mount.TmpfsOptions{SizeBytes: o.GetSizeBytes(), Mode: fileMode(o.GetMode())}
 				var err error
-				if c.TmpfsOptions.Options, err = model.TmpfsOptions(m); err != nil {
+				if c.TmpfsOptions.Options, err = containeropt.TmpfsOptions(m); err != nil {
 					return nil, err
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/csinode"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -37,8 +38,8 @@ type driverTask struct {
 	ready  bool
 }
 
-func driverOf(task *api.Task) model.CSIService {
-	return model.CSIServiceOf(task.GetServiceAnnotations())
+func driverOf(task *api.Task) containeropt.CSIService {
+	return containeropt.CSIServiceOf(task.GetServiceAnnotations())
 }
 
 // endpoint returns the endpoint of a task's driver. All tasks of a driver share its volumes, so that one can unmount

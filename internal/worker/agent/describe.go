@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -29,13 +30,13 @@ func Describe(
 		}
 	}
 	if len(info.CDIDevices) > 0 {
-		labels[model.CDILabel] = strings.Join(info.CDIDevices, ",")
+		labels[containeropt.CDILabel] = strings.Join(info.CDIDevices, ",")
 	}
 	if info.LimitsStorage {
-		labels[model.StorageLabel] = "true"
+		labels[containeropt.StorageLabel] = "true"
 	}
 	if info.UserNamespaces {
-		labels[model.UserNSLabel] = "true"
+		labels[containeropt.UserNSLabel] = "true"
 	}
 	return &api.NodeDescription{
 		Hostname: hostname,

@@ -13,20 +13,21 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // optionsOf returns the service options that a task's existing container was created with.
-func optionsOf(task *api.Task) *model.Options {
-	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
+func optionsOf(task *api.Task) *containeropt.Options {
+	o, err := containeropt.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil { // created by a version that supports other options
-		return new(model.Options)
+		return new(containeropt.Options)
 	}
 	return o
 }
 
-func preStop(task *api.Task) []model.Hook { return optionsOf(task).PreStop }
+func preStop(task *api.Task) []containeropt.Hook { return optionsOf(task).PreStop }
 
 // postStart runs the service's post_start hooks in a newly started container, and stops the container if one fails.
 // If the daemon restarts partway, the hooks start over, so one may run twice. They never rerun once all have
@@ -82,7 +83,7 @@ func (m *managed) end(ctx context.Context, task *api.Task, id string) (said stri
 }
 
 // beforeStop starts the grace period and runs the hooks. It returns the message of a hook failure, or "".
-func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []model.Hook) string {
+func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []containeropt.Hook) string {
 	grace := model.DefaultStopGrace
 	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
 		grace = g.AsDuration()
@@ -103,7 +104,7 @@ func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hoo
 }
 
 // runHooks runs hooks one after the other until one fails.
-func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.Hook) error {
+func (m *managed) runHooks(ctx context.Context, when, id string, hooks []containeropt.Hook) error {
 	for _, h := range hooks {
 		if err := m.w.runCommand(ctx, when+" hook", id, h, nil); err != nil {
 			return err
@@ -114,7 +115,7 @@ func (m *managed) runHooks(ctx context.Context, when, id string, hooks []model.H
 
 // runCommand runs a command in a container. Errors begin with what, and end with the command's output, less what
 // goes to stdout if that is not nil.
-func (w *worker) runCommand(ctx context.Context, what, id string, h model.Hook, stdout io.Writer) error {
+func (w *worker) runCommand(ctx context.Context, what, id string, h containeropt.Hook, stdout io.Writer) error {
 	exec, err := w.cfg.Engine.ExecCreate(ctx, id, &container.ExecCreateRequest{
 		Cmd: h.Command, User: h.User, WorkingDir: h.WorkingDir, Env: h.Environment, Privileged: h.Privileged,
 		AttachStdout: true, AttachStderr: true,

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 )
 
 // recordingEngine is an engine that records the commands that run in containers, and when containers are stopped.
@@ -64,12 +64,14 @@ func hooked(id string, desired api.TaskState, labels map[string]string) *api.Tas
 	return t
 }
 
-func script(text string) string { return model.HookList([]model.Hook{{Command: []string{text}}}) }
+func script(text string) string {
+	return containeropt.HookList([]containeropt.Hook{{Command: []string{text}}})
+}
 
 func TestPostStart(t *testing.T) {
 	withHooks(t, func(r *rig, w *recordingEngine) {
 		labels := map[string]string{
-			"skep.post-start": model.HookList([]model.Hook{{Command: []string{"exit 0 after 5s"}}, {Command: []string{"second"}}}),
+			"skep.post-start": containeropt.HookList([]containeropt.Hook{{Command: []string{"exit 0 after 5s"}}, {Command: []string{"second"}}}),
 		}
 		r.assign(hooked("t1", api.TaskState_RUNNING, labels))
 		r.want("t1", api.TaskState_STARTING, 1, 1)

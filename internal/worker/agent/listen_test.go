@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // overlaysOf reports the overlays as available, if the rig's networks need that.
@@ -254,7 +254,7 @@ func TestTaskLingersForDockerEngines(t *testing.T) {
 		"with engines": {true, func(*api.Network) {}, true},
 		"without":      {false, func(*api.Network) {}, false},
 		"engines, an encrypted network": {
-			true, func(n *api.Network) { n.DriverState.Options = map[string]string{model.EncryptedOption: ""} }, false,
+			true, func(n *api.Network) { n.DriverState.Options = map[string]string{netspec.EncryptedOption: ""} }, false,
 		},
 		"engines, a network with IPv6": {
 			true, func(n *api.Network) { n.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "fd00::/64"}}} }, false,

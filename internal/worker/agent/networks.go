@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // Networks reconciles this node's kernel with the desired state of the swarm's networks.
@@ -248,7 +249,7 @@ func (w *worker) awaitWithdrawal(ctx context.Context, task *api.Task) {
 // sharedWithEngines reports whether Docker Engines may route traffic to a task.
 func sharedWithEngines(task *api.Task) bool {
 	return slices.ContainsFunc(task.GetNetworks(), func(a *api.NetworkAttachment) bool {
-		return model.Overlay(a.GetNetwork()) && model.Unshared(a.GetNetwork()) == ""
+		return model.Overlay(a.GetNetwork()) && netspec.Unshared(a.GetNetwork()) == ""
 	})
 }
 

@@ -7,14 +7,14 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // ofNode reports whether a swarm network is node-local, as with Docker's bridge, macvlan and ipvlan drivers. Each
 // node creates its own instance, whose containers reach each other and whatever the driver connects them to.
 func ofNode(n *api.Network) bool {
-	return slices.Contains(model.NodeDrivers(), n.GetDriverState().GetName()) &&
-		!model.PredefinedNetwork(n.GetSpec().GetAnnotations().GetName())
+	return slices.Contains(netspec.NodeDrivers(), n.GetDriverState().GetName()) &&
+		!netspec.PredefinedNetwork(n.GetSpec().GetAnnotations().GetName())
 }
 
 // made returns the request that creates this node's instance of a node-local network used by its tasks, or nil.

@@ -10,16 +10,17 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // addOptions applies the container options in the labels of a task's service.
 func addOptions(config *container.Config, host *container.HostConfig, task *api.Task) error {
-	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil {
 		return err
 	}
-	if p, missing := model.Missing(o.Privileges(), model.AllowedTo(task)); missing {
+	if p, missing := containeropt.Missing(o.Privileges(), containeropt.AllowedTo(task)); missing {
 		return model.Errorf(model.Precondition,
 			"label %s needs the privilege grant %q, which the manager that placed the task does not support: upgrade all managers",
 			p.Label, p.Consent)
@@ -29,8 +30,8 @@ func addOptions(config *container.Config, host *container.HostConfig, task *api.
 	host.PidMode, host.IpcMode, host.UTSMode = container.PidMode(o.PID), container.IpcMode(o.IPC), container.UTSMode(o.UTS)
 	host.CgroupnsMode, host.CgroupParent = container.CgroupnsMode(o.CgroupNS), o.CgroupParent
 	host.UsernsMode = container.UsernsMode(o.UserNS)
-	if model.HardeningOf(task).UserNS {
-		host.UsernsMode = model.UserNSAuto
+	if containeropt.HardeningOf(task).UserNS {
+		host.UsernsMode = containeropt.UserNSAuto
 	}
 	host.ShmSize, host.Annotations = o.ShmSize, o.Annotations
 	host.GroupAdd = append(host.GroupAdd, o.Groups...)
@@ -50,13 +51,13 @@ func addOptions(config *container.Config, host *container.HostConfig, task *api.
 // addMAC sets the MAC address that the service requests on the node's default bridge, which all tasks join except
 // those on the host and none networks. On swarm networks, the MAC address is derived from the IP address.
 func addMAC(networking *network.NetworkingConfig, mode string, task *api.Task) (*network.NetworkingConfig, error) {
-	o, err := model.ReadOptions(task.GetServiceAnnotations().GetLabels())
+	o, err := containeropt.ReadOptions(task.GetServiceAnnotations().GetLabels())
 	if err != nil || o.MAC == "" || mode != "bridge" {
 		return networking, err
 	}
 	mac, err := net.ParseMAC(o.MAC)
 	if err != nil {
-		return nil, model.Wrap(model.Invalid, err, "label "+model.OptionLabel("mac-address"))
+		return nil, model.Wrap(model.Invalid, err, "label "+containeropt.OptionLabel("mac-address"))
 	}
 	out := &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{}}
 	if networking != nil {
@@ -66,7 +67,7 @@ func addMAC(networking *network.NetworkingConfig, mode string, task *api.Task) (
 	return out, nil
 }
 
-func addDevices(r *container.Resources, o *model.Options) {
+func addDevices(r *container.Resources, o *containeropt.Options) {
 	for _, d := range o.Devices {
 		r.Devices = append(r.Devices, container.DeviceMapping{PathOnHost: d.Host, PathInContainer: d.Container, CgroupPermissions: d.Permissions})
 	}
@@ -81,7 +82,7 @@ func addDevices(r *container.Resources, o *model.Options) {
 	}
 }
 
-func addLimits(r *container.Resources, o *model.Options) {
+func addLimits(r *container.Resources, o *containeropt.Options) {
 	r.CpusetCpus, r.CpusetMems = o.CPUs, o.Mems
 	r.CPUShares, r.CPUPeriod, r.CPUQuota = o.CPUShares, o.CPUPeriod, o.CPUQuota
 	r.CPURealtimePeriod, r.CPURealtimeRuntime = o.RTPeriod, o.RTRuntime
@@ -96,7 +97,7 @@ func addLimits(r *container.Resources, o *model.Options) {
 	r.BlkioDeviceReadIOps, r.BlkioDeviceWriteIOps = throttle(o.ReadIOps), throttle(o.WriteIOps)
 }
 
-func throttle(rates []model.DeviceRate) []*blkiodev.ThrottleDevice {
+func throttle(rates []containeropt.DeviceRate) []*blkiodev.ThrottleDevice {
 	var out []*blkiodev.ThrottleDevice
 	for _, d := range rates {
 		out = append(out, &blkiodev.ThrottleDevice{Path: d.Path, Rate: uint64(d.Rate)})

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -29,7 +30,7 @@ func TestOptions(t *testing.T) {
 	if err := addOptions(config, host, task); !errors.Is(err, &model.Error{Kind: model.Precondition}) {
 		t.Errorf("without consents: %v", err)
 	}
-	model.SetAllowed(task, model.Consents())
+	containeropt.SetAllowed(task, containeropt.Consents())
 	if err := addOptions(config, host, task); err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +60,7 @@ func TestOptions(t *testing.T) {
 	if err != nil || networking.EndpointsConfig["bridge"].MacAddress.String() != "02:11:22:33:44:55" {
 		t.Errorf("%+v, %v", networking, err)
 	}
-	if seen := len(model.OptionLabels(task.GetServiceAnnotations().GetLabels())); seen != 31 {
+	if seen := len(containeropt.OptionLabels(task.GetServiceAnnotations().GetLabels())); seen != 31 {
 		t.Errorf("%d options: add new ones here", seen)
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -37,7 +37,7 @@ type LoopbackDialer interface {
 // prober runs the readiness probe of one container. It belongs to the goroutine of run.
 type prober struct {
 	m         *managed
-	probe     *model.Probe
+	probe     *containeropt.Probe
 	host      string // of an HTTP probe; "" for localhost
 	container *container.InspectResponse
 	// command delivers the result of the command that is running; nil if none is.
@@ -91,7 +91,7 @@ func (p *prober) once(ctx context.Context) error {
 	done := make(chan error, 1)
 	p.command = done
 	p.commands.Go(func() {
-		done <- p.m.w.runCommand(ctx, "the command", p.container.ID, model.Hook{Command: p.probe.Command}, nil)
+		done <- p.m.w.runCommand(ctx, "the command", p.container.ID, containeropt.Hook{Command: p.probe.Command}, nil)
 	})
 	select {
 	case err := <-done:

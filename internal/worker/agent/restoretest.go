@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -52,7 +53,7 @@ func (a *Agent) testBackup(ctx context.Context, c *volumebackup.Call, call *skep
 }
 
 // runTest runs the command of a restore test on the files in dir.
-func (a *Agent) runTest(ctx context.Context, call *skepv1.VolumeCall, command model.Hook, dir string) error {
+func (a *Agent) runTest(ctx context.Context, call *skepv1.VolumeCall, command containeropt.Hook, dir string) error {
 	task, err := a.pullFor(ctx, call)
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func (a *Agent) runTest(ctx context.Context, call *skepv1.VolumeCall, command mo
 
 // testContainer returns a container that is confined like that of a task. It has no network, secrets or configs, and the
 // files in dir in place of the task's mounts.
-func (w *worker) testContainer(original *api.Task, command model.Hook, dir string) (*runtime.CreateOptions, error) {
+func (w *worker) testContainer(original *api.Task, command containeropt.Hook, dir string) (*runtime.CreateOptions, error) {
 	task := model.Clone(original)
 	spec := task.GetSpec().GetContainer()
 	if spec == nil {
@@ -83,7 +84,7 @@ func (w *worker) testContainer(original *api.Task, command model.Hook, dir strin
 	mounts := spec.GetMounts()
 	spec.Mounts = slices.DeleteFunc(slices.Clone(mounts), func(m *api.Mount) bool { return m.GetType() != api.Mount_TMPFS })
 	maps.DeleteFunc(task.GetServiceAnnotations().GetLabels(), func(key, _ string) bool {
-		return strings.HasPrefix(key, apigrant.Label) || key == model.OptionLabel("mac-address")
+		return strings.HasPrefix(key, apigrant.Label) || key == containeropt.OptionLabel("mac-address")
 	})
 	opts, err := w.convert(task)
 	if err != nil {

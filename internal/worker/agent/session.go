@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -88,7 +89,7 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	if d.GetEngine().GetLabels() == nil {
 		d.Engine.Labels = map[string]string{}
 	}
-	d.Engine.Labels[model.OptionsLabel] = model.OptionsNewest
+	d.Engine.Labels[containeropt.OptionsLabel] = containeropt.OptionsNewest
 	d.Engine.Labels[model.ImagesLabel] = "true"
 	d.Engine.Labels[model.NoRootLabel] = "true"
 	d.Engine.Labels[apigrant.NodeLabel] = "true"

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
@@ -132,7 +133,7 @@ func (d *Dataplane) inputPorts() []firewall.Port {
 		if p.Protocol == "tcp" {
 			port.Protocol = unix.IPPROTO_TCP
 		}
-		if add(port); p.HostPort == model.ESPPort {
+		if add(port); p.HostPort == netspec.ESPPort {
 			add(firewall.Port{Protocol: unix.IPPROTO_ESP})
 		}
 	}

@@ -50,6 +50,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/dns"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
@@ -116,8 +117,8 @@ type Dataplane struct {
 	state         state
 	leaseFile     *statefile.Writer // writes the part of state that survives a reboot
 	settings      Settings
-	subnets       string       // the value of model.SubnetsLabel
-	addresses     string       // that of model.AddressesLabel
+	subnets       string       // the value of netspec.SubnetsLabel
+	addresses     string       // that of netspec.AddressesLabel
 	ports         *local.Ports // that containers publish on this node alone
 	want          *netplan.State
 	changed       chan struct{} // closed and replaced when an update came
@@ -263,19 +264,19 @@ func (d *Dataplane) Labels() []string {
 		out = append(out, health.ProbesLabel+"=true")
 	}
 	if d.preservesSource {
-		out = append(out, model.MeshSourceLabel+"="+model.MeshSourceKeep)
+		out = append(out, netspec.MeshSourceLabel+"="+netspec.MeshSourceKeep)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.enforces {
-		out = append(out, model.PoliciesLabel+"=true", model.IsolatesLabel+"=true")
+		out = append(out, netspec.PoliciesLabel+"=true", netspec.IsolatesLabel+"=true")
 	}
 	d.updateSubnetsLabel()
 	if d.subnets != "" {
-		out = append(out, model.SubnetsLabel+"="+d.subnets)
+		out = append(out, netspec.SubnetsLabel+"="+d.subnets)
 	}
 	if d.addresses != "" {
-		out = append(out, model.AddressesLabel+"="+d.addresses)
+		out = append(out, netspec.AddressesLabel+"="+d.addresses)
 	}
 	return append(out, d.encryption.Labels()...)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/localnet"
 )
 
@@ -20,8 +20,8 @@ func (d *Dataplane) OwnBridge() network.Network {
 	n := describe("bridge", "bridge", "local")
 	n.Options = map[string]string{
 		"com.docker.network.bridge.name": d.bridge, "com.docker.network.bridge.default_bridge": "true",
-		model.ICCOption: strconv.FormatBool(!d.settings.NoICC), model.MasqueradeOption: "true",
-		model.HostBindingOption: "0.0.0.0", model.MTUOption: strconv.Itoa(d.local.MTU(d.settings.MTU)),
+		netspec.ICCOption: strconv.FormatBool(!d.settings.NoICC), netspec.MasqueradeOption: "true",
+		netspec.HostBindingOption: "0.0.0.0", netspec.MTUOption: strconv.Itoa(d.local.MTU(d.settings.MTU)),
 	}
 	if a := d.state.Address; a.IsValid() {
 		n.IPAM.Config = append(n.IPAM.Config, network.IPAMConfig{Subnet: a.Masked(), Gateway: a.Addr()})
@@ -72,7 +72,7 @@ func describeOverlay(n *skepv1.OverlayNetwork) network.Network {
 		out.Options["encrypted"] = ""
 	}
 	if n.GetMtu() != 0 {
-		out.Options[model.MTUOption] = strconv.Itoa(int(n.GetMtu()))
+		out.Options[netspec.MTUOption] = strconv.Itoa(int(n.GetMtu()))
 	}
 	return out
 }

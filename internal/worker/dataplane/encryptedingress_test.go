@@ -19,6 +19,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -30,7 +31,7 @@ const sealedPort = 51822
 // sealedIngress returns the networks of most tests, with an encrypted ingress network.
 func sealedIngress() []*skepv1.OverlayNetwork {
 	list := nets()
-	list[0].Encrypted, list[0].Encryption, list[0].EncryptionPort = true, model.WireGuard, sealedPort
+	list[0].Encrypted, list[0].Encryption, list[0].EncryptionPort = true, netspec.WireGuard, sealedPort
 	return list
 }
 
@@ -482,7 +483,7 @@ func TestEncryptedIngressWithoutEncryption(t *testing.T) {
 	}
 	outside := l.host("outside", netip.MustParseAddr("192.0.2.50"))
 	unable := l.nodes[2]
-	unable.encryption = encrypt.Methods{{Name: model.WireGuard, Method: incapable{unable.encryption[1]}}}
+	unable.encryption = encrypt.Methods{{Name: netspec.WireGuard, Method: incapable{unable.encryption[1]}}}
 	look := l.onWire()
 	l.publish(sealedIngress()...) // which it takes over without an error
 	for _, n := range l.nodes[:2] {

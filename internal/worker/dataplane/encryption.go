@@ -2,8 +2,8 @@ package dataplane
 
 import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard"
@@ -25,7 +25,7 @@ func (d *Dataplane) openEncryption() error {
 	if err != nil {
 		return err
 	}
-	d.encryption = encrypt.Methods{{Name: model.ESP, Method: byESP}, {Name: model.WireGuard, Method: byWireGuard}}
+	d.encryption = encrypt.Methods{{Name: netspec.ESP, Method: byESP}, {Name: netspec.WireGuard, Method: byWireGuard}}
 	return nil
 }
 

@@ -23,8 +23,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -92,8 +92,8 @@ func espKeys(n, other *labNode, generation byte) []*skepv1.EspKey {
 	var out []*skepv1.EspKey
 	for g := generation; g+3 > generation; g-- {
 		key := func(from, to *labNode) []byte {
-			sum := sha256.Sum256(fmt.Append(nil, from.id, to.id, from.label(model.ESPEpochLabel), to.label(model.ESPEpochLabel), g))
-			return sum[:model.ESPKeySize]
+			sum := sha256.Sum256(fmt.Append(nil, from.id, to.id, from.label(netspec.ESPEpochLabel), to.label(netspec.ESPEpochLabel), g))
+			return sum[:netspec.ESPKeySize]
 		}
 		index := func(from, to *labNode) uint32 {
 			return uint32(from.addr.As16()[15])<<16 | uint32(to.addr.As16()[15])<<24 | uint32(g)
@@ -115,7 +115,7 @@ type way struct {
 // eachMethod runs a test for every encryption method.
 func eachMethod(t *testing.T, f func(t *testing.T, w way)) {
 	t.Helper()
-	for _, w := range []way{{how: model.WireGuard}, {how: model.ESP}, {how: model.WireGuard, six: true}, {how: model.ESP, six: true}} {
+	for _, w := range []way{{how: netspec.WireGuard}, {how: netspec.ESP}, {how: netspec.WireGuard, six: true}, {how: netspec.ESP, six: true}} {
 		name := w.how
 		if w.six {
 			name += " by IPv6"
@@ -199,7 +199,7 @@ func encryptedAcrossNodes(t *testing.T, w way) {
 	wantV6(t, in["a1"], in["a2"], "fd00:8::3")
 	wantV6(t, in["a2"], in["a1"], "fd00:8::2")
 	l.wantClean()
-	if w.how == model.ESP {
+	if w.how == netspec.ESP {
 		t.Log("by the kernel's ESP")
 	} else if _, inKernel := l.nodes[0].tunnel("sealed").(*device.Kernel); inKernel {
 		t.Log("by the kernel's WireGuard")
@@ -271,7 +271,7 @@ func encryptedCarriesFullPackets(t *testing.T, w way) {
 		}
 	}
 	// WireGuard may hand over several packets at once.
-	if largest := tap.end(); largest < 1480 || w.how == model.ESP && largest > 1500 {
+	if largest := tap.end(); largest < 1480 || w.how == netspec.ESP && largest > 1500 {
 		t.Errorf("the largest packet between nodes has %d bytes", largest)
 	}
 	l.wantClean()
@@ -307,7 +307,7 @@ func wantV6(t *testing.T, from, to, addr string) {
 
 // Packets that a container sends with another's address are dropped.
 func TestEncryptedDropsSpoofedSources(t *testing.T) {
-	l, in := sealedLab(t, way{how: model.WireGuard})
+	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	var p net.PacketConn
 	if err := kernel.WithinPath(in["a2"], func(netns.NsHandle) (err error) {
 		p, err = (&net.ListenConfig{}).ListenPacket(t.Context(), "udp4", ":82")
@@ -383,7 +383,7 @@ func (n *labNode) label(name string) string {
 // publicKey is the node's key for WireGuard.
 func (n *labNode) publicKey(t *testing.T) []byte {
 	t.Helper()
-	key, err := hex.DecodeString(n.label(model.WireGuardKeyLabel))
+	key, err := hex.DecodeString(n.label(netspec.WireGuardKeyLabel))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -491,7 +491,7 @@ func rotate(t *testing.T, l *lab, networks []*skepv1.OverlayNetwork, loads ...*l
 }
 
 func TestEncryptedIsRepaired(t *testing.T) {
-	l, in := sealedLab(t, way{how: model.WireGuard})
+	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	n := l.nodes[0]
 	spoil := map[string]func(space) error{
 		"route": func(c space) error {
@@ -557,8 +557,8 @@ func encryptedOutlivesTheDaemon(t *testing.T, w way) {
 	there.wait(t, 20)
 	wantWho(t, in["a2"], "tcp4", "10.0.8.2:80", "a1", "10.0.8.3")
 	l.start(n)
-	if w.how == model.ESP { // then no device has kept the other key
-		labels = slices.DeleteFunc(labels, func(l string) bool { return strings.HasPrefix(l, model.WireGuardKeyLabel) })
+	if w.how == netspec.ESP { // then no device has kept the other key
+		labels = slices.DeleteFunc(labels, func(l string) bool { return strings.HasPrefix(l, netspec.WireGuardKeyLabel) })
 	}
 	for _, l := range labels {
 		if !slices.Contains(n.Labels(), l) {
@@ -574,7 +574,7 @@ func encryptedOutlivesTheDaemon(t *testing.T, w way) {
 	there.end(t)
 	l.wantClean()
 	wantWho(t, in["a2"], "udp4", "10.0.8.2:80", "a1", "10.0.8.3")
-	if w.how == model.ESP {
+	if w.how == netspec.ESP {
 		return
 	}
 
@@ -592,7 +592,7 @@ func encryptedOutlivesTheDaemon(t *testing.T, w way) {
 }
 
 func TestEncryptedEndpointsComeAndGo(t *testing.T) {
-	l, in := sealedLab(t, way{how: model.WireGuard})
+	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	allowed := func() []string {
 		have, err := l.nodes[0].tunnel("sealed").Read()
 		if err != nil {

@@ -22,6 +22,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp/xfrm"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
@@ -88,7 +89,7 @@ func (tp *tap) end() (largest int) {
 			continue // neighbour discovery, and ICMP errors for encrypted packets
 		}
 		between++
-		if protocol != unix.IPPROTO_ESP && (tp.how != model.WireGuard || protocol != unix.IPPROTO_UDP || !wireGuardPorts(payload)) {
+		if protocol != unix.IPPROTO_ESP && (tp.how != netspec.WireGuard || protocol != unix.IPPROTO_UDP || !wireGuardPorts(payload)) {
 			others, example = others+1, bytes.Clone(packet)
 		}
 		largest = max(largest, len(packet))
@@ -187,7 +188,7 @@ func (n *labNode) wantGeneration(t *testing.T, generation byte) {
 // sealedMixed is sealedLab for ESP, plus an unencrypted network with c1 and c2.
 func sealedMixed(t *testing.T, six bool) (*lab, map[string]string) {
 	t.Helper()
-	l, in := sealedLab(t, way{how: model.ESP, six: six})
+	l, in := sealedLab(t, way{how: netspec.ESP, six: six})
 	var endpoints []*skepv1.OverlayEndpoint
 	for i, n := range l.nodes {
 		endpoints = append(endpoints, endpointOf(n, "n1", fmt.Sprintf("c%d", i+1), "", fmt.Sprintf("10.0.1.%d", i+2), true))
@@ -308,7 +309,7 @@ func keepsForgedOut(t *testing.T, six bool) {
 	const sealedVNI, clearVNI = 4104, 4097
 	toSealed, toClear := forged(sealedVNI, "10.0.8.2", "10.0.8.3", "forged"), forged(clearVNI, "10.0.1.2", "10.0.1.3", "forged")
 	to := func(host netip.Addr, port uint16) string { return netip.AddrPortFrom(host, port).String() }
-	clearPort, sealedPort := to(l.at(2), model.DefaultVXLANPort), to(l.at(2), model.ESPPort)
+	clearPort, sealedPort := to(l.at(2), model.DefaultVXLANPort), to(l.at(2), netspec.ESPPort)
 
 	// The unencrypted network's port accepts it, which shows that the packet is valid.
 	if err := sendAs(stranger, 65534, 0, clearPort, toClear); err != nil {
@@ -351,7 +352,7 @@ func keepsForgedOut(t *testing.T, six bool) {
 
 	// To the host itself, where policies do not apply.
 	for _, own := range []netip.Addr{l.at(1), map[bool]netip.Addr{false: netip.MustParseAddr("127.0.0.1"), true: netip.IPv6Loopback()}[six]} {
-		if err := sendAs(member, 65534, 0, to(own, model.ESPPort), forged(sealedVNI, "10.0.8.3", "10.0.8.2", "forged")); err != nil &&
+		if err := sendAs(member, 65534, 0, to(own, netspec.ESPPort), forged(sealedVNI, "10.0.8.3", "10.0.8.2", "forged")); err != nil &&
 			!os.IsPermission(err) {
 			t.Fatal(err)
 		}
@@ -408,7 +409,7 @@ func TestEncryptedByESPIsRepaired(t *testing.T) {
 			t.Fatalf("spoil %s: %v", c.what, err)
 		}
 		// Whatever is missing, nothing is sent unencrypted in the meantime.
-		wire := l.tap(model.ESP)
+		wire := l.tap(netspec.ESP)
 		for range 3 {
 			if c.lost {
 				break // what is sent is lost
@@ -421,9 +422,9 @@ func TestEncryptedByESPIsRepaired(t *testing.T) {
 		if err != nil || len(found) == 0 {
 			t.Errorf("%s: %q, %v, want a difference", c.what, found, err)
 		}
-		epoch := n.label(model.ESPEpochLabel)
+		epoch := n.label(netspec.ESPEpochLabel)
 		n.check(t.Context())
-		if lost := n.label(model.ESPEpochLabel) != epoch; lost != c.lost {
+		if lost := n.label(netspec.ESPEpochLabel) != epoch; lost != c.lost {
 			t.Errorf("%s: the node takes other keys: %v, want %v", c.what, lost, c.lost)
 		}
 		if c.lost {
@@ -432,7 +433,7 @@ func TestEncryptedByESPIsRepaired(t *testing.T) {
 			default:
 				t.Errorf("%s: the node does not request new keys", c.what)
 			}
-			l.sendPeers(3, sealed(model.ESP)...)
+			l.sendPeers(3, sealed(netspec.ESP)...)
 		}
 		l.wantClean()
 		wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
@@ -443,7 +444,7 @@ func TestEncryptedByESPIsRepaired(t *testing.T) {
 
 // Associations exist as long as a network needs them, and one that is recreated continues its sequence numbers.
 func TestEncryptedByESPComesAndGoes(t *testing.T) {
-	l, in := sealedLab(t, way{how: model.ESP})
+	l, in := sealedLab(t, way{how: netspec.ESP})
 	n := l.nodes[0]
 	for range 5 {
 		wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
@@ -473,7 +474,7 @@ func TestEncryptedByESPComesAndGoes(t *testing.T) {
 	if _, _, err := whoIn(in["a1"], "udp4", "10.0.8.3:80"); err == nil {
 		t.Error("a node that is gone answers")
 	}
-	l.sendPeers(3, sealed(model.ESP)...)
+	l.sendPeers(3, sealed(netspec.ESP)...)
 	wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
 	for id, c := range n.counted(t) {
 		was := counted[id]
@@ -489,11 +490,11 @@ func TestEncryptedByESPComesAndGoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.start(n)
-	l.sendPeers(3, sealed(model.ESP)...)
+	l.sendPeers(3, sealed(netspec.ESP)...)
 	wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
 
 	// A daemon that finds them lost requests new keys before it publishes anything.
-	epoch := n.label(model.ESPEpochLabel)
+	epoch := n.label(netspec.ESPEpochLabel)
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -501,23 +502,23 @@ func TestEncryptedByESPComesAndGoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.start(n)
-	if n.label(model.ESPEpochLabel) == epoch {
+	if n.label(netspec.ESPEpochLabel) == epoch {
 		t.Error("the node uses keys of associations that are lost")
 	}
-	l.sendPeers(3, sealed(model.ESP)...)
+	l.sendPeers(3, sealed(netspec.ESP)...)
 	wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
 	l.wantClean()
 
 	// So does one that finds them lost when it removes them, because they could be recreated.
-	epoch = n.label(model.ESPEpochLabel)
+	epoch = n.label(netspec.ESPEpochLabel)
 	if err := n.flush(forgetESP); err != nil {
 		t.Fatal(err)
 	}
 	gone("sealed", "twin-of-it")
-	if n.label(model.ESPEpochLabel) == epoch {
+	if n.label(netspec.ESPEpochLabel) == epoch {
 		t.Error("the node would use keys of associations that were lost before they were removed")
 	}
-	l.sendPeers(3, sealed(model.ESP)...)
+	l.sendPeers(3, sealed(netspec.ESP)...)
 	wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
 	l.wantClean()
 
@@ -541,7 +542,7 @@ func TestEncryptedByESPComesAndGoes(t *testing.T) {
 func TestEncryptedIngressByESP(t *testing.T) {
 	l := newLab(t, 3)
 	networks := sealedIngress()
-	networks[0].Encryption, networks[0].EncryptionPort = model.ESP, model.ESPPort
+	networks[0].Encryption, networks[0].EncryptionPort = netspec.ESP, netspec.ESPPort
 	if err := l.nodes[0].refuse(networks[0]); err != nil || !l.nodes[0].preservesSource {
 		t.Skipf("this kernel cannot preserve client addresses, or: %v", err)
 	}
@@ -558,7 +559,7 @@ func TestEncryptedIngressByESP(t *testing.T) {
 
 // TestKeysAreNotWritten: the journal holds no key.
 func TestKeysAreNotWritten(t *testing.T) {
-	key := bytes.Repeat([]byte("secret-of-esp.."), 2)[:model.ESPKeySize]
+	key := bytes.Repeat([]byte("secret-of-esp.."), 2)[:netspec.ESPKeySize]
 	u := &skepv1.NetworkUpdate{Peers: []*skepv1.NetworkPeer{{
 		Key: &skepv1.PeerKey{NetworkId: "n", NodeId: "m"}, PresharedKey: key, EspKeys: []*skepv1.EspKey{{InKey: key, OutKey: key}},
 	}}}

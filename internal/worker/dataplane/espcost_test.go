@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -26,7 +26,7 @@ func strangers(network string, first, last int, generation uint32) []*skepv1.Net
 			sum := sha256.Sum256(fmt.Append(nil, i, g))
 			spi := uint32(i)<<16 | g
 			p.EspKeys = append(p.EspKeys, &skepv1.EspKey{
-				OutSpi: spi + 0x1000, OutKey: sum[:model.ESPKeySize], InSpi: spi + 0x1000, InKey: sum[12:], Sending: g == generation-1,
+				OutSpi: spi + 0x1000, OutKey: sum[:netspec.ESPKeySize], InSpi: spi + 0x1000, InKey: sum[12:], Sending: g == generation-1,
 				Generation: uint64(g),
 			})
 		}
@@ -39,7 +39,7 @@ func strangers(network string, first, last int, generation uint32) []*skepv1.Net
 func TestESPOneChangeIsFlat(t *testing.T) {
 	l := newLab(t, 1)
 	n := l.nodes[0]
-	networks := sealed(model.ESP)[:1]
+	networks := sealed(netspec.ESP)[:1]
 	if err := n.refuse(networks[0]); err != nil {
 		t.Skip(err)
 	}
@@ -126,7 +126,7 @@ func stream(t *testing.T, from, to, addr string, d time.Duration) float64 {
 // cipher instructions, so its ratios do not carry over to other hosts.
 func TestESPThroughput(t *testing.T) {
 	e, in := sealedMixed(t, false)
-	w, inside := sealedLab(t, way{how: model.WireGuard})
+	w, inside := sealedLab(t, way{how: netspec.WireGuard})
 	wantWho(t, in["a1"], "udp4", "10.0.8.3:80", "a2", "10.0.8.2")
 	wantWho(t, in["c1"], "udp4", "10.0.1.3:80", "c2", "10.0.1.2")
 	wantWhoSoon(t, inside["a1"], "10.0.8.3:80", "a2", "10.0.8.2")

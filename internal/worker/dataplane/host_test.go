@@ -15,7 +15,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -160,7 +160,7 @@ func TestNetworkMTU(t *testing.T) {
 	serveBulk(t, far)
 	limitPath(t, far, 1300)
 	if _, err := n.CreateBridge(t.Context(),
-		network.CreateRequest{Name: "small", Options: map[string]string{model.MTUOption: "1300"}}); err != nil {
+		network.CreateRequest{Name: "small", Options: map[string]string{netspec.MTUOption: "1300"}}); err != nil {
 		t.Fatal(err)
 	}
 	l.attach(n, "connected later")

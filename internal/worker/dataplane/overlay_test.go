@@ -23,6 +23,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -581,7 +582,7 @@ func TestRepair(t *testing.T) {
 			return inSwitch(n, kernel.BridgeName(4097), func(bridge netlink.Link) error {
 				attrs := netlink.NewLinkAttrs()
 				attrs.Name, attrs.MasterIndex = kernel.DeviceName("es", 4097), bridge.Attrs().Index
-				return netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: 4097, Port: model.ESPPort})
+				return netlink.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: 4097, Port: netspec.ESPPort})
 			})
 		},
 		"link":            func() error { return del(client, "eth0") },
@@ -707,8 +708,8 @@ func TestRepair(t *testing.T) {
 
 // Of two networks with the same VNI, only the links of the current one are kept.
 func TestSegmentNames(t *testing.T) {
-	n := sealed(model.ESP)[1]
-	d := &Dataplane{want: netplan.NewState(), encryption: encrypt.Methods{{Name: model.ESP, Method: new(esp.Method)}}}
+	n := sealed(netspec.ESP)[1]
+	d := &Dataplane{want: netplan.NewState(), encryption: encrypt.Methods{{Name: netspec.ESP, Method: new(esp.Method)}}}
 	if got := d.segmentNames([]*skepv1.OverlayNetwork{n, nets()[1]}); !maps.Equal(got,
 		map[string]bool{"br4105": true, "es4105": true, "br4097": true, "vx4097": true}) {
 		t.Errorf("%v stay", got)

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -400,7 +400,7 @@ func TestClosedNetworkGrows(t *testing.T) {
 }
 
 func TestClosedEncryptedNetwork(t *testing.T) {
-	for _, how := range []string{model.WireGuard, model.ESP} {
+	for _, how := range []string{netspec.WireGuard, netspec.ESP} {
 		t.Run(how, func(t *testing.T) {
 			l, ns := sealedLab(t, way{how: how})
 			wantWhoSoon(t, ns["a1"], "10.0.8.3:80", "a2", "10.0.8.2")

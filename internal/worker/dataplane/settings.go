@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/platform/subnet"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -34,7 +34,7 @@ func (d *Dataplane) Configure(s Settings) {
 
 // separates reports whether the containers of a network must not reach each other. Callers hold mu.
 func (d *Dataplane) separates(networkID string) bool {
-	icc, err := strconv.ParseBool(d.localNets.Option(networkID, model.ICCOption))
+	icc, err := strconv.ParseBool(d.localNets.Option(networkID, netspec.ICCOption))
 	return err == nil && !icc
 }
 
@@ -43,7 +43,7 @@ func (d *Dataplane) separates(networkID string) bool {
 func (d *Dataplane) withHostBinding(req runtime.SandboxRequest, had []runtime.PortBinding) []runtime.PortBinding {
 	var binding netip.Addr
 	for _, o := range req.Overlays {
-		if binding, _ = netip.ParseAddr(d.localNets.Option(o.NetworkID, model.HostBindingOption)); binding.IsValid() {
+		if binding, _ = netip.ParseAddr(d.localNets.Option(o.NetworkID, netspec.HostBindingOption)); binding.IsValid() {
 			break
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -36,7 +36,7 @@ func TestDefaultNetworkOptions(t *testing.T) {
 	n, far := l.nodes[0], l.host("far", l.at(9))
 	n.Configure(Settings{
 		OverlayMTU: 1380, BridgeOptions: map[string]string{
-			model.MTUOption: "1300", model.ICCOption: "false", model.HostBindingOption: "127.0.0.1",
+			netspec.MTUOption: "1300", netspec.ICCOption: "false", netspec.HostBindingOption: "127.0.0.1",
 		},
 	})
 	l.applyAll(&skepv1.NetworkUpdate{Complete: true, Networks: nets()})
@@ -44,7 +44,7 @@ func TestDefaultNetworkOptions(t *testing.T) {
 		t.Errorf("an overlay network has MTU %d", got)
 	}
 	if _, err := n.CreateBridge(t.Context(),
-		network.CreateRequest{Name: "own", Options: map[string]string{model.MTUOption: "1200"}}); err != nil {
+		network.CreateRequest{Name: "own", Options: map[string]string{netspec.MTUOption: "1200"}}); err != nil {
 		t.Fatal(err)
 	}
 	s, err := n.Attach(t.Context(), runtime.SandboxRequest{

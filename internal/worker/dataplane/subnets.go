@@ -14,7 +14,7 @@ import (
 // maxSubnets bounds how many subnets a node reports: managers store them.
 const maxSubnets = 64
 
-// updateAddressesLabel updates the value of model.AddressesLabel. Callers hold mu.
+// updateAddressesLabel updates the value of netspec.AddressesLabel. Callers hold mu.
 func (d *Dataplane) updateAddressesLabel() {
 	all, err := kernel.Dump(func() ([]netlink.Addr, error) { return d.host.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
@@ -33,7 +33,7 @@ func (d *Dataplane) updateAddressesLabel() {
 	}
 }
 
-// updateSubnetsLabel updates the values of model.SubnetsLabel and model.AddressesLabel. Callers hold mu.
+// updateSubnetsLabel updates the values of netspec.SubnetsLabel and netspec.AddressesLabel. Callers hold mu.
 func (d *Dataplane) updateSubnetsLabel() {
 	d.updateAddressesLabel()
 	all, err := kernel.Subnets(d.host)

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // TestHostSubnets: a node reports what it routes, and its own networks avoid that.
@@ -30,7 +30,7 @@ func TestHostSubnets(t *testing.T) {
 	if len(n.LabelsChanged()) == 0 {
 		t.Error("managers are not told of new routes")
 	}
-	if got, want := n.Labels(), model.SubnetsLabel+"=10.0.0.0/8,10.0.1.0/24,172.29.8.0/24,192.0.2.0/24"; !slices.Contains(got, want) {
+	if got, want := n.Labels(), netspec.SubnetsLabel+"=10.0.0.0/8,10.0.1.0/24,172.29.8.0/24,192.0.2.0/24"; !slices.Contains(got, want) {
 		t.Errorf("labels %q lack %s", got, want)
 	}
 	if _, err := n.CreateBridge(t.Context(), network.CreateRequest{Name: "own"}); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -60,7 +61,7 @@ func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (
 	if err != nil {
 		return err
 	}
-	run := func(ctx context.Context, label string, hooks []model.Hook) (err error) {
+	run := func(ctx context.Context, label string, hooks []containeropt.Hook) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, hookTimeout)
 		defer cancel()
 		for i := 0; id != "" && err == nil && i < len(hooks); i++ {

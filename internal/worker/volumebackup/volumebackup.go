@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -57,7 +58,7 @@ type Engine interface {
 type Call struct {
 	Engine Engine
 	// Exec runs a command in a container, and returns an error unless it exits with 0. stdout may be nil.
-	Exec func(ctx context.Context, what, containerID string, command model.Hook, stdout io.Writer) error
+	Exec func(ctx context.Context, what, containerID string, command containeropt.Hook, stdout io.Writer) error
 
 	repo *restic.Repository
 	work string

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -20,7 +20,7 @@ import (
 func TestLinks(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"))
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	code := users.LinkText("alice", "code")
 	add := func(name string, life time.Duration, link string) error {
 		_, err := o.AddUser(ctx, &skepv1.AddUserRequest{

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -63,5 +64,5 @@ func checkSelfRenew(s *store.Snapshot, u *skepv1.User, link bool) error {
 	case link:
 		return model.Invalidf("user %s has a link, which cannot be renewed", u.GetName())
 	}
-	return featurelevel.Require(s, model.LevelPipelines, "users who renew their own certificates")
+	return featurelevel.Require(s, feature.LevelPipelines, "users who renew their own certificates")
 }

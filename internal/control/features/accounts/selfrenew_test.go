@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -18,7 +18,7 @@ import (
 func TestSelfRenewal(t *testing.T) {
 	const life = 30 * 24 * time.Hour
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "14"))
-	fixture.RaiseLevel(t, state, model.LevelPipelines)
+	fixture.RaiseLevel(t, state, feature.LevelPipelines)
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
 	must := func(_ any, err error) {
 		t.Helper()

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -137,7 +138,7 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 		resp.User = u
 		owners := teams.Of(tx.Snapshot())
 		err := users.Put(tx, o.random, u)
-		if err != nil || !tx.Snapshot().Allows(model.LevelTeams) {
+		if err != nil || !tx.Snapshot().Allows(feature.LevelTeams) {
 			return err
 		}
 		if resp.Kept, err = swarmpolicy.KeepStacks(tx, o.random, owners); err != nil {
@@ -270,12 +271,12 @@ func (o *Server) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) 
 
 // change runs fn in a transaction, after checking in the same transaction that the caller may manage users.
 func (o *Server) change(ctx context.Context, fn func(*store.Tx) error) error {
-	featurelevel.Await(ctx, o.state.Unscoped(), model.LevelPolicies)
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelPolicies)
 	return o.state.Update(ctx, func(tx *store.Tx) error {
 		if tx.Snapshot().Cluster() == nil {
 			return model.ErrNoLeader
 		}
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelPolicies, "users"); err != nil {
+		if err := featurelevel.Require(tx.Snapshot(), feature.LevelPolicies, "users"); err != nil {
 			return err
 		}
 		access, err := users.AccessOf(tx.Snapshot(), wire.PrincipalOf(ctx))

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -51,7 +52,7 @@ func TestUserLifecycle(t *testing.T) {
 	}
 	_, err := o.AddUser(ctx, alice())
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know users: …")
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	for name, c := range map[string]struct {
 		change func(*skepv1.AddUserRequest)
 		want   string
@@ -172,7 +173,7 @@ func TestUserLifecycle(t *testing.T) {
 // TestUserProblems: admins hear of certificates that end, in time and from the state alone.
 func TestUserProblems(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"))
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	now := time.Now()
 	_, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		for name, c := range map[string]struct{ life, left time.Duration }{
@@ -210,7 +211,7 @@ func TestUserProblems(t *testing.T) {
 // same port.
 func TestUsersAuthorityIsReplaced(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)))
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
 	_, err := o.RotateAuthority(ctx, new(skepv1.RotateAuthorityRequest))
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "the swarm has no user CA yet…")

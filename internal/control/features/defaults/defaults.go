@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -45,12 +47,12 @@ func (d *Server) ListDefaults(ctx context.Context, _ *skepv1.ListDefaultsRequest
 // ChangeDefaults sets and removes defaults. With DryRun it writes nothing, and returns the resulting
 // defaults and the services whose new containers would differ.
 func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsRequest) (*skepv1.ListDefaultsResponse, error) {
-	level, feature := model.LevelPolicies, "defaults"
-	if added, _ := model.ReadHardening(req.GetSet()); added.UserNS { // change reports errors
-		level, feature = model.LevelTeams, "user namespaces"
+	level, what := feature.LevelPolicies, "defaults"
+	if added, _ := containeropt.ReadHardening(req.GetSet()); added.UserNS { // change reports errors
+		level, what = feature.LevelTeams, "user namespaces"
 	}
 	result, err := d.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: level, What: feature,
+		Request: req, Level: level, What: what,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
 	})
 	if err != nil {
@@ -68,7 +70,7 @@ func (d *Server) ChangeDefaults(ctx context.Context, req *skepv1.ChangeDefaultsR
 // change applies a request to the two entries of its scope: the defaults that are applied, and those that only warn.
 // Enforcing a default ends its warning, but a warning lifts nothing.
 func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
-	added, err := model.ReadHardening(req.GetSet())
+	added, err := containeropt.ReadHardening(req.GetSet())
 	if err != nil {
 		return err
 	}
@@ -80,7 +82,7 @@ func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
 			entry = p.GetDefaults()[i]
 			p.Defaults = slices.Delete(p.GetDefaults(), i, i+1)
 		}
-		h, _ := model.ReadHardening(entry.GetValues()) // validated when stored
+		h, _ := containeropt.ReadHardening(entry.GetValues()) // validated when stored
 		if h, err = h.Without(req.GetRemove()); err != nil {
 			return err
 		}
@@ -95,9 +97,9 @@ func change(p *skepv1.SwarmPolicy, req *skepv1.ChangeDefaultsRequest) error {
 }
 
 // getter returns a function that says which defaults the new containers of a service get.
-func getter(s *store.Snapshot) func(*api.Service) model.Hardening {
+func getter(s *store.Snapshot) func(*api.Service) containeropt.Hardening {
 	owners, d := teams.Of(s), s.Defaults()
-	return func(service *api.Service) model.Hardening {
+	return func(service *api.Service) containeropt.Hardening {
 		return owners.Defaults(d, model.NameOf(service)).For(service.GetSpec().GetAnnotations(), service.GetSpec().GetTask())
 	}
 }
@@ -123,15 +125,15 @@ func list(s *store.Snapshot, keep func(*api.Service, *skepv1.HardenedService) bo
 	return resp
 }
 
-func hardened(s *store.Snapshot, service *api.Service, gets model.Hardening) *skepv1.HardenedService {
+func hardened(s *store.Snapshot, service *api.Service, gets containeropt.Hardening) *skepv1.HardenedService {
 	a := service.GetSpec().GetAnnotations()
-	out := &skepv1.HardenedService{Name: a.GetName(), Gets: gets.Values(), Without: model.NoDefaults(a.GetLabels())}
+	out := &skepv1.HardenedService{Name: a.GetName(), Gets: gets.Values(), Without: containeropt.NoDefaults(a.GetLabels())}
 	for t := range s.TasksByService(service.GetId()) {
 		if !orch.Runs(t, s.Node(t.GetNodeId())) {
 			continue
 		}
 		out.Running++
-		if !model.HardeningOf(t).Covers(gets) {
+		if !containeropt.HardeningOf(t).Covers(gets) {
 			out.Behind++
 		}
 	}

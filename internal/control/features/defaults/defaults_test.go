@@ -14,6 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/defaults"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -37,7 +39,7 @@ func TestDefaults(t *testing.T) {
 		}
 		return strings.Join(out, "; ")
 	}
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	create := func(ctx context.Context, name string, edits ...func(*api.ServiceSpec)) error {
 		_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: fixture.Spec(name, edits...)})
 		return err
@@ -74,14 +76,14 @@ func TestDefaults(t *testing.T) {
 	}
 
 	operator := wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "bee", Role: "operator"})
-	without := fixture.WithLabel(model.NoDefaultLabel, "read-only")
+	without := fixture.WithLabel(containeropt.NoDefaultLabel, "read-only")
 	fixture.WantStatus(t, create(operator, "shop_cache", without), codes.PermissionDenied,
 		"service shop_cache: default read-only refuses label skep.no-default=read-only: leave the label out, or have an admin deploy "+
 			"the service or change the default (skep defaults)")
 	fixture.WantStatus(t, create(operator, "cache", without), codes.OK, "")
 	admin := wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "root", Role: "admin"})
 	fixture.WantStatus(t, create(admin, "shop_cache", without), codes.OK, "")
-	fixture.WantStatus(t, create(admin, "x", fixture.WithLabel(model.NoDefaultLabel, "readonly")), codes.InvalidArgument,
+	fixture.WantStatus(t, create(admin, "x", fixture.WithLabel(containeropt.NoDefaultLabel, "readonly")), codes.InvalidArgument,
 		`service x: label skep.no-default=readonly: there is no default "readonly": `+
 			`choose from read-only, no-new-privileges, cap-drop, userns, or all`)
 
@@ -95,7 +97,7 @@ func TestDefaults(t *testing.T) {
 // Defaults apply to a stack in every spelling, so every spelling must change the same ones.
 func TestDefaultsIgnoreCase(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	defaults := defaults.New(state, rand.Reader)
 	for _, req := range []*skepv1.ChangeDefaultsRequest{
 		{Stack: "Shop", Set: []string{"read-only"}},

@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -22,7 +22,7 @@ import (
 // TestScopedUser checks that a user renews, and sees the problems of, only the hosts in the scope.
 func TestScopedUser(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelHTTPS)
+	fixture.RaiseLevel(t, state, feature.LevelHTTPS)
 	h := New(state, rand.Reader)
 	_, err := h.RenewCertificates(anna, &skepv1.RenewCertificatesRequest{All: true})
 	wantError(t, err, codes.FailedPrecondition, "HTTPS is not enabled")

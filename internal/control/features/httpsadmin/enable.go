@@ -16,6 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -46,15 +48,15 @@ func New(all replica.State, random io.Reader) *Server {
 
 // EnableHTTPS enables the router and changes the settings that the request has.
 func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest) (*skepv1.EnableHTTPSResponse, error) {
-	featurelevel.Await(ctx, h.state.Unscoped(), model.LevelRoutes)
+	featurelevel.Await(ctx, h.state.Unscoped(), feature.LevelRoutes)
 	var newPorts []uint32
 	var replaced int
 	s, err := h.state.Commit(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, model.LevelHTTPS, "the HTTPS router"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelHTTPS, "the HTTPS router"); err != nil {
 			return err
 		}
-		if level, field := model.SettingLevel(req); level > model.LevelBase {
+		if level, field := feature.SettingLevel(req); level > feature.LevelBase {
 			if err := featurelevel.Require(s, level, "the setting "+string(field.Name())); err != nil {
 				return err
 			}
@@ -73,7 +75,7 @@ func (h *Server) EnableHTTPS(ctx context.Context, req *skepv1.EnableHTTPSRequest
 		if err := apply(settings, keys, req); err != nil {
 			return err
 		}
-		if s.Allows(model.LevelRoutes) {
+		if s.Allows(feature.LevelRoutes) {
 			applyDefaults(before, settings, req)
 		}
 		if err := cmp.Or(check(s, before, settings), h.followExternalAccount(s, before.GetAcme(), settings.GetAcme(), keys)); err != nil {
@@ -188,12 +190,12 @@ func describe(s *store.Snapshot) *skepv1.EnableHTTPSResponse {
 	settings := routes.Settings().Get(s)
 	resp := &skepv1.EnableHTTPSResponse{Settings: settings, Nodes: uint32(s.Len(model.Nodes))}
 	routing := routes.Routing(settings)
-	constraints, _ := model.ParseConstraints(settings.GetConstraints()) // validated when stored
+	constraints, _ := constraint.ParseConstraints(settings.GetConstraints()) // validated when stored
 	var unable []string
 	for n := range s.Nodes() {
 		if routing(n) {
 			resp.RoutingNodes++
-		} else if model.MatchAll(constraints, n) {
+		} else if constraint.MatchAll(constraints, n) {
 			unable = append(unable, n.GetDescription().GetHostname())
 		}
 	}

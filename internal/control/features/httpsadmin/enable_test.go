@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -34,7 +35,7 @@ func list(values ...string) *skepv1.EnableHTTPSRequest_Values {
 func newServer(t *testing.T, objects ...model.Object) (*Server, *ops.Ops, *replica.Memory) {
 	t.Helper()
 	o, state := fixture.NewOps(t, nil, append(objects, fixture.Cluster(), fixture.Overlay("net", "net"))...)
-	fixture.RaiseLevel(t, state, model.LevelNewest)
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	return New(state, rand.Reader), o, state
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -42,7 +43,7 @@ func apply(s *skepv1.HTTPSSettings, keys *skepv1.HTTPSKeys, req *skepv1.EnableHT
 func applyRouter(s *skepv1.HTTPSSettings, req *skepv1.EnableHTTPSRequest) error {
 	if req.GetConstraints() != nil {
 		s.Constraints = req.GetConstraints().GetValues()
-		if _, err := model.ParseConstraints(s.GetConstraints()); err != nil {
+		if _, err := constraint.ParseConstraints(s.GetConstraints()); err != nil {
 			return model.Invalidf("--constraint: %v", err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -130,7 +131,7 @@ func (o *Server) edit(
 		if !applies(service.GetSpec()) {
 			return notScheduled(service)
 		}
-		if err := featurelevel.Require(s, model.LevelWorkloads, "scheduled jobs"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelWorkloads, "scheduled jobs"); err != nil {
 			return err
 		}
 		r := cmp.Or(runs.Find(s, id), new(skepv1.JobRecord))
@@ -144,7 +145,7 @@ func (o *Server) edit(
 
 // RunCommand creates a one-off command. It passes admission like any other new service of the caller.
 func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) (*skepv1.StartRunResponse, error) {
-	featurelevel.Await(ctx, o.state.Unscoped(), model.LevelWorkloads)
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelWorkloads)
 	id, err := model.NewID(o.random)
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -156,7 +157,7 @@ func (o *Server) RunCommand(ctx context.Context, req *skepv1.RunCommandRequest) 
 		if err != nil {
 			return err
 		}
-		if err := featurelevel.Require(s, model.LevelWorkloads, "one-off commands"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelWorkloads, "one-off commands"); err != nil {
 			return err
 		}
 		if job.Spec, err = runs.CommandSpec(s, service, req, id[len(id)-5:]); err != nil {

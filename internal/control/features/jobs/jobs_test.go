@@ -12,8 +12,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -36,14 +38,14 @@ func wantError(t *testing.T, err error, text string) {
 
 func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 	db := fixture.Service("db", "shop_db", fixture.WithPorts(fixture.Port(api.PortConfig_INGRESS, 80, 80)),
-		fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(model.EgressLabel, "none"), fixture.WithLabel(model.ScaleLabel, "1..1"),
+		fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(netspec.EgressLabel, "none"), fixture.WithLabel(model.ScaleLabel, "1..1"),
 		fixture.WithLabel("traefik.enable", "true"), fixture.WithLabel("com.docker.stack.namespace", "shop"),
 		fixture.WithContainer(func(c *api.ContainerSpec) {
 			c.Command, c.Args, c.Hostname = []string{"entry"}, []string{"serve"}, "db"
 			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "{{.Service.Name}}-{{ .Task.Slot }}", Target: "/data"}}
 		}))
 	state := fixture.NewState(t, fixture.Cluster(), db)
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	write(t, state, func(tx *store.Tx) error {
 		return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "shop_db", Slot: 2, Current: &skepv1.VolumeCopy{NodeId: "n7"}})
 	})
@@ -56,7 +58,7 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 	got := fmt.Sprintln(c.GetCommand(), c.GetArgs(), c.GetHostname() == "", c.GetHealthcheck().GetTest(), c.GetMounts()[0].GetSource(),
 		spec.GetTask().GetPlacement().GetConstraints(), len(spec.GetEndpoint().GetPorts()), spec.GetAnnotations().GetLabels())
 	want := "[entry] [dump] true [NONE] shop_db-2 [node.id==n7] 0 " +
-		"map[com.docker.stack.namespace:shop " + model.EgressLabel + ":none skep.run:shop_db]\n"
+		"map[com.docker.stack.namespace:shop " + netspec.EgressLabel + ":none skep.run:shop_db]\n"
 	if got != want {
 		t.Errorf("got  %swant %s", got, want)
 	}
@@ -68,7 +70,7 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 func TestCommandOfFencedService(t *testing.T) {
 	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("db", "db", fixture.WithLabel(model.FenceLabel, "true")),
 		fixture.Task("t1", "db", 1, api.TaskState_SHUTDOWN, api.TaskState_RUNNING))
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	run := func() error {
 		_, err := New(state, rand.Reader).RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "db", Command: []string{"dump"}})
 		return err
@@ -85,7 +87,7 @@ func TestCommandOfFencedService(t *testing.T) {
 // a restored backup continues none.
 func TestUpdateDuringRun(t *testing.T) {
 	control, state := fixture.NewOps(t, nil, fixture.Cluster())
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	spec := fixture.Spec("report", fixture.WithLabel(model.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
 		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 	})
@@ -126,7 +128,7 @@ func TestUpdateDuringRun(t *testing.T) {
 // TestCancelRun cancels a one-off command as users who are limited to one stack each.
 func TestCancelRun(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelWorkloads)
+	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	server := New(state, rand.Reader)
 	command, err := server.RunCommand(t.Context(), &skepv1.RunCommandRequest{ServiceId: "s1", Command: []string{"dump"}})
 	if err != nil {

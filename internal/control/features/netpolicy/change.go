@@ -14,8 +14,10 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
@@ -40,7 +42,7 @@ func (p *Server) ChangeNetPolicies(ctx context.Context, req *skepv1.ChangeNetPol
 	}
 	var closing, opening []*api.Network
 	result, err := p.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: model.LevelPolicies, What: "network policies",
+		Request: req, Level: feature.LevelPolicies, What: "network policies",
 		Change: func(s *store.Snapshot, whole *skepv1.SwarmPolicy) (err error) {
 			if closing, err = selected(s, req, req.GetClose(), req.GetCloseAll()); err != nil {
 				return err
@@ -197,7 +199,7 @@ func changeEgress(p *skepv1.SwarmPolicy, rules []*skepv1.OutwardRule) error {
 func CheckEnforced(tx *store.Tx) error {
 	s := tx.Snapshot()
 	for n := range s.Nodes() {
-		if model.TakesTasks(n) && model.EnforcesPolicies(n.GetDescription()) {
+		if model.TakesTasks(n) && netspec.EnforcesPolicies(n.GetDescription()) {
 			return nil
 		}
 	}
@@ -205,25 +207,25 @@ func CheckEnforced(tx *store.Tx) error {
 	if !slices.ContainsFunc(tx.Events(), func(e model.Event) bool {
 		n, _ := e.New.(*api.Network)
 		r, _ := e.New.(*api.Resource)
-		return model.Closed(n) || hasRules && (r.GetKind() == model.NetPolicyKind || r.GetKind() == model.PolicyKind)
+		return netspec.Closed(n) || hasRules && (r.GetKind() == model.NetPolicyKind || r.GetKind() == model.PolicyKind)
 	}) {
 		return nil
 	}
 	return model.Errorf(model.Precondition,
 		"no node that takes tasks enforces network policies, so no task of these services could run: upgrade the nodes to Skep %s first",
-		model.SinceVersion(model.LevelPolicies))
+		feature.SinceVersion(feature.LevelPolicies))
 }
 
 // Consequences describes what a change of network policies does to running services: which connections it cuts off, and
 // which tasks have to move.
 func Consequences(before, after *store.Snapshot) []string {
 	var notes []string
-	closed := func(n *api.Network) bool { return model.Closed(n) && !model.Closed(before.Network(n.GetId())) }
+	closed := func(n *api.Network) bool { return netspec.Closed(n) && !netspec.Closed(before.Network(n.GetId())) }
 	for _, n := range netPolicies(after, closed).GetNetworks() {
 		for _, s := range n.GetServices() {
 			if len(s.GetRefused()) > 0 {
 				notes = append(notes, fmt.Sprintf("closing network %s cuts off %s from %s: the label %s allows clients",
-					n.GetName(), s.GetService(), strings.Join(s.GetRefused(), ", "), model.ReachLabel))
+					n.GetName(), s.GetService(), strings.Join(s.GetRefused(), ", "), netspec.ReachLabel))
 			}
 		}
 	}
@@ -258,14 +260,14 @@ func CloseByDefault(s *store.Snapshot, spec *api.NetworkSpec) error {
 	if rule == nil && !s.NetPolicy().GetClosesNew() || spec.GetIngress() {
 		return nil
 	}
-	if a.GetLabels()[model.ClosedLabel] == "false" {
+	if a.GetLabels()[netspec.ClosedLabel] == "false" {
 		return model.Errorf(model.Denied, "network %s: rule closed-networks refuses the label %s=false: "+
 			"leave it out and allow access to its services with their label %s, or have an admin change the rule (%s)",
-			a.GetName(), model.ClosedLabel, model.ReachLabel, openCommand(rule))
+			a.GetName(), netspec.ClosedLabel, netspec.ReachLabel, openCommand(rule))
 	}
 	if a.GetLabels() == nil {
 		a.Labels = map[string]string{}
 	}
-	a.Labels[model.ClosedLabel] = "true"
+	a.Labels[netspec.ClosedLabel] = "true"
 	return nil
 }

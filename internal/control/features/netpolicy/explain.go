@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -124,7 +125,7 @@ func (q *question) explainEgress(at netip.AddrPort) {
 		q.answer.To, protocol = addr.String(), 0
 	}
 	lets := func(o reach.Egress) bool { return o.Allows(addr, protocol, uint32(at.Port())) }
-	own, err := reach.ParseEgress(a.GetLabels()[model.EgressLabel])
+	own, err := reach.ParseEgress(a.GetLabels()[netspec.EgressLabel])
 	if at.Port() == 0 && q.rules.EgressOf(a).AtPorts(addr) {
 		defer func() {
 			q.answer.Reasons = append(q.answer.Reasons,
@@ -135,7 +136,7 @@ func (q *question) explainEgress(at netip.AddrPort) {
 	case q.ownResolver(at):
 		q.yes("it is one of the service's DNS servers, which egress rules exempt")
 	case err != nil || !lets(own):
-		q.no("its label %s=%s forbids it", egressKey(a), a.GetLabels()[model.EgressLabel])
+		q.no("its label %s=%s forbids it", egressKey(a), a.GetLabels()[netspec.EgressLabel])
 	case !lets(q.rules.Of(a.GetName())):
 		for _, rule := range reach.Enforced(q.s.NetPolicy(), q.owners) {
 			if o, err := reach.ParseEgress(rule.GetRule()); (err != nil || !lets(o)) &&
@@ -183,7 +184,7 @@ func (q *question) decide() {
 		if from, to := q.owners.Tenant(fullName(q.from)), q.owners.Tenant(fullName(q.to)); from == to || from == "" || to == "" {
 			q.join()
 		} else {
-			q.no("they belong to different teams: publish a port, or attach both to a shared network (label %s)", model.SharedLabel)
+			q.no("they belong to different teams: publish a port, or attach both to a shared network (label %s)", netspec.SharedLabel)
 		}
 	}
 	q.published()
@@ -246,7 +247,7 @@ func (q *question) join() {
 // within evaluates a network that both services are on.
 func (q *question) within(n *api.Network) {
 	name, to, from := n.GetSpec().GetAnnotations().GetName(), fullName(q.to), fullName(q.from)
-	if !model.Closed(n) {
+	if !netspec.Closed(n) {
 		q.yes("network %s is open: all services in it reach each other", name)
 		return
 	}
@@ -254,13 +255,13 @@ func (q *question) within(n *api.Network) {
 		q.yes("network %s is closed, but tasks of one service always reach each other", name)
 		return
 	}
-	label := q.to.GetSpec().GetAnnotations().GetLabels()[model.ReachLabel]
+	label := q.to.GetSpec().GetAnnotations().GetLabels()[netspec.ReachLabel]
 	other := "" // an entry that names the service, with other ports
 	for _, source := range sourcesOf(q.owners, q.to) {
 		switch {
 		case !source.Matches(q.owners, from):
 		case q.lets(source):
-			q.yes("network %s is closed, and the label %s of %s lets %s in", name, model.ReachLabel, to, source)
+			q.yes("network %s is closed, and the label %s of %s lets %s in", name, netspec.ReachLabel, to, source)
 			return
 		default:
 			other = source.String()
@@ -268,11 +269,11 @@ func (q *question) within(n *api.Network) {
 	}
 	switch {
 	case label == "":
-		q.no("network %s is closed, and %s has no label %s that lets anybody in", name, to, model.ReachLabel)
+		q.no("network %s is closed, and %s has no label %s that lets anybody in", name, to, netspec.ReachLabel)
 	case other != "":
-		q.no("network %s is closed, and the label %s of %s lets only %s in", name, model.ReachLabel, to, other)
+		q.no("network %s is closed, and the label %s of %s lets only %s in", name, netspec.ReachLabel, to, other)
 	default:
-		q.no("network %s is closed, and the label %s=%s of %s does not name %s", name, model.ReachLabel, label, to, from)
+		q.no("network %s is closed, and the label %s=%s of %s does not name %s", name, netspec.ReachLabel, label, to, from)
 	}
 	entry := spell(from, q.owners.StackOf(q.to.GetSpec().GetAnnotations()))
 	if len(q.ports) > 0 {
@@ -281,7 +282,7 @@ func (q *question) within(n *api.Network) {
 	if label != "" {
 		entry = label + ", " + entry
 	}
-	q.answer.Command = fmt.Sprintf("docker service update --label-add '%s=%s' %s", model.ReachLabel, entry, to)
+	q.answer.Command = fmt.Sprintf("docker service update --label-add '%s=%s' %s", netspec.ReachLabel, entry, to)
 }
 
 // lets reports whether a source has one of the ports asked for.
@@ -322,8 +323,8 @@ func targetOf(p *api.PortConfig) reach.Port {
 
 // egressKey returns the name of a service's egress label as its user wrote it.
 func egressKey(a *api.Annotations) string {
-	if _, ok := a.GetLabels()[model.EgressAlias]; ok {
-		return model.EgressAlias
+	if _, ok := a.GetLabels()[netspec.EgressAlias]; ok {
+		return netspec.EgressAlias
 	}
-	return model.EgressLabel
+	return netspec.EgressLabel
 }

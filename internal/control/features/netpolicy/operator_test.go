@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -40,8 +40,8 @@ func TestTeamClosesItsNetwork(t *testing.T) {
 		{&skepv1.ChangeNetPoliciesRequest{Open: own}, codes.PermissionDenied, true},
 	} {
 		resp, err := p.ChangeNetPolicies(anna, c.req)
-		if status.Code(err) != c.code || model.Closed(network()) != c.closed || err == nil && !resp.GetNetworks()[0].GetClosed() {
-			t.Errorf("%v: %v, %v; closed is %t", c.req, resp, err, model.Closed(network()))
+		if status.Code(err) != c.code || netspec.Closed(network()) != c.closed || err == nil && !resp.GetNetworks()[0].GetClosed() {
+			t.Errorf("%v: %v, %v; closed is %t", c.req, resp, err, netspec.Closed(network()))
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
@@ -72,7 +73,7 @@ func netPolicies(s *store.Snapshot, which func(*api.Network) bool) *skepv1.ListN
 		if !swarmpolicy.Closable(n) || !which(n) {
 			continue
 		}
-		info := &skepv1.NetworkPolicy{Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Closed: model.Closed(n)}
+		info := &skepv1.NetworkPolicy{Id: n.GetId(), Name: n.GetSpec().GetAnnotations().GetName(), Closed: netspec.Closed(n)}
 		services := members[n.GetId()]
 		slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(fullName(a), fullName(b)) })
 		for _, service := range services {
@@ -93,7 +94,7 @@ func fullName(s *api.Service) string { return s.GetSpec().GetAnnotations().GetNa
 // sourcesOf returns the sources that a service allows. An invalid label allows none.
 func sourcesOf(owners teams.Owners, s *api.Service) []reach.Source {
 	a := s.GetSpec().GetAnnotations()
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], owners.StackOf(a))
+	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
 	if err != nil {
 		return nil
 	}
@@ -127,18 +128,18 @@ func letIn(owners teams.Owners, service *api.Service, others []*api.Service) (al
 // unknownSources returns warnings for an invalid reach label, or for names in it that match no service.
 func unknownSources(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
-	if a.GetLabels()[model.ReachLabel] == "" {
+	if a.GetLabels()[netspec.ReachLabel] == "" {
 		return nil
 	}
-	sources, err := reach.ParseSources(a.GetLabels()[model.ReachLabel], owners.StackOf(a))
+	sources, err := reach.ParseSources(a.GetLabels()[netspec.ReachLabel], owners.StackOf(a))
 	if err != nil {
-		return []string{fmt.Sprintf("service %s: label %s allows no traffic: %v", a.GetName(), model.ReachLabel, err)}
+		return []string{fmt.Sprintf("service %s: label %s allows no traffic: %v", a.GetName(), netspec.ReachLabel, err)}
 	}
 	var out []string
 	for _, source := range sources {
 		if source.Service != "" && s.IDByName(model.Services, source.Service) == "" {
 			out = append(out,
-				fmt.Sprintf("service %s: label %s lets %s in, but there is no such service", a.GetName(), model.ReachLabel, source.Service))
+				fmt.Sprintf("service %s: label %s lets %s in, but there is no such service", a.GetName(), netspec.ReachLabel, source.Service))
 		}
 	}
 	return out
@@ -149,7 +150,7 @@ func leaving(s *store.Snapshot) []string {
 	rules := reach.RulesIn(s)
 	var out []string
 	for n := range s.Nodes() {
-		if model.EnforcesPolicies(n.GetDescription()) {
+		if netspec.EnforcesPolicies(n.GetDescription()) {
 			continue
 		}
 		services := map[string]bool{}
@@ -157,7 +158,7 @@ func leaving(s *store.Snapshot) []string {
 			runs := t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() <= api.TaskState_RUNNING
 			limited := !rules.EgressOf(s.Service(t.GetServiceId()).GetSpec().GetAnnotations()).Unrestricted()
 			if runs && (limited ||
-				slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.Closed(s.Network(a.GetNetwork().GetId())) })) {
+				slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return netspec.Closed(s.Network(a.GetNetwork().GetId())) })) {
 				services[cmp.Or(t.GetServiceAnnotations().GetName(), "a container of docker run")] = true
 			}
 		}

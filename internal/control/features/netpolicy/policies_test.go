@@ -13,7 +13,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -22,7 +24,7 @@ import (
 // shopMember is a service of the stack that its name begins with, in networks.
 func shopMember(name, reaches string, networks ...string) *api.Service {
 	s := fixture.Service("id-"+name, name, fixture.WithLabel("com.docker.stack.namespace", strings.Split(name, "_")[0]),
-		fixture.WithLabel(model.ReachLabel, reaches))
+		fixture.WithLabel(netspec.ReachLabel, reaches))
 	for _, id := range networks {
 		s.Spec.Task.Networks = append(s.Spec.Task.Networks, &api.NetworkAttachmentConfig{Target: id})
 	}
@@ -33,7 +35,7 @@ func shopMember(name, reaches string, networks ...string) *api.Service {
 func shop(t *testing.T) (*netpolicy.Server, *replica.Memory) {
 	t.Helper()
 	able, engine := fixture.Node("1", api.NodeRole_MANAGER, api.NodeStatus_READY), fixture.Node("2", api.NodeRole_WORKER, api.NodeStatus_READY)
-	able.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.PoliciesLabel: "1", model.LevelLabel: "4"}}
+	able.Description.Engine = &api.EngineDescription{Labels: map[string]string{netspec.PoliciesLabel: "1", feature.LevelLabel: "4"}}
 	engine.Description.Engine = &api.EngineDescription{EngineVersion: "20.10.24"}
 	back := fixture.Overlay("back", "shop_default")
 	web := shopMember("shop_web", "", "back", "front")
@@ -65,7 +67,7 @@ func TestCloseNetworks(t *testing.T) {
 	}
 	_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}})
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know network policies: …")
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 
 	dry := ask(&skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}, DryRun: true})
 	var got []string
@@ -100,7 +102,7 @@ func TestCloseNetworks(t *testing.T) {
 	create := func(name, value string) error {
 		s := &api.NetworkSpec{Annotations: &api.Annotations{Name: name}}
 		if value != "" {
-			s.Annotations.Labels = map[string]string{model.ClosedLabel: value}
+			s.Annotations.Labels = map[string]string{netspec.ClosedLabel: value}
 		}
 		_, err := o.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: s})
 		return err
@@ -109,7 +111,7 @@ func TestCloseNetworks(t *testing.T) {
 	fixture.WantStatus(t, create("loose", "false"), codes.PermissionDenied,
 		"network loose: rule closed-networks refuses the label skep.closed=false: …")
 	fixture.WantStatus(t, create("odd", "yes"), codes.InvalidArgument, "network odd: label skep.closed=yes must be true or false")
-	if n := state.View().Network(state.View().IDByName(model.Networks, "fresh")); !model.Closed(n) {
+	if n := state.View().Network(state.View().IDByName(model.Networks, "fresh")); !netspec.Closed(n) {
 		t.Errorf("a new network is open: %v", n)
 	}
 	ask(&skepv1.ChangeNetPoliciesRequest{OpenAll: true})
@@ -126,23 +128,23 @@ func TestLabels(t *testing.T) {
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("new", edits...)})
 		return err
 	}
-	fixture.WantStatus(t, create(fixture.WithLabel(model.ReachLabel, "web")), codes.FailedPrecondition,
+	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web")), codes.FailedPrecondition,
 		"not all managers of the swarm know the label skep.reach: …")
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
-	fixture.WantStatus(t, create(fixture.WithLabel(model.ReachLabel, "web:htp")), codes.InvalidArgument,
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
+	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web:htp")), codes.InvalidArgument,
 		`service new: label skep.reach: port "htp" is not …`)
-	fixture.WantStatus(t, create(fixture.WithLabel(model.EgressLabel, "nowhere")), codes.InvalidArgument,
+	fixture.WantStatus(t, create(fixture.WithLabel(netspec.EgressLabel, "nowhere")), codes.InvalidArgument,
 		`service new: label skep.outward: "nowhere" is not an address range …`)
-	fixture.WantStatus(t, create(fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{model.ReachLabel: "web"} })),
+	fixture.WantStatus(t, create(fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{netspec.ReachLabel: "web"} })),
 		codes.InvalidArgument,
 		"service new: label skep.reach is on its containers, where it has no effect: …")
-	fixture.WantStatus(t, create(fixture.WithLabel(model.ReachLabel, "web")), codes.OK, "")
+	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web")), codes.OK, "")
 }
 
 // TestEgressRules: an administrator's rule for a stack, and its end.
 func TestEgressRules(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	set := func(stack, rule string) error {
 		_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{{Stack: stack, Rule: rule}}})
 		return err
@@ -181,7 +183,7 @@ func TestEgressRules(t *testing.T) {
 // A user with the scope shop may create Shop_web, so the rules of shop must apply to it.
 func TestEgressRulesIgnoreCase(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	set := func(stack, rule string) {
 		t.Helper()
 		_, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Outward: []*skepv1.OutwardRule{{Stack: stack, Rule: rule}}})
@@ -226,7 +228,7 @@ func explains(t *testing.T, p *netpolicy.Server, question, want string) {
 // TestExplainReach answers who may reach whom, in open and in closed networks.
 func TestExplainReach(t *testing.T) {
 	p, state := shop(t)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	explains(t, p, "shop_worker shop_db:5432", "yes: network shop_default is open: all services in it reach each other")
 	if _, err := p.ChangeNetPolicies(t.Context(), &skepv1.ChangeNetPoliciesRequest{Close: []string{"shop_default"}}); err != nil {
 		t.Fatal(err)
@@ -257,7 +259,7 @@ func TestExplainReach(t *testing.T) {
 	}
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
 		web := model.Clone(tx.Snapshot().Service(tx.Snapshot().IDByName(model.Services, "shop_web")))
-		web.Spec.Annotations.Labels[model.PublishAddressLabel] = "8080=127.0.0.1"
+		web.Spec.Annotations.Labels[netspec.PublishAddressLabel] = "8080=127.0.0.1"
 		return tx.Update(web)
 	}); err != nil {
 		t.Fatal(err)

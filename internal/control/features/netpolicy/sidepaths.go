@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -60,12 +61,12 @@ func (q *question) overLocalNetwork() {
 // isolated reports whether a service belongs to a team and all its nodes keep it apart.
 func (q *question) isolated(s *api.Service) bool {
 	return q.owners.Stack(fullName(s)) != "" && !slices.ContainsFunc(q.nodesOf(s), func(n *api.Node) bool {
-		return n.GetDescription().GetEngine().GetLabels()[model.IsolatesLabel] == ""
+		return n.GetDescription().GetEngine().GetLabels()[netspec.IsolatesLabel] == ""
 	})
 }
 
 func (q *question) inClosed(s *api.Service) bool {
-	return slices.ContainsFunc(q.networksOf(s), model.Closed)
+	return slices.ContainsFunc(q.networksOf(s), netspec.Closed)
 }
 
 func (q *question) onHostNetwork(s *api.Service) bool {

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -54,7 +55,7 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 	featurelevel.Await(ctx, o.state.Unscoped(), notify.FormatLevel(t.GetFormat()))
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, model.LevelWorkloads, "notifications"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelWorkloads, "notifications"); err != nil {
 			return err
 		}
 		if err := featurelevel.Require(s, notify.FormatLevel(t.GetFormat()), "the format "+t.GetFormat()); err != nil {

@@ -11,6 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -60,7 +62,7 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 		return nil, wire.ToStatus(model.Invalidf("a permission is for team %s or for stack %s: name only one", req.GetTeam(), req.GetStack()))
 	}
 	result, err := c.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: model.LevelClients, What: "consents",
+		Request: req, Level: feature.LevelClients, What: "consents",
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			for _, name := range req.GetAllow() {
 				allow(p, ruleOf(name), req)
@@ -81,7 +83,7 @@ func (c *Consents) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsent
 
 // ruleOf returns the rule for a valid consent.
 func ruleOf(consent string) policy.Rule {
-	r, _ := policy.ForConsent(model.Consent(consent))
+	r, _ := policy.ForConsent(containeropt.Consent(consent))
 	return r
 }
 
@@ -125,20 +127,20 @@ func disallow(p *skepv1.SwarmPolicy, r policy.Rule, req *skepv1.ChangeConsentsRe
 }
 
 func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
-	users := map[model.Consent][]string{}
+	users := map[containeropt.Consent][]string{}
 	for service := range s.Services() {
 		a := service.GetSpec().GetAnnotations()
 		if model.PluginOf(service.GetSpec().GetTask()) != nil {
-			users[model.ConsentPlugins] = append(users[model.ConsentPlugins], a.GetName())
+			users[containeropt.ConsentPlugins] = append(users[containeropt.ConsentPlugins], a.GetName())
 		}
-		if o, err := model.ReadOptions(a.GetLabels()); err == nil {
-			for _, c := range model.NeededConsents(o.Privileges()) {
+		if o, err := containeropt.ReadOptions(a.GetLabels()); err == nil {
+			for _, c := range containeropt.NeededConsents(o.Privileges()) {
 				users[c] = append(users[c], a.GetName())
 			}
 		}
 	}
 	resp := new(skepv1.ListConsentsResponse)
-	for _, c := range model.Consents() {
+	for _, c := range containeropt.Consents() {
 		slices.Sort(users[c])
 		resp.Consents = append(resp.Consents, &skepv1.ConsentInfo{
 			Name: string(c), Meaning: c.Meaning(), Services: users[c], Allowed: slices.Contains(s.Consents(), c),

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -34,7 +35,7 @@ func change(t *testing.T, c *policies.Consents, allow, disallow []string) map[st
 func TestConsent(t *testing.T) {
 	state := fixture.NewState(t)
 	o := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)})
-	fixture.RaiseLevel(t, state, model.LevelClients)
+	fixture.RaiseLevel(t, state, feature.LevelClients)
 	consents := policies.NewConsents(state, rand.Reader)
 	create := func(name string, edits ...func(*api.ServiceSpec)) error {
 		_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec(name, edits...)})

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -36,7 +37,7 @@ func ruled(t *testing.T, resp *skepv1.ListPoliciesResponse, rule string) string 
 // TestPolicies follows a rule through its life: tried, set, in the way of services, and taken back.
 func TestPolicies(t *testing.T) {
 	newer := fixture.Node("1", api.NodeRole_MANAGER, api.NodeStatus_READY)
-	newer.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.LevelLabel: "4"}}
+	newer.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "4"}}
 	state := fixture.NewState(t, fixture.Service("old", "old", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "nginx" })),
 		newer, fixture.Node("2", api.NodeRole_MANAGER, api.NodeStatus_READY))
 	o, policies := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)}), policies.NewRules(state, rand.Reader)
@@ -58,7 +59,7 @@ func TestPolicies(t *testing.T) {
 	_, err := policies.ChangePolicies(t.Context(), &skepv1.ChangePoliciesRequest{Set: rule})
 	fixture.WantStatus(t, err, codes.FailedPrecondition,
 		"not all managers of the swarm know rules for services: upgrade host2 (of an unknown version) to Skep 0.5.0 first")
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	if got := ruled(t, change(&skepv1.ChangePoliciesRequest{Set: rule, DryRun: true}),
 		"no-floating-tags"); got != "enforce, old: image nginx:latest" {
 		t.Errorf("tried: %s", got)
@@ -96,7 +97,7 @@ func TestPolicies(t *testing.T) {
 // TestPoliciesAndConsents says the same by either command.
 func TestPoliciesAndConsents(t *testing.T) {
 	state := fixture.NewState(t)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	o := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)})
 	policies, consents := policies.NewRules(state, rand.Reader), policies.NewConsents(state, rand.Reader)
 	for i, step := range []struct {
@@ -146,7 +147,7 @@ func TestPoliciesAndConsents(t *testing.T) {
 // TestPolicyFile sets exactly what a file says, and leaves the consents alone that it does not name.
 func TestPolicyFile(t *testing.T) {
 	_, state := fixture.NewOps(t, nil)
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	policies := policies.NewRules(state, rand.Reader)
 	for _, req := range []*skepv1.ChangePoliciesRequest{
 		{Set: []*skepv1.RuleSetting{{Rule: "no-low-ports"}, {Rule: "limits-required"}}, Remove: []string{"no-devices"}},

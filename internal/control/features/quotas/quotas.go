@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -62,7 +63,7 @@ func limitInfo(s *store.Snapshot, q limits.Quota) *skepv1.LimitInfo {
 // SetLimit changes the limits of a stack or the budget of a team. With DryRun it only reports their effect.
 func (o *Server) SetLimit(ctx context.Context, req *skepv1.SetLimitRequest) (*skepv1.LimitInfo, error) {
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: model.LevelPolicies, What: "limits of stacks",
+		Request: req, Level: feature.LevelPolicies, What: "limits of stacks",
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error { return change(p, req) },
 	})
 	if err != nil {
@@ -125,7 +126,7 @@ func changed(old *skepv1.Amounts, req *skepv1.SetLimitRequest) (*skepv1.Amounts,
 // RemoveLimit lifts the limits of a stack.
 func (o *Server) RemoveLimit(ctx context.Context, req *skepv1.RemoveLimitRequest) (*skepv1.RemoveLimitResponse, error) {
 	_, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: model.LevelBase,
+		Request: req, Level: feature.LevelBase,
 		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			return change(p, &skepv1.SetLimitRequest{Stack: req.GetStack(), Remove: true})
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -57,7 +58,7 @@ func (r *Server) Rebalance(ctx context.Context, req *skepv1.RebalanceRequest) (*
 		started = slices.DeleteFunc(slices.Clone(plan.Next), func(m moves.Move) bool {
 			return tx.Snapshot().Task(m.Task.GetId()).GetMeta().GetVersion().GetIndex() != m.Task.GetMeta().GetVersion().GetIndex()
 		})
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelWorkloads, "how to move tasks"); err != nil {
+		if err := featurelevel.Require(tx.Snapshot(), feature.LevelWorkloads, "how to move tasks"); err != nil {
 			return err
 		}
 		return tx.Apply(moves.Requests(started))

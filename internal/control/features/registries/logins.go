@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -48,10 +49,10 @@ func (o *Server) SetLogin(ctx context.Context, req *skepv1.SetLoginRequest) (*sk
 		return nil, wire.ToStatus(model.Invalidf("%q is not the name of a stack: it has letters, digits, - and _ only, "+
 			"and begins and ends with a letter or digit", l.GetStack()))
 	}
-	level, what := model.LevelClients, "credentials of registries"
+	level, what := feature.LevelClients, "credentials of registries"
 	if l.GetStack() != "" {
-		featurelevel.Await(ctx, o.state.Unscoped(), model.LevelPolicies)
-		level, what = model.LevelPolicies, "credentials of stacks"
+		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelPolicies)
+		level, what = feature.LevelPolicies, "credentials of stacks"
 	}
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
 		if tx.Snapshot().Cluster() == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/registries"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/logins"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -23,7 +23,7 @@ func TestLogins(t *testing.T) {
 	bee := &skepv1.RegistryLogin{Registry: "registry.test", Username: "bee", Password: "honey"}
 	_, err := o.SetLogin(t.Context(), &skepv1.SetLoginRequest{Login: bee})
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know …")
-	fixture.RaiseLevel(t, state, model.LevelClients)
+	fixture.RaiseLevel(t, state, feature.LevelClients)
 	for _, wrong := range []*skepv1.RegistryLogin{
 		nil, {Registry: "https://registry.test", Username: "bee", Password: "honey"}, {Registry: "registry.test", Username: "bee"},
 	} {

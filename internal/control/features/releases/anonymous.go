@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/anonymous"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -43,7 +44,7 @@ func (t *stackTrial) warnOfAnonymous(measure Measurer) {
 
 // ending returns the running tasks that a step may replace or remove. Which ones a reduction removes is decided later.
 func (t *stackTrial) ending(step *skepv1.PlannedStep, after *store.Snapshot) []*api.Task {
-	if step.GetKind() != "service" || step.GetAction() == model.PlanRefuse || step.GetReplaced()+step.GetRemoved() == 0 {
+	if step.GetKind() != "service" || step.GetAction() == specdiff.PlanRefuse || step.GetReplaced()+step.GetRemoved() == 0 {
 		return nil
 	}
 	id := t.before.IDByName(model.Services, step.GetName())

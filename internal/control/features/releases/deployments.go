@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -58,15 +59,15 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 			Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages(), Volumes: s.GetVolumes(), Constraints: s.GetConstraints(),
 		})
 	}
-	featurelevel.Await(ctx, d.state, model.LevelEvents)
+	featurelevel.Await(ctx, d.state, feature.LevelEvents)
 	resp := new(skepv1.StartDeploymentResponse)
 	after, err := d.update(ctx, stack, func(tx *store.Tx) error {
 		s := tx.Snapshot()
-		if err := featurelevel.Require(s, model.LevelEvents, "deployments that the leader runs"); err != nil {
+		if err := featurelevel.Require(s, feature.LevelEvents, "deployments that the leader runs"); err != nil {
 			return err
 		}
 		if req.GetOptions().GetMessage() != "" {
-			if err := featurelevel.Require(s, model.LevelPipelines, "messages of deployments"); err != nil {
+			if err := featurelevel.Require(s, feature.LevelPipelines, "messages of deployments"); err != nil {
 				return err
 			}
 		}

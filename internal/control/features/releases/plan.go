@@ -23,13 +23,17 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -80,8 +84,8 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	t.warnOfAnonymous(p.MeasureAnonymous)
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
-		LeaderDeploys:  !rollback && req.GetStack() != "" && state.Allows(model.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
-		RecordsMessage: state.Allows(model.LevelPipelines),
+		LeaderDeploys:  !rollback && req.GetStack() != "" && state.Allows(feature.LevelEvents) && deployments.HasRoom(state, req.GetStack()),
+		RecordsMessage: state.Allows(feature.LevelPipelines),
 	}, nil
 }
 
@@ -97,13 +101,13 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 		return err
 	}
 	if req.GetPrune() {
-		t.others(model.PlanRemove)
+		t.others(specdiff.PlanRemove)
 	}
 	for _, s := range services {
 		t.service(s)
 	}
 	if !req.GetPrune() && t.stack != "" {
-		t.others(model.PlanLeave)
+		t.others(specdiff.PlanLeave)
 	}
 	return t.warnOfSharing()
 }
@@ -118,7 +122,7 @@ func (t *stackTrial) warnOfSharing() error {
 		return s.Service(s.IDByName(model.Services, name)).GetSpec()
 	}
 	for _, step := range t.steps {
-		if step.GetKind() != "service" || step.GetAction() != model.PlanCreate && step.GetAction() != model.PlanUpdate {
+		if step.GetKind() != "service" || step.GetAction() != specdiff.PlanCreate && step.GetAction() != specdiff.PlanUpdate {
 			continue
 		}
 		for _, text := range volumes.SharingWarnings(after, specOf(t.before, step.GetName()), specOf(after, step.GetName())) {
@@ -190,7 +194,7 @@ func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.Pl
 	step := &skepv1.PlannedStep{Kind: kind, Name: name, Action: action}
 	if err != nil {
 		refusal := status.Convert(wire.ToStatus(err))
-		step.Action, step.Refusal, step.Denied = model.PlanRefuse, refusal.Message(), refusal.Code() == codes.PermissionDenied
+		step.Action, step.Refusal, step.Denied = specdiff.PlanRefuse, refusal.Message(), refusal.Code() == codes.PermissionDenied
 	}
 	t.steps = append(t.steps, step)
 	return step
@@ -215,20 +219,20 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 		if err == nil {
 			err = checkProtection(old, spec)
 		}
-		step := t.add("network", name, model.PlanKeep, err)
+		step := t.add("network", name, specdiff.PlanKeep, err)
 		if err == nil && !sameNetwork(old.GetSpec(), spec) {
 			step.Note = "the network stays as it is, and differs from the file: a network cannot change, so remove the stack first or " +
 				"give the network another name"
 		}
-		if _, asked := spec.GetDriverConfig().GetOptions()[model.EncryptedOption]; err == nil && step.GetNote() == "" &&
-			!asked && model.Encrypted(old) && !model.EncryptsAll(t.before.Cluster().GetSpec()) {
+		if _, asked := spec.GetDriverConfig().GetOptions()[netspec.EncryptedOption]; err == nil && step.GetNote() == "" &&
+			!asked && netspec.Encrypted(old) && !netspec.EncryptsAll(t.before.Cluster().GetSpec()) {
 			step.Note = "the network stays encrypted, although the file does not ask for that"
 		}
 		t.refused = t.refused || err != nil
 		return
 	}
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
-	t.add("network", name, model.PlanCreate, err).Warnings = append(labels.NetworkWarnings(spec.GetAnnotations()),
+	t.add("network", name, specdiff.PlanCreate, err).Warnings = append(labels.NetworkWarnings(spec.GetAnnotations()),
 		alloc.HostWarnings(spec, t.before.Nodes())...)
 	t.refused = t.refused || err != nil
 }
@@ -240,8 +244,8 @@ func checkProtection(have *api.Network, want *api.NetworkSpec) error {
 		differs = append(differs, fmt.Sprintf("internal: %t", internal))
 	}
 	// A file that does not ask for encryption accepts it: the swarm's setting may have encrypted the network.
-	_, asked := want.GetDriverConfig().GetOptions()[model.EncryptedOption]
-	if asked && !model.Encrypted(have) {
+	_, asked := want.GetDriverConfig().GetOptions()[netspec.EncryptedOption]
+	if asked && !netspec.Encrypted(have) {
 		differs = append(differs, "no encryption")
 	}
 	if len(differs) == 0 {
@@ -284,16 +288,16 @@ func (t *stackTrial) others(action string) {
 			continue
 		}
 		if slices.Contains(t.inactive, a.GetName()) {
-			t.add("service", a.GetName(), model.PlanLeave, nil).Note = "its profile is not active, so it is neither updated nor removed"
+			t.add("service", a.GetName(), specdiff.PlanLeave, nil).Note = "its profile is not active, so it is neither updated nor removed"
 			continue
 		}
 		var err error
-		if action == model.PlanRemove {
+		if action == specdiff.PlanRemove {
 			_, err = t.RemoveService(t.ctx, &api.RemoveServiceRequest{ServiceId: s.GetId()})
 		}
 		t.sum(autoscale.Unscaled(s.GetSpec()))
 		step := t.add("service", a.GetName(), action, err)
-		if action == model.PlanRemove {
+		if action == specdiff.PlanRemove {
 			step.Removed = uint32(len(slices.Collect(present(t.before, s.GetId()))))
 		}
 	}
@@ -304,11 +308,11 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	name := spec.GetAnnotations().GetName()
 	if t.refused {
 		// Its references may be missing, which would only repeat the earlier error.
-		t.add("service", name, model.PlanKeep, nil).Note = "not checked, because an object that services can refer to was refused"
+		t.add("service", name, specdiff.PlanKeep, nil).Note = "not checked, because an object that services can refer to was refused"
 		return
 	}
 	if err := t.resolve(spec); err != nil {
-		t.add("service", name, model.PlanKeep, err)
+		t.add("service", name, specdiff.PlanKeep, err)
 		return
 	}
 	old := t.before.Service(t.before.IDByName(model.Services, name))
@@ -316,11 +320,11 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	if old == nil {
 		warnings, err := t.checkRenamed(spec)
 		if err != nil {
-			t.add("service", name, model.PlanCreate, err)
+			t.add("service", name, specdiff.PlanCreate, err)
 			return
 		}
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
-		step := t.add("service", name, model.PlanCreate, err)
+		step := t.add("service", name, specdiff.PlanCreate, err)
 		if err == nil {
 			step.Warnings = append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...)
 			step.Images = newImages(nil, spec)
@@ -330,7 +334,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		return
 	}
 	if err := t.foreign("service", old.GetSpec().GetAnnotations()); err != nil {
-		t.add("service", name, model.PlanKeep, err)
+		t.add("service", name, specdiff.PlanKeep, err)
 		return
 	}
 	if c := spec.GetTask().GetContainer(); c != nil {
@@ -341,7 +345,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	made, err := t.UpdateService(t.ctx,
 		&api.UpdateServiceRequest{ServiceId: old.GetId(), ServiceVersion: old.GetMeta().GetVersion(), Spec: spec})
-	step := t.add("service", name, model.PlanKeep, err)
+	step := t.add("service", name, specdiff.PlanKeep, err)
 	if err != nil {
 		return
 	}
@@ -392,13 +396,13 @@ func (t *stackTrial) resolve(spec *api.ServiceSpec) error {
 // compare records in step what an update does to a service and its tasks.
 func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service) {
 	if step.Changes = settingChanges(t.State().Unscoped().View(), old.GetSpec(), updated.GetSpec()); len(step.GetChanges()) > 0 {
-		step.Action = model.PlanUpdate
+		step.Action = specdiff.PlanUpdate
 	}
 	if model.HasRuns(updated.GetSpec()) {
 		return // the change applies from the next run
 	}
 	if model.IsJob(updated.GetSpec()) {
-		step.Action, step.RunsAgain = model.PlanUpdate, true
+		step.Action, step.RunsAgain = specdiff.PlanUpdate, true
 		t.place(step, updated)
 		return
 	}
@@ -422,7 +426,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	step.Added += again
 	step.Removed += excluded
 	if step.GetReplaced() > 0 || again > 0 {
-		step.Action = model.PlanUpdate
+		step.Action = specdiff.PlanUpdate
 	}
 	if step.GetReplaced() > 0 || step.GetAdded() > 0 || excluded > 0 {
 		t.place(step, updated)
@@ -435,7 +439,7 @@ func (t *stackTrial) outdated(updated *api.Service) (replaced, excluded uint32) 
 	constraints, _ := teams.Constraints(t.before, updated.GetSpec()) // the update has validated them
 	for task := range present(t.before, updated.GetId()) {
 		switch node := t.before.Node(task.GetNodeId()); {
-		case updated.GetSpec().GetGlobal() != nil && node != nil && !model.MatchAll(constraints, node):
+		case updated.GetSpec().GetGlobal() != nil && node != nil && !constraint.MatchAll(constraints, node):
 			excluded++
 		case orch.Dirty(updated, task, node):
 			replaced++

@@ -11,7 +11,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -139,7 +142,7 @@ refuse service shop_taken; service shop_taken already exists and does not belong
 // TestPlanOfAllowedService: a plan said that no node would run a service which the swarm had allowed.
 func TestPlanOfAllowedService(t *testing.T) {
 	engine := &api.EngineDescription{
-		Labels:  map[string]string{model.LevelLabel: "3", model.OptionsLabel: "1"},
+		Labels:  map[string]string{feature.LevelLabel: "3", containeropt.OptionsLabel: "1"},
 		Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
 	}
 	state := fixture.NewState(t,
@@ -149,21 +152,21 @@ func TestPlanOfAllowedService(t *testing.T) {
 			Description: &api.NodeDescription{Hostname: "w1", Engine: engine},
 		},
 	)
-	fixture.RaiseLevel(t, state, model.LevelClients)
+	fixture.RaiseLevel(t, state, feature.LevelClients)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		return tx.SetConsents(new(fixture.Zeros), []model.Consent{model.ConsentPrivileged})
+		return tx.SetConsents(new(fixture.Zeros), []containeropt.Consent{containeropt.ConsentPrivileged})
 	}); err != nil {
 		t.Fatal(err)
 	}
 	spec := fixture.ShopService("shop_web", "web:1", 1)
 	spec.Task.Networks = nil
-	spec.Annotations.Labels[model.OptionLabel("privileged")] = "true"
+	spec.Annotations.Labels[containeropt.OptionLabel("privileged")] = "true"
 	plan, err := releases.NewPlans(ops.New(ops.Config{State: state, Membership: fixture.Members{}})).PlanStack(t.Context(),
 		&skepv1.PlanStackRequest{Stack: "shop", Services: fixture.Encoded(t, spec)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if step := plan.GetSteps()[0]; step.GetAction() != model.PlanCreate || len(step.GetRefusals()) > 0 {
+	if step := plan.GetSteps()[0]; step.GetAction() != specdiff.PlanCreate || len(step.GetRefusals()) > 0 {
 		t.Errorf("%v", step)
 	}
 }
@@ -199,7 +202,7 @@ func TestPlanWarnsOfLostData(t *testing.T) {
 		return spec
 	}
 	state := fixture.NewState(t, fixture.Cluster(), &api.Service{Id: "db", Spec: database("data", "true", 1)})
-	fixture.RaiseLevel(t, state, model.LevelClients)
+	fixture.RaiseLevel(t, state, feature.LevelClients)
 	for want, spec := range map[string]*api.ServiceSpec{
 		"":                               database("data", "true", 1),
 		"loses the label skep.stay":      database("data", "false", 1),

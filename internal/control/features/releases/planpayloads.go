@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
 // This file plans the secrets and configs of a deployment.
@@ -21,11 +22,11 @@ func (t *stackTrial) secret(spec *api.SecretSpec) {
 	t.sum(spec, old.GetSpec())
 	if old == nil {
 		_, err := t.CreateSecret(t.ctx, &api.CreateSecretRequest{Spec: spec})
-		t.payload("secret", name, model.PlanCreate, err)
+		t.payload("secret", name, specdiff.PlanCreate, err)
 		return
 	}
 	resp, err := t.UpdateSecret(t.ctx, &api.UpdateSecretRequest{SecretId: old.GetId(), SecretVersion: old.GetMeta().GetVersion(), Spec: spec})
-	step := t.payload("secret", name, model.PlanKeep, err)
+	step := t.payload("secret", name, specdiff.PlanKeep, err)
 	if err != nil {
 		return
 	}
@@ -42,11 +43,11 @@ func (t *stackTrial) configFile(spec *api.ConfigSpec) {
 	t.sum(spec, old.GetSpec())
 	if old == nil {
 		_, err := t.CreateConfig(t.ctx, &api.CreateConfigRequest{Spec: spec})
-		t.payload("config", name, model.PlanCreate, err)
+		t.payload("config", name, specdiff.PlanCreate, err)
 		return
 	}
 	resp, err := t.UpdateConfig(t.ctx, &api.UpdateConfigRequest{ConfigId: old.GetId(), ConfigVersion: old.GetMeta().GetVersion(), Spec: spec})
-	if step := t.payload("config", name, model.PlanKeep, err); err == nil {
+	if step := t.payload("config", name, specdiff.PlanKeep, err); err == nil {
 		t.updated(step, versions.Configs(), old, resp.GetConfig(), model.UsesConfig)
 	}
 }
@@ -59,12 +60,12 @@ func (t *stackTrial) payload(kind, name string, action string, err error) *skepv
 // updated records in step what an update did to a secret or config, and which services keep the former version.
 func (t *stackTrial) updated(step *skepv1.PlannedStep, v versions.Kind, old, now model.Object, uses func(*api.ContainerSpec, string) bool) {
 	if !maps.Equal(versions.SpecOf(old).GetAnnotations().GetLabels(), versions.SpecOf(now).GetAnnotations().GetLabels()) {
-		step.Action = model.PlanUpdate
+		step.Action = specdiff.PlanUpdate
 	}
 	if old.GetId() == now.GetId() {
 		return
 	}
-	step.Action, step.Changes = model.PlanUpdate, v.ContentChange(t.before, old, v.Labelled(now))
+	step.Action, step.Changes = specdiff.PlanUpdate, v.ContentChange(t.before, old, v.Labelled(now))
 	others := versions.ReferencedBy(t.before, func(c *api.ContainerSpec) bool { return uses(c, old.GetId()) })
 	if others = slices.DeleteFunc(others, t.asks); len(others) > 0 {
 		step.Note = "services that are not part of this deployment keep the former version until they are deployed: " + health.FewOf(others)

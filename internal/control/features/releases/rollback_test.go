@@ -15,10 +15,13 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -35,7 +38,7 @@ type deployments struct {
 func newDeployments(t *testing.T) *deployments {
 	t.Helper()
 	r := &deployments{T: t, state: fixture.NewState(t, aSecret("s", "pw", "one", nil))}
-	fixture.RaiseLevel(t, r.state, model.LevelSafety)
+	fixture.RaiseLevel(t, r.state, feature.LevelSafety)
 	r.ops = ops.New(ops.Config{State: r.state, Membership: fixture.Members{}})
 	first := refersTo("", "shop_web", "s", "pw", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "v1" })).GetSpec()
 	first.Annotations = fixture.OfShop("shop_web")
@@ -360,13 +363,13 @@ func TestPlanProtects(t *testing.T) {
 		return got.GetSteps()
 	}
 	steps := plan(&skepv1.PlanStackRequest{Prune: true, Inactive: []string{"shop_db"}, Services: fixture.Encoded(t, job)})
-	if steps[0].GetAction() != model.PlanLeave || steps[1].GetAction() != model.PlanKeep ||
+	if steps[0].GetAction() != specdiff.PlanLeave || steps[1].GetAction() != specdiff.PlanKeep ||
 		!steps[1].GetUnchanged() || steps[1].GetRunsAgain() {
 		t.Errorf("an inactive service and an unchanged job: %v", steps)
 	}
 	for want, network := range map[string]*api.NetworkSpec{
 		"internal: false": {Internal: true},
-		"no encryption":   {DriverConfig: &api.Driver{Options: map[string]string{model.EncryptedOption: ""}}},
+		"no encryption":   {DriverConfig: &api.Driver{Options: map[string]string{netspec.EncryptedOption: ""}}},
 	} {
 		network.Annotations = fixture.OfShop("shop_default")
 		if step := plan(&skepv1.PlanStackRequest{Networks: fixture.Encoded(t, network)})[0]; !strings.Contains(step.GetRefusal(),

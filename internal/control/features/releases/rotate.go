@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -179,7 +180,7 @@ func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*
 // markSkipped marks the tasks of a service that a rotation skips, and unmarks those of other services. It reports
 // whether the tasks keep running without the new value.
 func markSkipped(tx *store.Tx, service *api.Service, secretID string, skip bool) (bool, error) {
-	if err := featurelevel.Require(tx.Snapshot(), model.LevelHosts, "rotations that skip a service"); skip && err != nil {
+	if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts, "rotations that skip a service"); skip && err != nil {
 		return false, err
 	}
 	for _, old := range slices.Collect(tx.Snapshot().TasksByService(service.GetId())) {

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -36,14 +37,14 @@ func (r *Rotation) PlanRotation(ctx context.Context, req *skepv1.PlanRotationReq
 		return nil, err
 	}
 	t := &stackTrial{Ops: ops.New(ops.Config{State: state}), before: before}
-	t.add("secret", model.NameOf(secret), model.PlanUpdate, nil).Changes = versions.Secrets().ContentChange(before, secret, done.GetVersion())
+	t.add("secret", model.NameOf(secret), specdiff.PlanUpdate, nil).Changes = versions.Secrets().ContentChange(before, secret, done.GetVersion())
 	for _, site := range routes.Sites(before) {
 		if site.UsersSecret.GetId() == secret.GetId() || site.CertificateSecret.GetId() == secret.GetId() {
-			t.add("routes of service", site.Name(), model.PlanUpdate, nil).Note = "routers get the value at once"
+			t.add("routes of service", site.Name(), specdiff.PlanUpdate, nil).Note = "routers get the value at once"
 		}
 	}
 	for _, s := range done.GetServices() {
-		step := t.add("service", s.GetName(), model.PlanUpdate, nil)
+		step := t.add("service", s.GetName(), specdiff.PlanUpdate, nil)
 		switch {
 		case s.GetJob():
 			step.Note = "the job gets the value with its next run"

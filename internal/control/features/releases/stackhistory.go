@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -86,14 +87,14 @@ func stackSteps(s *store.Snapshot, from, to []*api.ServiceSpec) []*skepv1.Planne
 		name := spec.GetAnnotations().GetName()
 		old := named(from, name)
 		if old == nil {
-			add(model.PlanCreate, name, nil)
+			add(specdiff.PlanCreate, name, nil)
 		} else if changes := settingChanges(s, old, spec); len(changes) > 0 {
-			add(model.PlanUpdate, name, changes)
+			add(specdiff.PlanUpdate, name, changes)
 		}
 	}
 	for _, spec := range from {
 		if name := spec.GetAnnotations().GetName(); named(to, name) == nil {
-			add(model.PlanRemove, name, nil)
+			add(specdiff.PlanRemove, name, nil)
 		}
 	}
 	return steps
@@ -129,7 +130,7 @@ func (h *History) ReturnStackTo(ctx context.Context, req *skepv1.ReturnStackToRe
 			"plan %s is out of date: stack %s was modified in the meantime. Nothing was changed", req.GetPlanId(), req.GetStack()))
 	}
 	for _, step := range resp.GetPlan().GetSteps() {
-		if step.GetAction() == model.PlanRefuse {
+		if step.GetAction() == specdiff.PlanRefuse {
 			return nil, wire.ToStatus(model.Errorf(model.Precondition, "the swarm refuses %s %s, and nothing was changed: %s",
 				step.GetKind(), step.GetName(), step.GetRefusal()))
 		}
@@ -190,13 +191,13 @@ func stackRevision(s *store.Snapshot, stack string, number uint64) (history.Stac
 func (h *History) applyStep(ctx context.Context, before *store.Snapshot, step *skepv1.PlannedStep, spec *api.ServiceSpec) (uint64, error) {
 	old := before.Service(before.IDByName(model.Services, step.GetName()))
 	switch {
-	case step.GetAction() == model.PlanRemove:
+	case step.GetAction() == specdiff.PlanRemove:
 		_, err := h.ops.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: old.GetId()})
 		return 0, err
-	case step.GetAction() == model.PlanCreate:
+	case step.GetAction() == specdiff.PlanCreate:
 		_, err := h.ops.CreateService(admission.Restoring(admission.SkipImageAccess(ctx)), &api.CreateServiceRequest{Spec: spec})
 		return 0, err
-	case step.GetAction() != model.PlanUpdate:
+	case step.GetAction() != specdiff.PlanUpdate:
 		return 0, nil
 	}
 	return h.restoreService(ctx, old, spec)

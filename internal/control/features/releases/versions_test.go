@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -33,7 +34,7 @@ func inStack(name string) *api.Annotations {
 	return &api.Annotations{Name: name, Labels: map[string]string{stackname.Label: "s"}}
 }
 
-func newFileStack(t *testing.T, level model.Level, more ...model.Object) *fileStack {
+func newFileStack(t *testing.T, level feature.Level, more ...model.Object) *fileStack {
 	t.Helper()
 	web := refersTo("web", "s_web", "pw", "s_pw", fixture.WithContainer(func(c *api.ContainerSpec) {
 		c.Configs = []*api.ConfigReference{
@@ -99,7 +100,7 @@ func (s *fileStack) deployConfig(data string) string {
 }
 
 func TestConfigFollowsItsFile(t *testing.T) {
-	s := newFileStack(t, model.LevelHosts)
+	s := newFileStack(t, feature.LevelHosts)
 	first := s.deployConfig("c1")
 	if again := s.deployConfig("c1"); again != first || first == "site" {
 		t.Fatalf("the versions are site, %s and %s", first, again)
@@ -130,7 +131,7 @@ func TestConfigFollowsItsFile(t *testing.T) {
 }
 
 func TestDeploymentNeverUndoesRotation(t *testing.T) {
-	s := newFileStack(t, model.LevelHosts)
+	s := newFileStack(t, feature.LevelHosts)
 	for i, step := range []struct{ do, data, want string }{
 		{"deploy", "two", "two"},
 		{"deploy", "one", "one"}, // no rotation replaced it
@@ -175,7 +176,7 @@ func TestSecretRotatedByOlderVersion(t *testing.T) {
 	current, former := inStack("s_pw"), inStack("s_pw.2")
 	current.Labels[model.SecretVersionLabel] = "3"
 	former.Labels[model.SecretVersionLabel], former.Labels[model.FormerSecretLabel] = "2", "s_pw"
-	s := newFileStack(t, model.LevelHosts, &api.Secret{Id: "pw", Spec: &api.SecretSpec{Annotations: current, Data: []byte("three")}},
+	s := newFileStack(t, feature.LevelHosts, &api.Secret{Id: "pw", Spec: &api.SecretSpec{Annotations: current, Data: []byte("three")}},
 		&api.Secret{Id: "old", Spec: &api.SecretSpec{Annotations: former, Data: []byte("two")}})
 	if err := s.deploySecret("one"); err == nil || !strings.Contains(err.Error(), "rotated before Skep 0.7.0") {
 		t.Errorf("an unknown value: %v", err)
@@ -185,13 +186,13 @@ func TestSecretRotatedByOlderVersion(t *testing.T) {
 			t.Errorf("%v: the value is %q, %v", step, s.secret().GetSpec().GetData(), err)
 		}
 	}
-	if err := newFileStack(t, model.LevelSafety).deploySecret("new"); err == nil || !strings.Contains(err.Error(), "not all managers") {
+	if err := newFileStack(t, feature.LevelSafety).deploySecret("new"); err == nil || !strings.Contains(err.Error(), "not all managers") {
 		t.Errorf("beside older managers: %v", err)
 	}
 }
 
 func TestRotationSparesService(t *testing.T) {
-	s := newFileStack(t, model.LevelHosts)
+	s := newFileStack(t, feature.LevelHosts)
 	task := orch.NewTask(s.state.View().Service("web"), nil, 1, "", api.TaskState_RUNNING, "task", time.Now())
 	task.Status.State = api.TaskState_RUNNING
 	if _, err := s.state.Update(t.Context(), func(tx *store.Tx) error { return tx.Create(task) }); err != nil {

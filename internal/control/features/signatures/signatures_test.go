@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -48,7 +49,7 @@ func aKey(t *testing.T, name string) (*skepv1.TrustedKey, func(digest string) *s
 // TestTrust follows a rule about signatures through its life.
 func TestTrust(t *testing.T) {
 	newer := fixture.Node("new", api.NodeRole_MANAGER, api.NodeStatus_READY)
-	newer.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.LevelLabel: "4"}}
+	newer.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: "4"}}
 	state := fixture.NewState(t, newer, fixture.Node("old", api.NodeRole_MANAGER, api.NodeStatus_READY))
 	o, rules := ops.New(ops.Config{State: state, Membership: fixture.Members(nil)}), signatures.New(state, rand.Reader)
 	ours, sign := aKey(t, "cosign.pub")
@@ -66,7 +67,7 @@ func TestTrust(t *testing.T) {
 	}
 	_, err := change(&skepv1.ChangeTrustRequest{Keys: []*skepv1.TrustedKey{ours}})
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know rules about signatures: upgrade hostold…")
-	fixture.RaiseLevel(t, state, model.LevelPolicies)
+	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	fixture.WantStatus(t, create("old", image), codes.OK, "")
 
 	// A trial tells what would be refused, and changes nothing.

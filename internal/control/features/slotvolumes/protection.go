@@ -5,7 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -24,7 +24,7 @@ func (o *Server) GetVolumeProtection(ctx context.Context, _ *skepv1.GetVolumePro
 func (o *Server) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeProtectionRequest) (*skepv1.VolumeProtection, error) {
 	var resp *skepv1.VolumeProtection
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelVolumes, "how to protect volumes by default"); err != nil {
+		if err := featurelevel.Require(tx.Snapshot(), feature.LevelVolumes, "how to protect volumes by default"); err != nil {
 			return err
 		}
 		err := volumes.SetProtection(tx, o.random, req.GetOn())

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -45,7 +46,7 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	if err := featurelevel.Require(s, model.LevelSafety, "volume records"); err != nil {
+	if err := featurelevel.Require(s, feature.LevelSafety, "volume records"); err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	list := volumes.List(s, "")
@@ -120,7 +121,7 @@ func (o *Server) change(
 ) (*skepv1.SlotVolumesResponse, error) {
 	var before *skepv1.SlotVolumesResponse
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
-		if err := featurelevel.Require(tx.Snapshot(), model.LevelSafety, "volume records"); err != nil {
+		if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafety, "volume records"); err != nil {
 			return err
 		}
 		list, err := selectSlots(tx.Snapshot(), selector)

@@ -8,9 +8,12 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -23,7 +26,7 @@ import (
 // ChangeTeam creates, changes or removes a team.
 func (o *Server) ChangeTeam(ctx context.Context, req *skepv1.ChangeTeamRequest) (*skepv1.PolicyPlan, error) {
 	result, err := o.editor.Update(ctx, policyedit.Edit{
-		Request: req, Level: model.LevelTeams, What: "teams",
+		Request: req, Level: feature.LevelTeams, What: "teams",
 		Change: func(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			name := req.GetTeam().GetName()
 			team, add := users.TeamNamed(p, name), req.GetChange() == skepv1.ChangeTeamRequest_ADD
@@ -161,10 +164,10 @@ func describe(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team) *skepv1.
 
 // nodesOf returns the sorted names of the nodes that a team may use.
 func nodesOf(s *store.Snapshot, t *skepv1.Team) []string {
-	allowed, _ := model.ParseConstraints(t.GetNodes()) // validated when stored
+	allowed, _ := constraint.ParseConstraints(t.GetNodes()) // validated when stored
 	var names []string
 	for n := range s.Nodes() {
-		if model.MatchAll(allowed, n) {
+		if constraint.MatchAll(allowed, n) {
 			names = append(names, model.NodeName(n))
 		}
 	}
@@ -193,7 +196,7 @@ func rulesFor(s *store.Snapshot, p *skepv1.SwarmPolicy, t *skepv1.Team, ours, re
 	owners := teams.Of(s)
 	p.ClosedNetworks = slices.DeleteFunc(p.GetClosedNetworks(), func(c *skepv1.ClosedNetworks) bool {
 		n := s.Network(s.IDByName(model.Networks, c.GetNetwork()))
-		return c.GetNetwork() != "" && !owners.Restricts(t.GetName(), "", c.GetNetwork()) && (n == nil || !model.Shared(n))
+		return c.GetNetwork() != "" && !owners.Restricts(t.GetName(), "", c.GetNetwork()) && (n == nil || !netspec.Shared(n))
 	})
 	p.Teams, p.Users, p.Admission = nil, nil, admission
 	return p

@@ -22,7 +22,10 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -55,11 +58,11 @@ users:
 func newSwarm(t *testing.T, files ...string) swarm {
 	t.Helper()
 	anna, o, state := fixture.Teams(t)
-	fixture.RaiseLevel(t, state, model.LevelNewest)
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	s := swarm{teamadmin.New(state, rand.Reader), t, anna, o, state}
 	s.write(func(tx *store.Tx) error {
 		n := model.Clone(tx.Snapshot().Node("n1"))
-		n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.PoliciesLabel: "1"}}
+		n.Description.Engine = &api.EngineDescription{Labels: map[string]string{netspec.PoliciesLabel: "1"}}
 		return tx.Update(n)
 	})
 	for _, text := range append([]string{twoTeams}, files...) {
@@ -190,16 +193,16 @@ closed-networks: [{team: shop}]
 	want(t, second(s.create(s.anna, "shop_b", replicas(9))), "rule max-replicas of team shop refuses 9 replicas")
 	want(t, second(s.create(s.anna, "pay_a", replicas(6))), "rule max-replicas refuses 6 replicas")
 	want(t, second(s.create(t.Context(), "shop_eu_a", replicas(6))), "rule max-replicas refuses 6 replicas") // not exempt with shop
-	want(t, second(s.create(s.anna, "pay_b", fixture.WithLabel(model.NoDefaultLabel, "all"))), "default read-only refuses")
+	want(t, second(s.create(s.anna, "pay_b", fixture.WithLabel(containeropt.NoDefaultLabel, "all"))), "default read-only refuses")
 	for name, ours := range map[string]bool{"shop_x": true, "Pay_x": true, "shop_eu_x": false, "blog_x": false} {
 		made, err := s.ops.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: fixture.Overlay("", name).GetSpec()})
 		view, spec := s.state.View(), fixture.Spec(name)
 		readOnly := teams.Of(view).Defaults(view.Defaults(), name).For(spec.GetAnnotations(), spec.GetTask()).ReadOnly
-		if limited := reach.RulesIn(view).Of(name).Limited; err != nil || model.Closed(made.GetNetwork()) != ours || readOnly != ours || limited != ours {
-			t.Errorf("%s: closed %t, read-only %t, egress limited %t, %v", name, model.Closed(made.GetNetwork()), readOnly, limited, err)
+		if limited := reach.RulesIn(view).Of(name).Limited; err != nil || netspec.Closed(made.GetNetwork()) != ours || readOnly != ours || limited != ours {
+			t.Errorf("%s: closed %t, read-only %t, egress limited %t, %v", name, netspec.Closed(made.GetNetwork()), readOnly, limited, err)
 		}
 	}
-	if view := s.state.View(); !model.Closed(view.Network("w1")) || model.Closed(view.Network("w2")) {
+	if view := s.state.View(); !netspec.Closed(view.Network("w1")) || netspec.Closed(view.Network("w2")) {
 		t.Error("the rule must close the existing network of shop, and no other")
 	}
 }
@@ -226,7 +229,7 @@ trust: [{images: "*", team: shop, warn: true, keys: [{name: ci.pub, pem: "`+stri
 			t.Errorf("no warning has %q:\n%s", text, got)
 		}
 	}
-	if reach.RulesIn(view).Of("pay_a").Limited || model.Closed(view.Network("w1")) || len(teams.Of(view).Defaults(view.Defaults(), "pay_a")) > 0 {
+	if reach.RulesIn(view).Of("pay_a").Limited || netspec.Closed(view.Network("w1")) || len(teams.Of(view).Defaults(view.Defaults(), "pay_a")) > 0 {
 		t.Error("a rule that warns is enforced")
 	}
 	if other := admission.Warnings(view, nil, fixture.Spec("blog_a", replicas(2))); len(other) > 0 {
@@ -358,7 +361,7 @@ func TestExportAppliesToANewSwarm(t *testing.T) {
 	}
 	node := first.state.View().Node("n1")
 	empty := swarm{t: t, state: fixture.NewState(t, fixture.Cluster(), &api.Node{Id: "n", Spec: node.GetSpec(), Status: node.GetStatus(), Description: node.GetDescription()})}
-	fixture.RaiseLevel(t, empty.state, model.LevelNewest)
+	fixture.RaiseLevel(t, empty.state, feature.LevelNewest)
 	empty.Server = teamadmin.New(empty.state, rand.Reader)
 	want(t, second(empty.apply(exported, false)), "")
 	if again := empty.export(); again != exported {
@@ -392,7 +395,7 @@ func TestTeamsNeedAllManagers(t *testing.T) {
 	t.Parallel()
 	state := fixture.NewState(t, fixture.Cluster(), fixture.SkepNode("m1", api.NodeRole_MANAGER, "0.8.0", "7"),
 		fixture.SkepNode("m2", api.NodeRole_MANAGER, "0.7.1", "6"))
-	fixture.RaiseLevel(t, state, model.LevelHosts)
+	fixture.RaiseLevel(t, state, feature.LevelHosts)
 	add := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_ADD, Team: &skepv1.Team{Name: "a", Stacks: []string{"a"}}}
 	want(t, second(teamadmin.New(state, rand.Reader).ChangeTeam(t.Context(), add)), "(0.7.1) to Skep 0.8.0 first")
 }

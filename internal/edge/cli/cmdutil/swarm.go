@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // AwaitReady waits until the given number of nodes are ready.
@@ -38,7 +38,7 @@ func AwaitReady(ctx context.Context, c *client.Client, want int) error {
 // SwarmSpec is the specification of a new swarm.
 func SwarmSpec(encrypt bool) (spec swarm.Spec) {
 	if encrypt {
-		spec.Labels = map[string]string{model.EncryptLabel: model.EncryptAll}
+		spec.Labels = map[string]string{netspec.EncryptLabel: netspec.EncryptAll}
 	}
 	return spec
 }

@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // ofDocker reports whether a file is a Docker Engine configuration file. If so, its directories belong to Docker,
@@ -126,12 +127,12 @@ func networkOpts(r *reader, v *yaml.Node) meaning {
 	for i := 0; i+1 < len(v.Content); i += 2 {
 		driver, options := v.Content[i], named(v.Content[i+1])
 		if options.Kind != yaml.MappingNode && !empty(options) {
-			r.refuse(driver.Line, "default-network-opts: %s takes options with values, such as `%s: \"1400\"`", driver.Value, model.MTUOption)
+			r.refuse(driver.Line, "default-network-opts: %s takes options with values, such as `%s: \"1400\"`", driver.Value, netspec.MTUOption)
 			continue
 		}
 		for j := 0; j+1 < len(options.Content); j += 2 {
 			key, value := options.Content[j], named(options.Content[j+1]).Value
-			if err := model.CheckNetworkOption(driver.Value, key.Value, value); model.KindOf(err) == model.Unimplemented {
+			if err := netspec.CheckNetworkOption(driver.Value, key.Value, value); model.KindOf(err) == model.Unimplemented {
 				r.file.Unused = append(r.file.Unused, Unused{Key: "default-network-opts", Line: key.Line, Why: err.Error()})
 				continue
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/platform/subnet"
 )
 
@@ -53,19 +53,19 @@ func (d *Daemon) networkFlags(fs *pflag.FlagSet) {
 
 // readLinkDefaults adds the MTU, ICC and the default options of networks to out.
 func (d *Daemon) readLinkDefaults(out *NetworkDefaults) error {
-	if d.MTU != 0 && (d.MTU < model.MinMTU || d.MTU > math.MaxUint16) {
+	if d.MTU != 0 && (d.MTU < netspec.MinMTU || d.MTU > math.MaxUint16) {
 		return settingError("mtu", strconv.Itoa(d.MTU), "--mtu %d must be from %d to %d, or 0 to follow this machine", d.MTU,
-			model.MinMTU, math.MaxUint16)
+			netspec.MinMTU, math.MaxUint16)
 	}
 	out.MTU, out.ICC, out.BridgeOptions = d.MTU, d.ICC, map[string]string{}
 	for _, text := range d.NetworkOpts {
 		parts := strings.SplitN(text, "=", 3)
 		if len(parts) != 3 {
 			return settingError("default-network-opt", text,
-				"--default-network-opt %q is not of the form DRIVER=KEY=VALUE, such as bridge=%s=1400", text, model.MTUOption)
+				"--default-network-opt %q is not of the form DRIVER=KEY=VALUE, such as bridge=%s=1400", text, netspec.MTUOption)
 		}
 		driver, key, value := parts[0], parts[1], parts[2]
-		if err := model.CheckNetworkOption(driver, key, value); err != nil {
+		if err := netspec.CheckNetworkOption(driver, key, value); err != nil {
 			return settingError("default-network-opt", text, "--default-network-opt: %w", err)
 		}
 		if driver == "bridge" {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/cli/conffile"
 )
 
@@ -32,7 +32,7 @@ func TestLinkSettings(t *testing.T) {
 	for _, name := range []string{"daemon.json", "skep.yaml"} {
 		n, unused, err := read(name, text)
 		if err != nil || n.MTU != 1400 || n.ICC || n.OverlayMTU != 1380 || len(n.BridgeOptions) != 1 ||
-			n.BridgeOptions[model.HostBindingOption] != "127.0.0.1" {
+			n.BridgeOptions[netspec.HostBindingOption] != "127.0.0.1" {
 			t.Errorf("%s: %+v, %v", name, n, err)
 		}
 		if len(unused) != 1 || unused[0].Line != 2 || !strings.Contains(unused[0].Why, "enable_ipv6") {

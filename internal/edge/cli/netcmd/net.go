@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -71,7 +71,7 @@ func requestKeyRotation(ctx context.Context, d *client.Client) (count uint64, er
 		return 0, err
 	}
 	spec := s.Swarm.Spec
-	if count, err = strconv.ParseUint(spec.Labels[model.RotateLabel], 10, 64); err != nil {
+	if count, err = strconv.ParseUint(spec.Labels[netspec.RotateLabel], 10, 64); err != nil {
 		count = 0 // the first rotation, or an invalid value, which is replaced
 	}
 	count++
@@ -79,7 +79,7 @@ func requestKeyRotation(ctx context.Context, d *client.Client) (count uint64, er
 	if labels == nil {
 		labels = map[string]string{}
 	}
-	labels[model.RotateLabel] = strconv.FormatUint(count, 10)
+	labels[netspec.RotateLabel] = strconv.FormatUint(count, 10)
 	spec.Labels = labels
 	_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})
 	return count, err

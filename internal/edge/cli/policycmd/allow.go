@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -94,7 +94,7 @@ func changeConsents(ctx context.Context, a *cmdutil.App, req *skepv1.ChangeConse
 
 func completeConsents(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	var names []string
-	for _, c := range model.Consents() {
+	for _, c := range containeropt.Consents() {
 		names = append(names, cobra.CompletionWithDesc(string(c), c.Meaning()))
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -100,10 +100,10 @@ func defaultsRmCommand(a *cmdutil.App) *cobra.Command {
 
 func completeDefaults(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return []string{
-		cobra.CompletionWithDesc(model.DefaultNoNewPrivileges, "no program gets more rights than the one that started it"),
-		cobra.CompletionWithDesc(model.DefaultReadOnly, "the root file system is read-only"),
-		cobra.CompletionWithDesc(model.DefaultCapDrop+"=ALL", "root in the container has no capabilities"),
-		cobra.CompletionWithDesc(model.DefaultUserNS, "root in the container is not root on the node"),
+		cobra.CompletionWithDesc(containeropt.DefaultNoNewPrivileges, "no program gets more rights than the one that started it"),
+		cobra.CompletionWithDesc(containeropt.DefaultReadOnly, "the root file system is read-only"),
+		cobra.CompletionWithDesc(containeropt.DefaultCapDrop+"=ALL", "root in the container has no capabilities"),
+		cobra.CompletionWithDesc(containeropt.DefaultUserNS, "root in the container is not root on the node"),
 	}, cobra.ShellCompDirectiveNoFileComp
 }
 

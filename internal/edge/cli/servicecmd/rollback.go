@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -133,7 +133,7 @@ func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackT
 	}
 	var targets []deploy.Target
 	for _, step := range done.GetPlan().GetSteps() {
-		if step.GetAction() != model.PlanUpdate && step.GetAction() != model.PlanCreate {
+		if step.GetAction() != specdiff.PlanUpdate && step.GetAction() != specdiff.PlanCreate {
 			continue
 		}
 		s, err := d.ServiceInspect(ctx, step.GetName(), client.ServiceInspectOptions{})

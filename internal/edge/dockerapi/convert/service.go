@@ -7,14 +7,15 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // StoreServiceSpec returns what is stored of a service spec. legacy are the networks
 // of clients before 1.44, which count only if the task template names none.
 func StoreServiceSpec(s swarm.ServiceSpec, legacy []swarm.NetworkAttachmentConfig) (*api.ServiceSpec, error) {
 	out := &api.ServiceSpec{Annotations: storeAnnotations(s.Annotations)}
-	if value, ok := s.Labels[model.EgressAlias]; ok {
-		out.Annotations.Labels[model.EgressLabel] = value
+	if value, ok := s.Labels[netspec.EgressAlias]; ok {
+		out.Annotations.Labels[netspec.EgressLabel] = value
 	}
 	template := s.TaskTemplate
 	if len(template.Networks) == 0 {
@@ -199,8 +200,8 @@ func DockerServiceSpec(s *api.ServiceSpec) swarm.ServiceSpec {
 		RollbackConfig: dockerUpdate(s.GetRollback()),
 		EndpointSpec:   dockerEndpointSpec(s.GetEndpoint()),
 	}
-	if value, ok := out.Labels[model.EgressAlias]; ok && out.Labels[model.EgressLabel] == value {
-		delete(out.Labels, model.EgressLabel) // so that removing the alias removes both
+	if value, ok := out.Labels[netspec.EgressAlias]; ok && out.Labels[netspec.EgressLabel] == value {
+		delete(out.Labels, netspec.EgressLabel) // so that removing the alias removes both
 	}
 	if out.TaskTemplate.ContainerSpec != nil {
 		out.TaskTemplate.Runtime = swarm.RuntimeContainer

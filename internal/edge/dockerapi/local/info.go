@@ -18,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -141,7 +142,7 @@ func (a *API) Networks(ctx context.Context) ([]network.Inspect, error) {
 		return nil, err
 	}
 	var out []network.Inspect
-	for _, name := range model.PredefinedNetworks() {
+	for _, name := range netspec.PredefinedNetworks() {
 		driver := name
 		if name == "none" {
 			driver = "null"

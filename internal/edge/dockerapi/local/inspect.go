@@ -7,7 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
@@ -40,7 +40,7 @@ func (a *API) nameNetworks(c *container.InspectResponse) {
 		return
 	}
 	for name, ep := range c.NetworkSettings.Networks {
-		if ep != nil && model.PredefinedNetwork(name) {
+		if ep != nil && netspec.PredefinedNetwork(name) {
 			ep.NetworkID = localID(a.cfg.DaemonID, name)
 		}
 	}
@@ -52,7 +52,7 @@ func addShortID(c *container.InspectResponse) {
 		return
 	}
 	for name, ep := range c.NetworkSettings.Networks {
-		if id := c.ID[:min(12, len(c.ID))]; ep != nil && !model.PredefinedNetwork(name) && !slices.Contains(ep.Aliases, id) {
+		if id := c.ID[:min(12, len(c.ID))]; ep != nil && !netspec.PredefinedNetwork(name) && !slices.Contains(ep.Aliases, id) {
 			ep.Aliases = append(slices.Clone(ep.Aliases), id)
 		}
 	}

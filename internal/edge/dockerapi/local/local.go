@@ -19,7 +19,7 @@ import (
 	"github.com/moby/moby/api/types/registry"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -107,7 +107,7 @@ func (a *API) gather(ctx context.Context, messages <-chan events.Message, errs <
 			if !ok {
 				return nil
 			}
-			if name := m.Actor.Attributes["name"]; m.Type == events.NetworkEventType && m.Actor.ID == "" && model.PredefinedNetwork(name) {
+			if name := m.Actor.Attributes["name"]; m.Type == events.NetworkEventType && m.Actor.ID == "" && netspec.PredefinedNetwork(name) {
 				m.Actor.ID = localID(a.cfg.DaemonID, name)
 			}
 			a.emit(m)

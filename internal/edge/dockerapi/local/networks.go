@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -68,7 +69,7 @@ func derived(mac network.HardwareAddr, addr netip.Addr) bool {
 // Disconnect takes a container of this node off a network.
 func (a *API) Disconnect(ctx context.Context, container string, from network.Inspect) error {
 	o := runtime.OverlayRequest{Name: from.Name, NetworkID: from.ID}
-	if model.PredefinedNetwork(from.Name) {
+	if netspec.PredefinedNetwork(from.Name) {
 		o.NetworkID = ""
 	}
 	return a.engine.Disconnect(ctx, container, o)

@@ -29,7 +29,7 @@ import (
 // administrator has to free a resource.
 type Method interface {
 	// Labels returns engine labels, KEY=VALUE, that report this node's capabilities and key derivation inputs to the
-	// managers. They include no model.EncryptionLabel if the node does not support the method.
+	// managers. They include no netspec.EncryptionLabel if the node does not support the method.
 	Labels() []string
 	// Transport describes how a network's packets reach other nodes, or returns why this node cannot serve the
 	// network. It does not query the kernel.

@@ -8,6 +8,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -15,7 +16,7 @@ import (
 // directly, an encrypted one through its Method.
 type Methods []Named
 
-// Named is a Method with the name by which networks refer to it, that of a model.EncryptionMethod.
+// Named is a Method with the name by which networks refer to it, that of a netspec.EncryptionMethod.
 type Named struct {
 	Name string
 	Method
@@ -26,7 +27,7 @@ func (ms Methods) Labels() []string {
 	var can, others []string
 	for _, m := range ms {
 		for _, l := range m.Labels() {
-			if how, ok := strings.CutPrefix(l, model.EncryptionLabel+"="); ok {
+			if how, ok := strings.CutPrefix(l, netspec.EncryptionLabel+"="); ok {
 				can = append(can, how)
 			} else {
 				others = append(others, l)
@@ -36,7 +37,7 @@ func (ms Methods) Labels() []string {
 	if len(can) == 0 {
 		return nil
 	}
-	return append([]string{model.EncryptionLabel + "=" + strings.Join(can, ",")}, others...)
+	return append([]string{netspec.EncryptionLabel + "=" + strings.Join(can, ",")}, others...)
 }
 
 // Transport is Method.Transport for any network.

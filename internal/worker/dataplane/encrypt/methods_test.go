@@ -8,6 +8,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -69,16 +70,16 @@ func TestNeverUnencrypted(t *testing.T) {
 }
 
 func TestLabels(t *testing.T) {
-	silent, one := &fake{labels: []string{"key=1"}}, &fake{labels: []string{model.EncryptionLabel + "=one", "epoch=2"}}
-	two := &fake{labels: []string{"key=3", model.EncryptionLabel + "=two,three"}}
+	silent, one := &fake{labels: []string{"key=1"}}, &fake{labels: []string{netspec.EncryptionLabel + "=one", "epoch=2"}}
+	two := &fake{labels: []string{"key=3", netspec.EncryptionLabel + "=two,three"}}
 	for _, c := range []struct {
 		methods Methods
 		want    []string
 	}{
 		{},
 		{Methods{{"s", silent}}, nil},
-		{Methods{{"o", one}, {"s", silent}}, []string{model.EncryptionLabel + "=one", "epoch=2", "key=1"}},
-		{Methods{{"o", one}, {"t", two}}, []string{model.EncryptionLabel + "=one,two,three", "epoch=2", "key=3"}},
+		{Methods{{"o", one}, {"s", silent}}, []string{netspec.EncryptionLabel + "=one", "epoch=2", "key=1"}},
+		{Methods{{"o", one}, {"t", two}}, []string{netspec.EncryptionLabel + "=one,two,three", "epoch=2", "key=3"}},
 	} {
 		if got := c.methods.Labels(); !slices.Equal(got, c.want) {
 			t.Errorf("%q, want %q", got, c.want)

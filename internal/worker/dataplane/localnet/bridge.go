@@ -16,6 +16,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -69,7 +70,7 @@ func (b *bridge) record() *skepv1.OverlayNetwork {
 	if six := b.IPv6; six != nil {
 		n.Subnets = append(n.Subnets, &skepv1.OverlaySubnet{Subnet: six.Subnet.String(), Gateway: six.Gateway.String()})
 	}
-	if mtu, err := strconv.ParseUint(b.Options[model.MTUOption], 10, 16); err == nil {
+	if mtu, err := strconv.ParseUint(b.Options[netspec.MTUOption], 10, 16); err == nil {
 		n.Mtu = uint32(mtu)
 	}
 	return n
@@ -113,7 +114,7 @@ func EndpointMAC(o runtime.OverlayRequest) [6]byte {
 
 // nameOption names a bridge's link under Docker. It is accepted without effect: these bridges are in a namespace of
 // their own.
-const nameOption = model.BridgeNameOption
+const nameOption = netspec.BridgeNameOption
 
 // checkBridge rejects requests that are invalid or unsupported for a node-local network.
 func checkBridge(req *network.CreateRequest) error {
@@ -132,7 +133,7 @@ func checkBridge(req *network.CreateRequest) error {
 		if !strings.HasPrefix(key, "com.docker.network.") || key == nameOption {
 			continue // another driver's option or a user's annotation: Docker's bridge driver stores and ignores it
 		}
-		if err := model.CheckNetworkOption("bridge", key, req.Options[key]); err != nil {
+		if err := netspec.CheckNetworkOption("bridge", key, req.Options[key]); err != nil {
 			return fmt.Errorf("network %s: %w", req.Name, err)
 		}
 	}

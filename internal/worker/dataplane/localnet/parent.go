@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -82,7 +83,7 @@ func (ns *Networks) AddInterface(in *kernel.Space, o runtime.OverlayRequest, tem
 	// Kernels before 6.13 reject a name that is in use on the host, such as eth0.
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex, attrs.Namespace = tempName, parent.Attrs().Index, netlink.NsFd(int(in.NS))
-	if mtu, err := strconv.Atoi(b.Options[model.MTUOption]); err == nil {
+	if mtu, err := strconv.Atoi(b.Options[netspec.MTUOption]); err == nil {
 		attrs.MTU = mtu
 	}
 	add := ns.addMacvlan

@@ -9,6 +9,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"tags.cncf.io/container-device-interface/pkg/cdi"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -67,13 +68,13 @@ func (e *Engine) addRequested(spec *specs.Spec, requests []container.DeviceReque
 
 // chooseDevices returns the CDI devices that a request means.
 func chooseDevices(r container.DeviceRequest, have []string) ([]string, error) {
-	if r.Driver == "cdi" || len(r.DeviceIDs) > 0 && !slices.ContainsFunc(r.DeviceIDs, func(id string) bool { return !model.IsCDI(id) }) {
+	if r.Driver == "cdi" || len(r.DeviceIDs) > 0 && !slices.ContainsFunc(r.DeviceIDs, func(id string) bool { return !containeropt.IsCDI(id) }) {
 		return r.DeviceIDs, nil
 	}
 	gpu := r.Driver == "nvidia" || r.Driver == "amd" ||
 		slices.ContainsFunc(r.Capabilities, func(all []string) bool { return slices.Contains(all, "gpu") })
 	if gpu {
-		wanted := &model.GPUs{Vendor: r.Driver, Count: r.Count, IDs: r.DeviceIDs}
+		wanted := &containeropt.GPUs{Vendor: r.Driver, Count: r.Count, IDs: r.DeviceIDs}
 		if wanted.Count == 0 && len(wanted.IDs) == 0 {
 			return nil, nil // --gpus 0
 		}

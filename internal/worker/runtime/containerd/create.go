@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
@@ -326,7 +327,7 @@ func (e *Engine) validate(cfg *container.Config, host *container.HostConfig, opt
 	if _, err := runtimeName(host.Runtime); err != nil {
 		return nil, err
 	}
-	if !host.UsernsMode.Valid() && host.UsernsMode != model.UserNSAuto {
+	if !host.UsernsMode.Valid() && host.UsernsMode != containeropt.UserNSAuto {
 		return nil, model.Errorf(model.Invalid, "invalid user namespace or isolation mode")
 	}
 	m, err := e.machine()

@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
@@ -99,7 +100,7 @@ func usernsConflict(host *container.HostConfig) string {
 // usernsOptOut tells the user how to run a container in the host's user namespace.
 func usernsOptOut(s *saved) string {
 	if s.ofTask() {
-		return "to run the service without one, set its label " + model.OptionLabel("userns") + "=host"
+		return "to run the service without one, set its label " + containeropt.OptionLabel("userns") + "=host"
 	}
 	return "to run the container without one, use --userns=host"
 }

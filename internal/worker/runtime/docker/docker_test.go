@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
@@ -230,7 +231,7 @@ func TestStops(t *testing.T) {
 
 func TestImageOfATaskMakesNoTask(t *testing.T) {
 	img := &dockerspec.DockerOCIImageConfig{ImageConfig: ocispec.ImageConfig{
-		Labels: map[string]string{model.TaskLabel: "", model.ServiceIDLabel: "old", model.EgressLabel: "limited", "own": "kept"},
+		Labels: map[string]string{model.TaskLabel: "", model.ServiceIDLabel: "old", netspec.EgressLabel: "limited", "own": "kept"},
 	}}
 	if got := docker.Merge(new(container.Config), img).Labels; !maps.Equal(got, map[string]string{"own": "kept"}) {
 		t.Errorf("the container has the labels %v", got)

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // DefaultPath is the PATH of a container whose image and configuration set none.
@@ -25,7 +25,7 @@ func Merge(cfg *container.Config, img *dockerspec.DockerOCIImageConfig) *contain
 	maps.Copy(out.Labels, img.Labels)
 	// An image that was committed from a task has its labels, but must not make a container a task.
 	maps.DeleteFunc(out.Labels, func(key, _ string) bool {
-		return strings.HasPrefix(key, "com.docker.swarm.") || key == model.EgressLabel
+		return strings.HasPrefix(key, "com.docker.swarm.") || key == netspec.EgressLabel
 	})
 	maps.Copy(out.Labels, cfg.Labels)
 	if out.User == "" {

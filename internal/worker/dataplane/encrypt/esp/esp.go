@@ -46,6 +46,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp/xfrm"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -110,18 +111,18 @@ func (m *Method) Labels() []string {
 	if !m.able {
 		return nil
 	}
-	return []string{model.EncryptionLabel + "=" + model.ESP, model.ESPEpochLabel + "=" + m.memory.Epoch}
+	return []string{netspec.EncryptionLabel + "=" + netspec.ESP, netspec.ESPEpochLabel + "=" + m.memory.Epoch}
 }
 
 // Transport implements encrypt.Method.
 func (m *Method) Transport(node *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encrypt.Transport, error) {
-	t := encrypt.Transport{Device: device, Port: model.ESPPort, Mark: xfrm.Mark, MTU: mtu}
+	t := encrypt.Transport{Device: device, Port: netspec.ESPPort, Mark: xfrm.Mark, MTU: mtu}
 	switch {
 	case !m.able:
-		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %s, which this node cannot do", n.GetName(), model.ESP)
-	case node.GetVxlanPort() == model.ESPPort:
+		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %s, which this node cannot do", n.GetName(), netspec.ESP)
+	case node.GetVxlanPort() == netspec.ESPPort:
 		return t, model.Errorf(model.Unimplemented, "network %s is encrypted by %s, whose UDP port %d is that of this swarm's other overlays",
-			n.GetName(), model.ESP, model.ESPPort)
+			n.GetName(), netspec.ESP, netspec.ESPPort)
 	}
 	return t, nil
 }
@@ -200,7 +201,7 @@ func (m *Method) ensure(p encrypt.Plan, r *kernel.Report) error {
 			return err
 		}
 		for i, g := range x.Guards() {
-			if have.Guards[i] || !r.Add(kernel.KindRules, "ESP: the policy %s that guards UDP port %d is missing", g.Dir, model.ESPPort) {
+			if have.Guards[i] || !r.Add(kernel.KindRules, "ESP: the policy %s that guards UDP port %d is missing", g.Dir, netspec.ESPPort) {
 				continue
 			}
 			if err := x.PutGuard(g); err != nil {
@@ -355,7 +356,7 @@ func (m *Method) removeAll(x *xfrm.Handle, local netip.Addr, r *kernel.Report) e
 	errs := []error{err}
 	for i, g := range x.Guards() {
 		// Another daemon of this host may need them.
-		if have.Guards[i] && !have.Others && r.Add(kernel.KindRules, "ESP: unexpected policy %s for UDP port %d", g.Dir, model.ESPPort) {
+		if have.Guards[i] && !have.Others && r.Add(kernel.KindRules, "ESP: unexpected policy %s for UDP port %d", g.Dir, netspec.ESPPort) {
 			errs = append(errs, x.RemoveGuard(g))
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/seed"
 )
 
@@ -24,7 +24,7 @@ func strangers(network string, first, last int, generation uint32) []*skepv1.Net
 			sum := sha256.Sum256(fmt.Append(nil, i, g))
 			spi := uint32(i)<<16 | g
 			p.EspKeys = append(p.EspKeys, &skepv1.EspKey{
-				OutSpi: spi + 0x1000, OutKey: sum[:model.ESPKeySize], InSpi: spi + 0x1000, InKey: sum[12:], Sending: g == generation-1,
+				OutSpi: spi + 0x1000, OutKey: sum[:netspec.ESPKeySize], InSpi: spi + 0x1000, InKey: sum[12:], Sending: g == generation-1,
 				Generation: uint64(g),
 			})
 		}
@@ -40,7 +40,7 @@ func TestIncrementalMatchesFullSync(t *testing.T) {
 	networks := []string{"a", "b"}
 	s := netplan.NewState()
 	s.Merge(&skepv1.NetworkUpdate{Version: 1, Node: &skepv1.LocalNode{Id: "n", DataAddr: "192.0.2.1"}, Networks: []*skepv1.OverlayNetwork{
-		{Id: "a", Encrypted: true, Encryption: model.ESP}, {Id: "b", Encrypted: true, Encryption: model.ESP},
+		{Id: "a", Encrypted: true, Encryption: netspec.ESP}, {Id: "b", Encrypted: true, Encryption: netspec.ESP},
 	}})
 	local, kernel := netip.MustParseAddr("192.0.2.1"), netplan.NewESP()
 	var known *known

@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp/xfrm"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
@@ -57,7 +57,7 @@ func marks() *nft.Ruleset {
 // processes that set the mark themselves.
 func (m *Method) hostRules(local netip.Addr) *nft.Ruleset {
 	t := &nftables.Table{Family: nft.Family(local), Name: m.node.Table + "_esp"}
-	toPort := slices.Concat(nft.Protocol(17), nft.DestinationPort(model.ESPPort))
+	toPort := slices.Concat(nft.Protocol(17), nft.DestinationPort(netspec.ESPPort))
 	bare := slices.Concat(toPort, []expr.Any{
 		&expr.Meta{Key: metaKeySecpath, Register: nft.Reg0}, &expr.Cmp{Op: expr.CmpOpEq, Register: nft.Reg0, Data: []byte{0}},
 	}, nft.Drop())

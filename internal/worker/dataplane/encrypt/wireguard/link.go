@@ -18,6 +18,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -82,7 +83,7 @@ func (m *Method) start(w *network, old *device.Process, mtu int) (*device.Proces
 			return nil, err
 		}
 	}
-	if slices.Contains(m.can, model.WireGuard) {
+	if slices.Contains(m.can, netspec.WireGuard) {
 		return nil, device.MakeKernel(m.node.Links, w.NS, mtu)
 	}
 	path := m.path(w.id)
@@ -167,7 +168,7 @@ func (m *Method) ensurePeers(w *network, p encrypt.Plan, n *skepv1.OverlayNetwor
 	switch err := w.device.Write(changes); {
 	case errors.Is(err, unix.EADDRINUSE):
 		err = model.Errorf(model.Conflict, "network %s: UDP port %d is in use on this node: free it, or create the network with another --opt %s",
-			w.name, want.Port, model.EncryptionPortOption)
+			w.name, want.Port, netspec.EncryptionPortOption)
 		if n.GetIngress() { // every node is in it, and the others must not wait for this one
 			w.blocked, err = err, nil
 		}

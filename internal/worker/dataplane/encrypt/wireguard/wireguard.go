@@ -36,6 +36,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -48,7 +49,7 @@ const prefix = ".wg-"
 type Method struct {
 	node     encrypt.Node
 	program  []string // runs a userspace device
-	can      []string // available implementations: model.WireGuard, model.UserspaceWireGuard
+	can      []string // available implementations: netspec.WireGuard, netspec.UserspaceWireGuard
 	ipv6     bool     // the kernel has IPv6, which the ingress network needs
 	private  device.Key
 	networks map[string]*network // the open ones, by id
@@ -78,12 +79,12 @@ type Device interface {
 func New(node encrypt.Node, program []string) (*Method, error) {
 	m := &Method{node: node, program: program, ipv6: kernel.HasIPv6(), networks: map[string]*network{}}
 	if m.probe() == nil {
-		m.can = append(m.can, model.WireGuard)
+		m.can = append(m.can, netspec.WireGuard)
 	}
 	if f, err := os.OpenFile("/dev/net/tun", os.O_RDWR, 0); err == nil {
 		_ = f.Close()
 		if len(program) > 0 {
-			m.can = append(m.can, model.UserspaceWireGuard)
+			m.can = append(m.can, netspec.UserspaceWireGuard)
 		}
 	}
 	spaces, err := filepath.Glob(filepath.Join(node.ExecDir, prefix+"*"))
@@ -129,9 +130,9 @@ func socket(path string) string { return path + ".sock" }
 // Labels implements encrypt.Method. Nodes without WireGuard also report their public key.
 func (m *Method) Labels() []string {
 	public := m.private.Public()
-	labels := []string{fmt.Sprintf("%s=%x", model.WireGuardKeyLabel, public[:])}
+	labels := []string{fmt.Sprintf("%s=%x", netspec.WireGuardKeyLabel, public[:])}
 	if len(m.can) > 0 {
-		labels = append(labels, model.EncryptionLabel+"="+strings.Join(m.can, ","))
+		labels = append(labels, netspec.EncryptionLabel+"="+strings.Join(m.can, ","))
 	}
 	return labels
 }
@@ -269,7 +270,7 @@ func (m *Method) Update(p encrypt.Plan, u netplan.Plan, all bool) (held bool, er
 func (m *Method) Tidy(p encrypt.Plan, r *kernel.Report) error {
 	keep := map[string]bool{}
 	for _, n := range p.Networks {
-		if n.GetEncryption() == model.WireGuard {
+		if n.GetEncryption() == netspec.WireGuard {
 			keep[filepath.Base(m.path(n.GetId()))] = true
 		}
 	}

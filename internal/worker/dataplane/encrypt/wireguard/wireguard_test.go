@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 )
@@ -39,7 +39,7 @@ func TestWant(t *testing.T) {
 	}
 	network := func(id string, ingress bool) *skepv1.OverlayNetwork {
 		return &skepv1.OverlayNetwork{
-			Id: id, Ingress: ingress, Encrypted: true, Encryption: model.WireGuard, EncryptionPort: 21820,
+			Id: id, Ingress: ingress, Encrypted: true, Encryption: netspec.WireGuard, EncryptionPort: 21820,
 			Subnets: []*skepv1.OverlaySubnet{{Subnet: "10.0.8.0/24", Gateway: "10.0.8.1", Vni: 4104}},
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -18,7 +19,7 @@ func (c *Container) SandboxRequest(d Defaults) (runtime.SandboxRequest, error) {
 		Local:        c.OnDefaultBridge(),
 		LocalOptions: c.BridgeOptions, Service: c.Config.Labels[model.ServiceIDLabel], UserNS: c.UserNS,
 	}
-	req.Limited = req.Service != "" && c.Config.Labels[model.EgressLabel] != ""
+	req.Limited = req.Service != "" && c.Config.Labels[netspec.EgressLabel] != ""
 	switch {
 	case len(c.Overlays) > 0:
 		req.Mode, req.DNS, req.OwnDNS = "bridge", c.resolver(d).servers, len(c.Host.DNS) > 0

@@ -3,6 +3,7 @@ package ocispec
 import (
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -14,7 +15,7 @@ func LabelOptions(host *container.HostConfig, m *Machine) ([]string, error) {
 
 // checkLabelOption refuses an option that is malformed or would have no effect on this machine.
 func checkLabelOption(value string, m *Machine) error {
-	if !model.ValidLabelOption(value) {
+	if !containeropt.ValidLabelOption(value) {
 		return model.Errorf(model.Invalid, "SELinux label option %q must be disable, or user, role, type, level or filetype with :VALUE", value)
 	}
 	if value != "disable" && !m.SELinux {

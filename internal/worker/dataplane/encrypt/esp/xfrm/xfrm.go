@@ -17,8 +17,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -103,12 +103,12 @@ func (x *Handle) Put(sa netplan.SA, c Counters) error {
 	// The selector admits only VXLAN, whatever the peer sends.
 	msg.Sel = nl.XfrmSelector{
 		Family: uint16(x.family()), PrefixlenD: uint8(sa.Dst.BitLen()), PrefixlenS: uint8(sa.Src.BitLen()), Proto: unix.IPPROTO_UDP,
-		Dport: nl.Swap16(model.ESPPort), DportMask: ^uint16(0),
+		Dport: nl.Swap16(netspec.ESPPort), DportMask: ^uint16(0),
 	}
 	msg.Sel.Daddr, msg.Sel.Saddr = msg.Id.Daddr, msg.Saddr
 	req := x.request(nl.XFRM_MSG_NEWSA, unix.NLM_F_CREATE|unix.NLM_F_EXCL|unix.NLM_F_ACK)
 	req.AddData(msg)
-	cipher := nl.XfrmAlgoAEAD{AlgKeyLen: model.ESPKeySize * 8, AlgICVLen: icvBits, AlgKey: sa.Key[:]}
+	cipher := nl.XfrmAlgoAEAD{AlgKeyLen: netspec.ESPKeySize * 8, AlgICVLen: icvBits, AlgKey: sa.Key[:]}
 	copy(cipher.AlgName[:], cipherName)
 	req.AddData(nl.NewRtAttr(nl.XFRMA_ALG_AEAD, cipher.Serialize()))
 	req.AddData(nl.NewRtAttr(nl.XFRMA_REPLAY_ESN_VAL, c.encode()))
@@ -171,7 +171,7 @@ func (x *Handle) Remove(sa netplan.SA) error {
 // outboundPolicy returns the outbound policy that encrypts marked packets. There is one for each peer.
 func (x *Handle) outboundPolicy(w netplan.ESPPolicy) *netlink.XfrmPolicy {
 	return &netlink.XfrmPolicy{
-		Src: kernel.Single(w.Src), Dst: kernel.Single(w.Dst), Proto: unix.IPPROTO_UDP, DstPort: model.ESPPort, Dir: netlink.XFRM_DIR_OUT,
+		Src: kernel.Single(w.Src), Dst: kernel.Single(w.Dst), Proto: unix.IPPROTO_UDP, DstPort: netspec.ESPPort, Dir: netlink.XFRM_DIR_OUT,
 		Priority: priorityEncrypt,
 		Mark:     &netlink.XfrmMark{Value: Mark, Mask: ^uint32(0)},
 		Tmpls: []netlink.XfrmPolicyTmpl{{
@@ -201,11 +201,11 @@ func (x *Handle) RemoveOutbound(w netplan.ESPPolicy) error {
 func (x *Handle) Guards() []*netlink.XfrmPolicy {
 	zero := x.anywhere().IP
 	block := &netlink.XfrmPolicy{
-		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: model.ESPPort, Dir: netlink.XFRM_DIR_OUT,
+		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: netspec.ESPPort, Dir: netlink.XFRM_DIR_OUT,
 		Priority: priorityGuard, Action: netlink.XFRM_POLICY_BLOCK,
 	}
 	require := &netlink.XfrmPolicy{
-		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: model.ESPPort, Dir: netlink.XFRM_DIR_IN, Priority: priorityGuard,
+		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: netspec.ESPPort, Dir: netlink.XFRM_DIR_IN, Priority: priorityGuard,
 		Tmpls: []netlink.XfrmPolicyTmpl{
 			{Src: zero, Dst: zero, Proto: netlink.XFRM_PROTO_ESP, Mode: netlink.XFRM_MODE_TRANSPORT, Reqid: requestID},
 		},
@@ -322,8 +322,8 @@ func readSA(m []byte) (netplan.SA, Counters, bool) {
 	const head = nl.SizeofXfrmAlgoAEAD
 	for _, a := range attrs {
 		switch {
-		case a.Attr.Type == nl.XFRMA_ALG_AEAD && len(a.Value) >= head+model.ESPKeySize:
-			sa.Key = netplan.ESPKey(a.Value[head : head+model.ESPKeySize])
+		case a.Attr.Type == nl.XFRMA_ALG_AEAD && len(a.Value) >= head+netspec.ESPKeySize:
+			sa.Key = netplan.ESPKey(a.Value[head : head+netspec.ESPKeySize])
 		case a.Attr.Type == nl.XFRMA_REPLAY_ESN_VAL:
 			c = decodeCounters(a.Value)
 		}

@@ -1,0 +1,68 @@
+package model
+
+import "strings"
+
+// The kinds of the resources that hold Skep's own state.
+const (
+	// AdmissionKind is the kind and name of the resource that holds the admission rules for services.
+	AdmissionKind = "skep.admission"
+	// RevisionKind is the kind of the resources that store past revisions of services.
+	RevisionKind = "skep.revision"
+	// StackKind is the kind of the resources that record which services each past deployment of a stack had.
+	StackKind = "skep.stack"
+	// ConsentKind is the kind and name of the resource that lists the consents granted to services.
+	ConsentKind = "skep.consent"
+	// FollowKind is the kind of the resources that hold the last check of the tag that a service follows.
+	FollowKind = "skep.follow"
+	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.
+	DefaultsKind = "skep.defaults"
+	// JobKind is the kind of the resources that hold the schedule and the runs of a job.
+	JobKind = "skep.job"
+	// EventsKind is the kind of the resources that hold the event timeline.
+	EventsKind = "skep.events"
+	// DeploymentKind is the kind of the resources that hold the deployments that the leader runs.
+	DeploymentKind = "skep.deployment"
+	// EndedDeploymentsKind is the kind of the resources that hold the results of recent deployments.
+	EndedDeploymentsKind = "skep.ended-deployments"
+	// VolumeKind is the kind of the resources that record the copies and the users of a local volume.
+	VolumeKind = "skep.volume"
+	// VolumeIndexKind is the kind of the resources that list the volumes of a slot.
+	VolumeIndexKind = "skep.volume-index"
+	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
+	VolumeSettingsKind = "skep.volume-settings"
+	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.
+	DismissedPathsKind = "skep.dismissed-paths"
+	// SlotVolumesKind is the kind of the resources that record the volumes of a service's slot below LevelVolumes.
+	SlotVolumesKind = "skep.volumes"
+	// PolicyKind is the kind and name of the resource that holds teams, their rules, and the rules that only warn.
+	PolicyKind = "skep.policy"
+	// SocketApprovalKind is the kind of the resources that record which API access the tasks of a service may have.
+	SocketApprovalKind = "skep.socket-approval"
+	// LevelKind is the kind and name of the resource that holds the swarm's level.
+	LevelKind = "skep.level"
+	// LimitKind is the kind of the resources that hold the quotas of stacks. Each is named KIND/STACK.
+	LimitKind = "skep.limit"
+	// NetPolicyKind is the kind and name of the resource that holds the swarm-wide network policy.
+	NetPolicyKind = "skep.net-policy"
+	// NotifyKind is the kind of the resources that hold a notification target and its undelivered messages.
+	NotifyKind = "skep.notify"
+	// RolloutKind is the kind of the resources that hold the rollouts of a service.
+	RolloutKind = "skep.rollouts"
+	// TrustKind is the kind, and the name, of the resource that says which images need a signature.
+	TrustKind = "skep.trust"
+	// SignaturesKind is the kind of the resources with the signatures of an image. Their names begin with it.
+	SignaturesKind = "skep.signatures"
+	// UserKind is the kind of the resources that hold the swarm's users. Each is named KIND/USER.
+	UserKind = "skep.user"
+	// UserAuthorityKind is the kind, and the name, of the resource that holds the certificate authority of
+	// the users.
+	UserAuthorityKind = "skep.user-authority"
+)
+
+// ownPrefix is the name prefix of the kinds and resources that hold Skep's internal state.
+const ownPrefix = "skep."
+
+// IsOwn reports whether the name of a kind or resource is reserved for Skep's internal state. It ignores case.
+func IsOwn(name string) bool {
+	return len(name) >= len(ownPrefix) && strings.EqualFold(name[:len(ownPrefix)], ownPrefix)
+}

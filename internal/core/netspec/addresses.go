@@ -1,0 +1,23 @@
+package netspec
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// PublishAddressLabel is the service label that binds published ports to addresses of the nodes. core/ports reads it.
+const PublishAddressLabel = "skep.publish.address"
+
+// BindsPorts reports whether a node supports PublishAddressLabel.
+func BindsPorts(d *api.NodeDescription) bool {
+	return !model.Foreign(d) && feature.LevelOf(d) >= feature.LevelHosts
+}
+
+// AddressesLabel is the engine label that lists a node's IPv4 addresses, separated by commas. A node with too many
+// addresses omits it.
+const AddressesLabel = "skep.addresses"
+
+// SubnetsLabel is the engine label that lists the IPv4 subnets which a node has addresses in or routes to, separated by
+// commas. New networks avoid them.
+const SubnetsLabel = "skep.subnets"
