@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -120,18 +121,8 @@ func checkNetworks(f finder, spec *api.ServiceSpec) error {
 				"it uses its nodes' ports directly")
 		}
 	}
-	if ingress && IngressNetwork(f.s) == nil {
+	if ingress && claims.IngressNetwork(f.s) == nil {
 		return model.Errorf(model.Precondition, "service needs ingress network, but no ingress network is present")
-	}
-	return nil
-}
-
-// IngressNetwork returns the network of the routing mesh, or nil.
-func IngressNetwork(s *store.Snapshot) *api.Network {
-	for n := range s.Networks() {
-		if model.Ingress(n) {
-			return n
-		}
 	}
 	return nil
 }

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -193,7 +192,7 @@ func (f *Follower) pass(ctx context.Context, s *store.Snapshot, ids map[string]b
 		if plan.Ask && s.Allows(feature.LevelWorkloads) {
 			task := logins.Given(s, &api.Task{Spec: service.GetSpec().GetTask(), ServiceAnnotations: service.GetSpec().GetAnnotations()})
 			q := question{plan.Record.GetTag(), task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()}
-			if decodeAuth(q.auth) == nil {
+			if logins.Decode(q.auth) == nil {
 				q.auth = ""
 			}
 			answers[q] = cmp.Or(answers[q], new(answer))
@@ -227,7 +226,7 @@ func (f *Follower) ask(ctx context.Context, answers map[question]*answer) {
 			ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 			defer cancel()
 			a.err = logins.Try(q.auth, func(auth string) (err error) {
-				a.auth = decodeAuth(auth)
+				a.auth = logins.Decode(auth)
 				a.digest, err = f.cfg.Registry.Digest(ctx, q.tag, a.auth)
 				return err
 			})
@@ -235,14 +234,6 @@ func (f *Follower) ask(ctx context.Context, answers map[question]*answer) {
 		})
 	}
 	_ = group.Wait() // the errors are in the answers
-}
-
-// decodeAuth returns nil for empty and malformed credentials.
-func decodeAuth(text string) *registry.AuthConfig {
-	if auth, err := authconfig.Decode(text); err == nil && *auth != (registry.AuthConfig{}) {
-		return auth
-	}
-	return nil
 }
 
 // same reports whether a service would run the same on another image of its tag. It would not if the registry has deleted

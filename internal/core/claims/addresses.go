@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // addresses returns the claims of a service in shared networks: its virtual IP, and an address for each task, including
@@ -26,10 +27,8 @@ func (t *Table) addresses(service *api.Service) (list []Claim) {
 		}
 	}
 	if model.PublishesIngress(spec) {
-		for n := range t.s.Networks() {
-			if model.Ingress(n) {
-				networks = append(networks, n)
-			}
+		if n := IngressNetwork(t.s); n != nil {
+			networks = append(networks, n)
 		}
 	}
 	for _, n := range networks {
@@ -119,4 +118,14 @@ func capacity(n *api.Network) (size int64) {
 		}
 	}
 	return size
+}
+
+// IngressNetwork returns the network of the routing mesh, or nil.
+func IngressNetwork(s *store.Snapshot) *api.Network {
+	for n := range s.Networks() {
+		if model.Ingress(n) {
+			return n
+		}
+	}
+	return nil
 }

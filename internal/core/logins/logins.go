@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/registry"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -140,7 +142,7 @@ func Try(auth string, call func(auth string) error) error {
 
 // decode reads credentials as they appear in a service spec. It returns nil if they are malformed.
 func decode(auth string) (fields map[string]any) {
-	data, _ := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(auth))
+	data := unwrap(auth)
 	if json.Unmarshal(data, &fields) != nil {
 		return nil
 	}
@@ -153,4 +155,19 @@ func encode(fields map[string]any) string {
 		return "" // unreachable: they are strings, or were read from JSON
 	}
 	return base64.URLEncoding.EncodeToString(data)
+}
+
+// Decode returns the credentials in a value of X-Registry-Auth, or nil if it has none or is malformed.
+func Decode(auth string) *registry.AuthConfig {
+	config := new(registry.AuthConfig)
+	if json.Unmarshal(unwrap(auth), config) != nil || *config == (registry.AuthConfig{}) {
+		return nil
+	}
+	return config
+}
+
+// unwrap decodes any variant of base64.
+func unwrap(auth string) []byte {
+	data, _ := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(auth))
+	return data
 }

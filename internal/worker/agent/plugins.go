@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -38,7 +39,7 @@ func (m *managed) doPlugin(ctx context.Context, task *api.Task, p *model.Plugin,
 		_, err = trust.Check(task) // the registry client verifies the digest in the reference
 	case action == lifecycle.Start:
 		from := runtime.PluginSource{
-			Remote: p.Remote, Name: name, Auth: decodeAuth(task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()),
+			Remote: p.Remote, Name: name, Auth: logins.Decode(task.GetSpec().GetContainer().GetPullOptions().GetRegistryAuth()),
 		}
 		for _, one := range p.Privileges {
 			from.Privileges = append(from.Privileges, plugin.Privilege(one))

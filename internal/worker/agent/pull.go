@@ -2,8 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"os"
@@ -174,7 +172,7 @@ func (p *pulls) fromRegistry(ctx context.Context, engine Puller, spec *api.Conta
 
 func pullWithLogins(ctx context.Context, engine Puller, spec *api.ContainerSpec, progress func(runtime.Progress)) error {
 	return logins.Try(spec.GetPullOptions().GetRegistryAuth(), func(auth string) error {
-		return engine.Pull(ctx, spec.GetImage(), "", decodeAuth(auth), progress)
+		return engine.Pull(ctx, spec.GetImage(), "", logins.Decode(auth), progress)
 	})
 }
 
@@ -242,24 +240,6 @@ func pullError(ref string, err error) error {
 		return model.Wrap(kind, err, reason+": "+ref)
 	}
 	return &model.Error{Kind: kind, Text: reason + ": " + ref + ": " + err.Error()}
-}
-
-// decodeAuth decodes registry credentials. It returns nil, meaning anonymous, if they are malformed.
-func decodeAuth(text string) *registry.AuthConfig {
-	if text == "" {
-		return nil
-	}
-	data, err := base64.URLEncoding.DecodeString(text)
-	if err != nil {
-		if data, err = base64.StdEncoding.DecodeString(text); err != nil {
-			return nil
-		}
-	}
-	auth := new(registry.AuthConfig)
-	if json.Unmarshal(data, auth) != nil {
-		return nil
-	}
-	return auth
 }
 
 // fileMode converts Go file mode bits, as sent on the wire, to an [os.FileMode].
