@@ -66,6 +66,9 @@ func (v *Visibility) Refuse(old, updated model.Object) error {
 		return model.Errorf(model.Denied, "network %s: user %s may use it, as all stacks may, but not change it: ask an admin",
 			model.NameOf(n), v.User)
 	}
+	if r, ok := old.(*api.Resource); ok && r.GetKind() == model.VolumeKind && v.Sees(r) {
+		return nil // also if the user's last slot leaves it
+	}
 	for _, o := range []model.Object{old, updated} {
 		if o == nil {
 			continue
@@ -158,6 +161,21 @@ func (v *Visibility) HoldsName(source, service string, all []string) bool {
 	return v.Scope.Holds(name+"x") && !slices.ContainsFunc(all, func(stack string) bool { // another stack that the name could expand into
 		return !slices.Contains(v.Scope.Stacks(), stack) && strings.HasPrefix(stack+"_", strings.ToLower(name))
 	})
+}
+
+// CheckVolumes refuses a decision about volumes that belong to a stack outside the calling user's scope. A slot in that
+// scope may have recorded them before their names passed to another team.
+func CheckVolumes(ctx context.Context, whole *store.Snapshot, names []string) error {
+	user, err := Of(ctx, whole)
+	if user == nil {
+		return err
+	}
+	for _, name := range names {
+		if !user.Scope.Holds(name) && stackname.Owner(name, users.Stacks(whole)) != "" {
+			return model.Errorf(model.Denied, "volume %s belongs to a stack outside the scope of user %s: ask an admin", name, user.User)
+		}
+	}
+	return nil
 }
 
 // View returns the part of a state that the calling user may see.

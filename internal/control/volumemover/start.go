@@ -13,11 +13,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -41,28 +39,13 @@ func (m *Mover) Start(
 		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
 	}
 	err := m.plan(ctx, s, t, nil)
-	if err = cmp.Or(checkOwner(ctx, s.Whole(), t), err); err == nil && !dryRun {
+	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err == nil && !dryRun {
 		err = m.users.Update(ctx, func(tx *store.Tx) error { return transfers.Begin(tx, m.cfg.Random, t) })
 	}
 	if err != nil {
 		return nil, err
 	}
 	return m.forUsers(t), nil
-}
-
-// checkOwner refuses a transfer of a volume that belongs to a stack outside the user's scope. The user's slot may have
-// recorded it before the name passed to another team.
-func checkOwner(ctx context.Context, whole *store.Snapshot, t *skepv1.VolumeTransfer) error {
-	user, err := scope.Of(ctx, whole)
-	if user == nil {
-		return err
-	}
-	for _, name := range transfers.Names(t) {
-		if !user.Scope.Holds(name) && stackname.Owner(name, users.Stacks(whole)) != "" {
-			return model.Errorf(model.Denied, "volume %s belongs to a stack outside the scope of user %s: ask an admin", name, user.User)
-		}
-	}
-	return nil
 }
 
 // plan gathers the slots of a transfer and chooses its target. A target that it chooses itself is not in avoid.

@@ -35,6 +35,17 @@ func Waiting(s *store.Snapshot, name string) (list []*skepv1.SlotVolumes) {
 	return list
 }
 
+// UsedBy returns the names of the volumes whose records a decision about a slot can change.
+func UsedBy(s *store.Snapshot, slot Slot) (names []string) {
+	b := open(s)
+	for _, u := range slices.Concat(b.uses(slot), b.mountedUses(slot)) {
+		if !isPin(u.record.GetName()) {
+			names = append(names, u.record.GetName())
+		}
+	}
+	return names
+}
+
 // mountedUses returns the uses of the volumes that a slot's next task mounts, and adds those that it has not started on.
 // For a removed service it returns the last ones.
 func (b *book) mountedUses(slot Slot) (list []use) {

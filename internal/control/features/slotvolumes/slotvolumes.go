@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -68,6 +69,9 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 			return model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
 				list[0].GetService(), len(list), volumes.SlotName(list[0]))
 		}
+		if err := checkOwner(ctx, tx, list[0]); err != nil {
+			return err
+		}
 		if node, err = volumes.NodeNamed(tx.Snapshot(), req.GetNode()); err != nil {
 			return err
 		}
@@ -92,6 +96,10 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 		if err := transfers.CheckRelease(tx.Snapshot(), record); err != nil {
 			return err
 		}
+		// The slot of a removed service is only forgotten.
+		if err := checkOwner(ctx, tx, record); err != nil && volumes.Service(tx.Snapshot(), record) != nil {
+			return err
+		}
 		return volumes.Release(tx, random, record)
 	}))
 }
@@ -99,9 +107,17 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 // DismissVolumes implements skepv1.VolumesServer.
 func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
 	resp, err := o.change(ctx, req, o.each(func(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+		if err := checkOwner(ctx, tx, record); err != nil {
+			return err
+		}
 		return volumes.Dismiss(tx, random, record)
 	}))
 	return o.dismissAnonymous(ctx, req, resp, err)
+}
+
+// checkOwner refuses a decision about a slot that has used a volume of another team.
+func checkOwner(ctx context.Context, tx *store.Tx, record *skepv1.SlotVolumes) error {
+	return scope.CheckVolumes(ctx, tx.Snapshot().Whole(), volumes.UsedBy(tx.Snapshot(), record))
 }
 
 func (o *Server) each(f func(*store.Tx, io.Reader, *skepv1.SlotVolumes) error) func(*store.Tx, []*skepv1.SlotVolumes) error {
