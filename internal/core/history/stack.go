@@ -197,7 +197,7 @@ func move(tx *store.Tx, before *api.Service) error {
 	if err := putStack(tx, stack, resource, record); err != nil {
 		return err
 	}
-	return clean(tx, stack)
+	return clean(tx, stack, false)
 }
 
 // leave records a service's removal. Its history is deleted with that of its stack, or immediately if it has no stack.
@@ -225,16 +225,17 @@ func leave(tx *store.Tx, service *api.Service, author Author) error {
 	if err := put(tx, service, gone); err != nil {
 		return err
 	}
-	return clean(tx, stack)
+	return clean(tx, stack, author.Deployment != "" || author.Restores)
 }
 
 // clean deletes the history of a stack without services, and that of the oldest removed services beyond keptRemoved.
-func clean(tx *store.Tx, stack string) error {
+// A stack that is being deployed keeps its history, because its only service may be about to get a successor.
+func clean(tx *store.Tx, stack string, deploying bool) error {
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	removed := slices.DeleteFunc(slices.Clone(record.GetMembers()), func(m *skepv1.StackMember) bool { return !m.GetRemoved() })
 	slices.SortStableFunc(removed, func(a, b *skepv1.StackMember) int { return cmp.Compare(b.GetChanged(), a.GetChanged()) })
 	over := removed[min(len(removed), keptRemoved):]
-	if len(removed) == len(record.GetMembers()) {
+	if len(removed) == len(record.GetMembers()) && !deploying {
 		over = removed
 	}
 	for _, m := range over {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -57,5 +58,36 @@ func TestRetriedDeploymentIsOneRevision(t *testing.T) {
 				t.Errorf("got %v, want %d revisions, the newest by %s", list, c.revisions, c.second)
 			}
 		})
+	}
+}
+
+// A deployment with --prune removes a renamed service before it creates the new one.
+func TestRenamingTheOnlyServiceKeepsTheHistory(t *testing.T) {
+	tx := store.Begin(store.Empty(), 1, time.Unix(5, 0))
+	if err := tx.RaiseLevel(rand.Reader, feature.LevelPolicies, ""); err != nil {
+		t.Fatal(err)
+	}
+	s := tx.Commit(1)
+	write := func(digest, id string) {
+		tx := store.Begin(s, s.Index()+1, time.Unix(1000, 0))
+		service := web("web:1")
+		service.Id, service.Spec.Annotations = id, &api.Annotations{Name: "shop_" + id, Labels: map[string]string{stackname.Label: "shop"}}
+		change := func() error { return tx.Create(service) }
+		if s.Service(id) != nil {
+			change = func() error { return tx.Remove(model.Services, id) }
+		}
+		if err := errors.Join(change(), history.Record(tx, history.Author{Who: "user ann", Deployment: digest})); err != nil {
+			t.Fatal(err)
+		}
+		s = tx.Commit(s.Index() + 1)
+	}
+	write("first", "one")
+	write("second", "one")
+	write("second", "two")
+	if list := history.OfStack(s, "shop"); len(list) != 2 {
+		t.Errorf("after the rename: %v", list)
+	}
+	if write("", "two"); len(history.OfStack(s, "shop")) > 0 {
+		t.Error("a removed stack has a history")
 	}
 }
