@@ -114,6 +114,9 @@ func knownSettings() map[string]string {
 
 func (s *settings) add(prefix string, m protoreflect.Message) {
 	known := knownSettings()
+	if _, replicated := m.Interface().(*api.ReplicatedService); replicated {
+		s.set("replicas", "0") // Range skips a zero
+	}
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		path := prefix + string(f.Name())
 		name, renamed := known[path]

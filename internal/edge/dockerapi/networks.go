@@ -448,6 +448,7 @@ func (a *API) removeNetwork(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	authz.SetObject(r, n.Name)
 	if netspec.PredefinedNetwork(n.Name) || n.Name == gatewayNetwork {
 		return model.Errorf(model.Denied, "%s is a pre-defined network and cannot be removed", n.Name)
 	}

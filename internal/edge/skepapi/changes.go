@@ -189,16 +189,29 @@ func nameIn(s *store.Snapshot, id string) string {
 	return ""
 }
 
-// seenBy reports whether a viewer or an operator may see a change: only completed changes to services, secrets,
-// configs and networks are visible, limited to the scope if there is one.
+// seenBy reports whether a viewer or an operator may see a change: only completed changes to stacks, services, secrets,
+// configs, networks and volumes are visible, limited to the scope if there is one.
 func seenBy(scope users.Scope, c client.Change) bool {
 	method, pattern, _ := strings.Cut(c.What, " ")
-	object := strings.HasPrefix(pattern, "/services/") || strings.HasPrefix(pattern, "/secrets/") || strings.HasPrefix(pattern, "/configs/") ||
-		strings.HasPrefix(pattern, "/networks/") || strings.HasPrefix(pattern, "/skep/v1/services/") ||
-		strings.HasPrefix(pattern, "/skep/v1/secrets/")
-	return object && !strings.HasSuffix(pattern, "/plan") && method != http.MethodGet && c.Outcome == audit.Done &&
-		!c.DryRun &&
-		c.Object != "" && scope.Holds(cmp.Or(c.Name, c.Object))
+	if method == http.MethodGet || c.Outcome != audit.Done || c.DryRun || c.Object == "" || strings.HasSuffix(pattern, "/plan") {
+		return false
+	}
+	switch kind, rest, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(pattern, "/skep/v1"), "/"), "/"); kind {
+	case "services", "secrets", "configs":
+	case "networks":
+		if strings.HasPrefix(pattern, "/skep/") {
+			return false
+		}
+	case "stacks":
+		return rest == "{name}/return" && scope.Holds(c.Object+"_x") // a deployment has a record for each service
+	case "volumes":
+		if !slices.Contains([]string{"move", "revert", "restore", "assign", "release", "dismiss"}, rest) {
+			return false
+		}
+	default:
+		return false
+	}
+	return scope.Holds(cmp.Or(c.Name, c.Object))
 }
 
 // merge returns the newest n records of logs in chronological order. Records from one log keep their relative

@@ -2,11 +2,14 @@ package skepapi
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/audit"
 )
 
 // TestMerge: logs are merged chronologically, and a clock that was set back reorders no node's records.
@@ -50,5 +53,24 @@ func TestPageFiltersAgain(t *testing.T) {
 	}, 2, filter, new(API).matcher(filter, store.Empty()))
 	if len(got) != 2 || got[0] != record("old", "anna", 2) || got[1] != record("new", "anna", 3) {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestSeenBy(t *testing.T) {
+	scope := users.ScopeIn(store.Empty(), []string{"shop"})
+	for record, want := range map[string]bool{
+		"POST /services/{id}/update shop_web":           true,
+		"POST /skep/v1/stacks/{name}/return shop":       true,
+		"POST /skep/v1/stacks/{name}/return blog":       false,
+		"POST /skep/v1/volumes/restore shop_data":       true,
+		"POST /skep/v1/volumes/restore blog_data":       false,
+		"POST /skep/v1/volumes/targets shop_offsite":    false,
+		"POST /skep/v1/secrets/{id}/plan shop_password": false,
+	} {
+		words := strings.Fields(record)
+		change := client.Change{AuditRecord: client.AuditRecord{What: words[0] + " " + words[1], Object: words[2], Outcome: audit.Done}}
+		if seenBy(scope, change) != want {
+			t.Errorf("%s: want %v", record, want)
+		}
 	}
 }
