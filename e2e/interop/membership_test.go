@@ -56,6 +56,7 @@ func TestInteropDockerWorker(t *testing.T) {
 		{"Join", func(t *testing.T, s *harness.Swarm, m, w string) { joinSwarm(t, s, w, m, "worker") }},
 	}, workerSteps(), []interopStep{
 		{"RotateCA", interopRotateCA},
+		{"NoBackups", interopNoBackups},
 		{"PromoteRefused", interopPromoteDocker},
 		{"TokensRotate", interopTokens},
 		{"LeaveAndRemove", interopLeave},
@@ -547,6 +548,17 @@ func interopSkepManagerRefused(t *testing.T, s *harness.Swarm, m, w string) {
 			s.Docker(t, m, "node", "rm", id) // as the error suggests
 		}
 	}
+}
+
+func interopNoBackups(t *testing.T, s *harness.Swarm, m, w string) {
+	if _, err := exec.LookPath("restic"); err != nil {
+		t.Skip("needs restic")
+	}
+	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, m).Socket, "volume", "target", "add", "nas", t.TempDir(),
+		"-o", filepath.Join(t.TempDir(), "key"))
+	s.CreateService(t, m, "saved", append(on(w), "--mount", "source=saved,target=/data", "--label", "skep.backup=@yearly"), "serve")
+	s.WantProblem(t, m, time.Minute, "volume saved of saved.1 is not backed up", "Docker Engine")
+	s.Docker(t, m, "service", "rm", "saved")
 }
 
 func interopPromoteDocker(t *testing.T, s *harness.Swarm, m, w string) {

@@ -21,10 +21,16 @@ type Gap struct {
 	// Sources are those of the mounts.
 	Sources []string
 	Node    string
+	// Engine is set if the node runs Docker Engine, which makes no backups.
+	Engine bool
 }
 
 // String describes the gap, and how to close it.
 func (g Gap) String() string {
+	if g.Engine {
+		return fmt.Sprintf("volume %s of %s is not backed up, because node %s runs Docker Engine: run the service on a Skep node",
+			strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), g.Node)
+	}
 	return fmt.Sprintf("volume %s of %s is not backed up, because it was created on node %s with a driver or driver options: "+
 		"use a plain volume, or declare the driver and its options in the mount to leave it out",
 		strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), g.Node)
@@ -42,6 +48,10 @@ func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 	started := lastStarted(slices.Collect(s.TasksByService(id)))
 	for _, slot := range slices.Sorted(maps.Keys(started)) {
 		task, record := started[slot], volumes.Find(s, name, slot)
+		if n, mounted := s.Node(task.GetNodeId()), localSources(task.GetSpec()); model.Foreign(n.GetDescription()) && len(mounted) > 0 {
+			gaps = append(gaps, Gap{Slot: &skepv1.Slot{Service: name, Slot: slot}, Sources: mounted, Node: model.NodeName(n), Engine: true})
+			continue
+		}
 		recorded := record.GetCurrent().GetVolumes()
 		if record != nil && record.GetCurrent().GetNodeId() != task.GetNodeId() || len(recorded) > 0 && labels[model.BackupDumpLabel] != "" {
 			continue // it was released or moved since, or its files are not what is stored

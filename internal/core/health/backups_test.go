@@ -85,6 +85,9 @@ func TestBackupProblems(t *testing.T) {
 					c.Mounts = append(c.Mounts, tt.mount)
 				}
 			})
+			w.node(0, "n1", func(n *api.Node) {
+				n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
+			})
 			w.add(0, 1, "n1", api.TaskState_RUNNING, api.TaskState_RUNNING)
 			status := &skepv1.BackupStatus{
 				Slot: &skepv1.Slot{Service: "web", Slot: 1}, Target: "nas", Since: old.GetStartedAt(), Last: tt.last, Good: tt.good, LastTest: tt.test,

@@ -67,7 +67,10 @@ func (h *host) node() *api.Node {
 	return &api.Node{
 		Id: h.id, Spec: &api.NodeSpec{Annotations: new(api.Annotations)}, Status: &api.NodeStatus{State: state, Addr: "192.0.2." + h.name[1:]},
 		Description: &api.NodeDescription{
-			Hostname: h.name, Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)}},
+			Hostname: h.name, Engine: &api.EngineDescription{
+				Labels:  map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelNewest)},
+				Plugins: []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}},
+			},
 		},
 	}
 }
