@@ -883,7 +883,7 @@ type NodeVolume struct {
 	Tasks []string `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	// The names of the standalone containers that mount it.
 	Containers []string `protobuf:"bytes,7,rep,name=containers,proto3" json:"containers,omitempty"`
-	// Between a node and the leader only: its ID, its labels, and why it cannot be moved or replaced.
+	// Between a node and the leader only: its ID, its labels except skep.import, and why it cannot be moved or replaced.
 	Id     string            `protobuf:"bytes,8,opt,name=id,proto3" json:"id,omitempty"`
 	Labels map[string]string `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Fixed  string            `protobuf:"bytes,10,opt,name=fixed,proto3" json:"fixed,omitempty"`

@@ -126,3 +126,41 @@ func TestInteropImport(t *testing.T) {
 		t.Errorf("a second move would lose what Docker wrote: %v\n%s", err, out)
 	}
 }
+
+// TestInteropImportTwoHosts migrates a database whose volume is on Docker's worker, goes back, and migrates again.
+func TestInteropImportTwoHosts(t *testing.T) {
+	s := harness.NewSwarm(t, 1, 1)
+	addDocker(t, s, "d1")
+	addDocker(t, s, "d2")
+	s.LoadImages(t)
+	s.Docker(t, "d1", "swarm", "init", "--advertise-addr", s.Node(t, "d1").Addr)
+	joinSwarm(t, s, "d2", "d1", "worker")
+	s.CreateService(t, "d1", "db", append(on("d2"), "--mount", "source=data,target=/data", "--stop-grace-period", "1s",
+		"--update-monitor", "500ms"), "serve")
+	skep := func(to, from string, args ...string) (string, error) {
+		return harness.Try(t, time.Minute, harness.SkepBinary(t), append([]string{
+			"-H", "unix://" + s.Node(t, to).Socket, "import", "unix://" + s.Node(t, from).Socket, "--yes", "--node", "d2=w1",
+		}, args...)...)
+	}
+	must := func(to, from, want string, args ...string) {
+		t.Helper()
+		if out, err := skep(to, from, args...); err != nil || !strings.Contains(out, want) {
+			t.Fatalf("skep import %s: %v, want %q\n%s", args, err, want, out)
+		}
+	}
+	for _, value := range []string{"first", "second"} {
+		s.WantRunning(t, "d1", "db", 1, time.Minute)
+		execTask(t, s, "d2", "db", "echo "+value+" >/data/f")
+		must("m1", "d1", "`skep import` on d2", "--stop-source")
+		if out, err := skep("m1", "d1", "--start"); err == nil || !strings.Contains(out, "volume data has not been copied from d2") {
+			t.Fatalf("the %s start without the volume: %v\n%s", value, err, out)
+		}
+		must("w1", "d2", "copied volume data", "--replace-volumes")
+		must("m1", "d1", "started service db", "--start")
+		if got := execTask(t, s, "w1", "db", "cat /data/f"); got != value {
+			t.Errorf("Skep has %q, want %q", got, value)
+		}
+		s.WantProblem(t, "m1", time.Minute)
+		must("m1", "d1", "starting service db on Docker again", "--back")
+	}
+}

@@ -3,6 +3,7 @@ package volumemover
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -177,7 +179,8 @@ func (m *Mover) ListNodeVolumes(ctx context.Context, _ *skepv1.ListNodeVolumesRe
 				resp.Warnings = append(resp.Warnings, err.Error())
 			}
 			for _, v := range slices.DeleteFunc(list, func(v *skepv1.NodeVolume) bool { return hidden(v.GetName()) }) {
-				v.NodeId, v.Hostname, v.Id, v.Labels, v.Fixed = n.GetId(), model.NodeName(n), "", nil, ""
+				v.NodeId, v.Hostname, v.Id, v.Fixed = n.GetId(), model.NodeName(n), "", ""
+				maps.DeleteFunc(v.GetLabels(), func(key, _ string) bool { return key != labels.Import })
 				v.OwnDisk, v.FreeBytes = false, 0
 				v.Tasks = slices.DeleteFunc(v.Tasks, func(slot string) bool { return hidden(strings.Split(slot, ".")[0]) })
 				if user != nil {

@@ -190,7 +190,8 @@ func internal() []Label {
 	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
 	add([]Object{Task}, model.FailedLabel, model.StopReasonLabel)
 	add([]Object{Node}, model.DrainLabel)
-	add([]Object{Service, Container}, "skep.import")
+	add([]Object{Service, Container}, Import)
+	add([]Object{Service}, ImportStopped)
 	return out
 }
 
@@ -310,3 +311,11 @@ func checkEncrypt(key, value, _ string) error {
 	}
 	return nil
 }
+
+// The labels in which skep import keeps its progress.
+const (
+	// Import marks a service that is suspended, a helper container, and a copied volume.
+	Import = "skep.import"
+	// ImportStopped says when a service of Docker was stopped, and which other hosts have its volumes.
+	ImportStopped = "skep.import.stopped"
+)

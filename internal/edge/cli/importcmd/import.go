@@ -121,7 +121,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	if o.back {
 		return revertImport(ctx, a, from, to, o)
 	}
-	again := importAgain(a, docker)
+	again := strings.Join(append([]string{importAgain(a, docker)}, o.nodes...), " --node ")
 	// On a terminal, a status line shows progress until there is output to print.
 	width := 0
 	if !a.JSON {
@@ -154,10 +154,10 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	showWarnings(a, to)
 	if o.dryRun || !todo {
 		showNext(a, plan.Steps, o, again)
-		return nil
+		return notStarted(plan.Steps, o)
 	}
 	if n := countWaiting(plan.Steps); o.StopSource && !o.partial && n > 0 {
-		showNext(a, plan.Steps, o, again)
+		showSecrets(a, plan.Steps)
 		return fmt.Errorf("%s cannot move yet, so nothing was stopped: the list says what to do; --partial moves the others",
 			planfmt.Plural(n, "service"))
 	}
@@ -181,6 +181,14 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 		return a.PrintJSON(plan.Steps)
 	}
 	showNext(a, plan.Steps, o, again)
+	return notStarted(plan.Steps, o)
+}
+
+// notStarted returns an error if services were to start and still wait.
+func notStarted(steps []takeover.Step, o importOptions) error {
+	if n := countWaiting(steps); n > 0 && o.Start && !o.partial && !o.dryRun && !o.Live {
+		return fmt.Errorf("%s did not start: the list says what to do", planfmt.Plural(n, "service"))
+	}
 	return nil
 }
 
@@ -264,7 +272,7 @@ func showPlan(a *cmdutil.App, steps []takeover.Step) (todo bool, err error) {
 	var rows [][]string
 	there := 0
 	for _, s := range steps {
-		if s.State == takeover.There {
+		if s.State == takeover.There && !strings.Contains(s.Why, "skep import") { // with a step on another host
 			there++
 			continue
 		}
@@ -301,24 +309,31 @@ func showWarnings(a *cmdutil.App, to *takeover.Side) {
 	}
 }
 
-// showNext prints the next steps.
-func showNext(a *cmdutil.App, steps []takeover.Step, o importOptions, again string) {
+// showSecrets prints the commands that set the values of secrets, and reports whether there are any.
+func showSecrets(a *cmdutil.App, steps []takeover.Step) bool {
 	var commands []string
-	rests := false
 	for _, s := range steps {
 		if s.Command != "" {
 			commands = append(commands, "  "+s.Command)
 		}
-		rests = rests || s.Kind == "service" && (s.State == takeover.Copy || s.State == takeover.There && s.Why != "")
 	}
 	if len(commands) > 0 {
 		a.Infof("\nGive the secrets their values, and run the command again:\n%s", strings.Join(commands, "\n"))
-		return
 	}
+	return len(commands) > 0
+}
+
+// showNext prints the next steps.
+func showNext(a *cmdutil.App, steps []takeover.Step, o importOptions, again string) {
+	rests := slices.ContainsFunc(steps, func(s takeover.Step) bool {
+		return s.Kind == "service" && (s.State == takeover.Copy || s.State == takeover.There && s.Why != "")
+	})
 	switch {
-	case o.dryRun:
+	case showSecrets(a, steps), o.dryRun:
 	case o.Start:
 		a.Infof("\nTo roll back: %s --back", again)
+	case rests && o.StopSource:
+		a.Infof("\nTo start the services: %s --start", again)
 	case rests:
 		a.Infof("\nTo move the services: %s --stop-source --start", again)
 	}

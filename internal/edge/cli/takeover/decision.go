@@ -12,6 +12,8 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/labels"
 )
 
 // A decision is the decision about one service of the source.
@@ -53,7 +55,7 @@ func (m *Move) decision(s *swarm.Service) *decision {
 	_, problems, notes := m.translate(s)
 	job := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
 	runs := !job && !resting(&s.Spec)
-	far := m.elsewhere(s)
+	far := strings.Join(m.stopped(s).hosts, ", ")
 	switch {
 	case here != nil && !resting(&here.Spec):
 		f.state = There
@@ -61,8 +63,11 @@ func (m *Move) decision(s *swarm.Service) *decision {
 		f.state, f.why = Left, "a job runs when it is created: --jobs takes jobs over, which then run again"
 	case len(problems) > 0:
 		f.state, f.why = Waits, strings.Join(problems, "; ")
-	case m.o.Start && m.o.StopSource && far != "":
-		f.state, f.why = Waits, far
+	case m.o.Start && resting(&s.Spec) && !m.o.Live && m.uncopied(s) != "":
+		f.state, f.why = Waits, m.uncopied(s)
+	case m.o.Start && m.o.StopSource && runs && far != "":
+		f.state, f.why = Waits, "it has volumes on node "+far+": run this with --stop-source alone, then `skep import` there, "+
+			"then this with --start alone"
 	case m.o.Start && runs && !m.o.StopSource && !m.o.Live:
 		f.state, f.why = Waits, "it runs on Docker: --stop-source stops it there, --live lets it run on both"
 	case m.o.Start:
@@ -74,29 +79,26 @@ func (m *Move) decision(s *swarm.Service) *decision {
 		if here != nil {
 			f.state = There
 		}
+		if far != "" && m.o.StopSource {
+			notes = append(notes, "run `skep import` on "+far+" first, for its volumes")
+		}
 		f.why = strings.Join(append([]string{"without tasks until --start"}, notes...), "; ")
 	}
 	return f
 }
 
-// elsewhere reports on which other host of the source a service has volumes. Volumes backed by a mount are
+// localVolumes returns the volumes of a service that exist on one host only. Those backed by a mount or a driver are
 // available wherever the service runs.
-func (m *Move) elsewhere(s *swarm.Service) string {
-	kept := slices.DeleteFunc(volumesOf(s), func(name string) bool {
+func localVolumes(s *swarm.Service) []string {
+	return slices.DeleteFunc(volumesOf(s), func(name string) bool {
 		return slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, func(o mount.Mount) bool {
-			return o.Source == name && o.VolumeOptions != nil && o.VolumeOptions.DriverConfig != nil && mounted(o.VolumeOptions.DriverConfig.Options)
+			if o.Source != name || o.VolumeOptions == nil || o.VolumeOptions.DriverConfig == nil {
+				return false
+			}
+			driver := o.VolumeOptions.DriverConfig
+			return mounted(driver.Options) || driver.Name != "" && driver.Name != localDriver
 		})
 	})
-	if resting(&s.Spec) || len(kept) == 0 {
-		return ""
-	}
-	for _, t := range m.from.tasks {
-		if t.ServiceID == s.ID && t.NodeID != "" && t.NodeID != m.from.Info.Swarm.NodeID && !ended(t.Status.State) {
-			return fmt.Sprintf("it has volumes on node %s: run this with --stop-source alone, then `skep import` on that machine, "+
-				"then this with --start alone", m.from.hostname(t.NodeID))
-		}
-	}
-	return ""
 }
 
 // volumesOf returns the names of the volumes that a service's tasks share.
@@ -155,7 +157,11 @@ func (m *Move) stop(decisions []*decision) {
 		}
 		stopping[f.s.ID] = f.s.Spec.Name
 		m.add(Step{Kind: "service", Name: f.s.Spec.Name, State: Stop, Why: "on Docker", do: func(ctx context.Context) error {
-			err := change(ctx, m.from.API, f.s.ID, func(spec *swarm.ServiceSpec) error { rest(spec); return nil })
+			err := change(ctx, m.from.API, f.s.ID, func(spec *swarm.ServiceSpec) error {
+				rest(spec)
+				spec.Labels[labels.ImportStopped] = m.stopped(f.s).String()
+				return nil
+			})
 			if err == nil {
 				m.o.Say("stopping service %s on Docker", f.s.Spec.Name)
 			}
@@ -200,6 +206,8 @@ func (m *Move) makeService(ctx context.Context, s *swarm.Service, start bool) er
 	if !start {
 		restHere(&spec)
 		done = "created service %s, without tasks"
+	} else if err := m.acceptCopies(ctx, s); err != nil {
+		return err
 	}
 	auth := ""
 	if m.o.Auth != nil {

@@ -9,5 +9,6 @@
 // [Back] restores them. The caller owns the clients. Nothing in this package is safe for concurrent use.
 //
 // Files: side.go reads an engine; plan.go plans; service.go translates a service for the target; rest.go suspends
-// and resumes services; images.go and volumes.go copy data; secret.go tells the user how to set a secret's value.
+// and resumes services; images.go and volumes.go copy data; copies.go tracks the volumes of other hosts;
+// secret.go tells the user how to set a secret's value.
 package takeover

@@ -14,6 +14,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
 )
 
 // Options configure a takeover.
@@ -71,9 +73,10 @@ type Move struct {
 
 	from, to *Side
 	o        Options
-	copied   map[string]string // image of the source to its name on the target, where that differs
-	started  []string          // ids of the services on the target that were started
-	silent   map[string]bool   // registries that did not respond
+	copied   map[string]string    // image of the source to its name on the target, where that differs
+	started  []string             // ids of the services on the target that were started
+	copies   []*skepv1.NodeVolume // on all nodes of the target; only read if services are to start
+	silent   map[string]bool      // registries that did not respond
 }
 
 // New plans a takeover, and changes nothing.
@@ -92,6 +95,12 @@ func New(ctx context.Context, from, to *Side, o Options) (*Move, error) {
 	m.labels()
 	if err := m.images(ctx); err != nil {
 		return nil, err
+	}
+	if o.Start && slices.ContainsFunc(from.services, func(s swarm.Service) bool { return len(m.stopped(&s).hosts) > 0 }) {
+		var err error
+		if m.copies, err = to.readCopies(ctx); err != nil {
+			return nil, err
+		}
 	}
 	decisions := m.decisions()
 	m.stop(decisions)

@@ -13,11 +13,13 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/labels"
 )
 
 const (
 	// RestLabel marks a service that a takeover has suspended. Its value is the previous task count, or restGlobal.
-	RestLabel  = "skep.import"
+	RestLabel  = labels.Import
 	restGlobal = "global"
 	// nowhere is a constraint that no node satisfies. It suspends a global service.
 	nowhere = "node.id==" + RestLabel
@@ -76,6 +78,7 @@ func wake(spec *swarm.ServiceSpec) error {
 	}
 	spec.Labels = maps.Clone(spec.Labels)
 	delete(spec.Labels, RestLabel)
+	delete(spec.Labels, labels.ImportStopped)
 	return nil
 }
 

@@ -16,6 +16,9 @@ func (m *Move) secrets() {
 		step := Step{Kind: "secret", Name: s.Spec.Name, State: There}
 		if m.to.secret(s.Spec.Name) == nil {
 			step.State, step.Why, step.Command = Yours, "the API does not reveal its value", m.secretCommand(s)
+			if id, _ := m.holder(s.Spec.Name); id == "" {
+				step.Why += ", and no container on this host has it"
+			}
 		}
 		m.add(step)
 	}

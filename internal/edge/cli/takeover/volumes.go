@@ -71,6 +71,8 @@ func (m *Move) volume(v *volume.Volume, decisions []*decision) (State, string) {
 	there := m.to.volume(v.Name) != nil && !begun
 	if there && !shared {
 		switch here := m.to.users(v.Name); {
+		case len(here) > 0 && m.o.ReplaceVolumes:
+			return Left, "it is not replaced, because " + here[0].name + " uses it on Skep"
 		case len(here) > 0:
 			return There, "used by " + here[0].name
 		case m.o.ReplaceVolumes:
@@ -124,7 +126,11 @@ func (m *Move) copyVolume(ctx context.Context, v volume.Volume) error {
 	if image, err = m.anyImage(ctx, m.to); err != nil {
 		return err
 	}
-	writer, err := makeHelper(ctx, m.to, image, v.Name, false, v.Labels)
+	stamped := map[string]string{RestLabel: stamp{m.from.now(), []string{m.from.Info.Name}}.String()}
+	for key, value := range v.Labels {
+		stamped[key] = cmp.Or(stamped[key], value)
+	}
+	writer, err := makeHelper(ctx, m.to, image, v.Name, false, stamped)
 	if err != nil {
 		return err
 	}
