@@ -48,7 +48,7 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 		status = slots[0].Status
 	}
 	if _, err := backups.TargetOf(s, service, status); err != nil {
-		return "label " + backups.TargetLabel + ": " + err.Error()
+		return "label " + model.BackupLabel + ": " + err.Error()
 	}
 	return ""
 }

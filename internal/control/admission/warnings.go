@@ -34,6 +34,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
 		volumes.Warnings(s, old, spec),
+		volumes.BindWarnings(s, spec),
 		globalWarnings(s, old, spec),
 		backups.Warnings(s, spec),
 	)

@@ -1,10 +1,12 @@
 package admission_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -25,6 +27,23 @@ func TestWriterWarnings(t *testing.T) {
 		s.Update = &api.UpdateConfig{Order: c.order}
 		if got := admission.WriterWarnings(s); len(got) > 0 != c.warns {
 			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+func TestBindWarning(t *testing.T) {
+	s := fixture.NewState(t, fixture.Node("n1", api.NodeRole_MANAGER, api.NodeStatus_READY),
+		fixture.Node("n2", api.NodeRole_WORKER, api.NodeStatus_READY)).View()
+	bind := fixture.WithContainer(func(c *api.ContainerSpec) {
+		c.Mounts = []*api.Mount{{Type: api.Mount_BIND, Source: "/srv", Target: "/d"}}
+	})
+	for spec, warns := range map[*api.ServiceSpec]bool{
+		fixture.Spec("plain", bind): true,
+		fixture.Spec("stays", bind, fixture.WithLabel(model.StayLabel, "true")):   false,
+		fixture.Spec("shared", bind, fixture.WithLabel(model.StayLabel, "false")): false,
+	} {
+		if got := strings.Join(admission.Warnings(s, nil, spec), ""); strings.Contains(got, "writes to /srv on its node") != warns {
+			t.Errorf("%s: %q", spec.GetAnnotations().GetName(), got)
 		}
 	}
 }
