@@ -164,4 +164,9 @@ func TestFailingRouteIsMonitored(t *testing.T) {
 		}
 		return harness.Contains(out, "fails on the new tasks")
 	})
+	w.WantProblem(t, other, time.Minute, leader, "is down")
+	harness.Run(t, harness.SkepBinary(t), "-H", "unix://"+s.Node(t, other).Socket, "nodes", "rm", "--yes", leader)
+	if nodes := s.Docker(t, other, "node", "ls", "--format", "{{.Hostname}}"); strings.Contains(nodes, leader) {
+		t.Errorf("the former leader was not removed:\n%s", nodes)
+	}
 }

@@ -256,7 +256,8 @@ func (s *backupSwarm) loseNode(t *testing.T) {
 	s.Dev(t, "cut", "w1")
 	s.WantProblem(t, s.m, 2*time.Minute, "w1", "down")
 	s.refused(t, "volume restore lost", "may still run there")
-	s.Docker(t, s.m, "node", "rm", "--force", "w1")
+	s.refused(t, "nodes rm m1 --yes", "is not down")
+	s.must(t, "nodes rm w1 --yes", "removed node w1")
 	s.WantProblem(t, s.m, time.Minute, "lost for good, restore a backup with `skep volume restore lost.1`, which is from", "skep volume revert")
 	time.Sleep(10 * time.Second) // longer than the restart delay
 	if volumes := s.Docker(t, "m1", "volume", "ls", "-q"); strings.Contains(volumes, "lost_data") {

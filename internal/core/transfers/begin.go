@@ -83,12 +83,8 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 			return err
 		}
 		if t.GetFromLost() && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
-			demote := ""
-			if s.Node(t.GetFromNodeId()).GetRole() == api.NodeRole_MANAGER {
-				demote = "`docker node demote " + t.GetFrom() + "` and "
-			}
 			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
-				"or make sure that it is off and run %s`docker node rm --force %[1]s`", t.GetFrom(), volumes.SlotName(slot), demote)
+				"or make sure that it is off and run `skep nodes rm %[1]s`", t.GetFrom(), volumes.SlotName(slot))
 		}
 	}
 	if why := Check(s, t); why != "" {
@@ -181,7 +177,7 @@ func CheckAssignment(s *store.Snapshot, record *skepv1.SlotVolumes, n *api.Node)
 // CheckRelease returns why a user may not give up the data of a slot now.
 func CheckRelease(s *store.Snapshot, record *skepv1.SlotVolumes) error {
 	if t := Active(s, record); t.GetStep() == skepv1.VolumeTransfer_UNDOING {
-		return model.Errorf(model.Precondition, "the %s is %s: bring that node back, or remove it with `docker node rm --force %s`",
+		return model.Errorf(model.Precondition, "the %s is %s: bring that node back, or remove it with `skep nodes rm %s`",
 			Title(t), State(t), t.GetFrom())
 	}
 	return CheckIdle(s, record)

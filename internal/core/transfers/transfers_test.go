@@ -311,7 +311,7 @@ func TestRestoreWaitsUntilALostNodeIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	restore.ToNodeId, restore.Volumes = "n2", []*skepv1.TransferredVolume{{Name: "data"}}
-	if err := transfers.CheckStart(w.s, restore); err == nil || !strings.Contains(err.Error(), "docker node rm --force n1") {
+	if err := transfers.CheckStart(w.s, restore); err == nil || !strings.Contains(err.Error(), "skep nodes rm") {
 		t.Errorf("while the task may still run: %v", err)
 	}
 	w.write(func(tx *store.Tx) error { return tx.Remove(model.Nodes, "n1") })

@@ -18,7 +18,7 @@ func dockerHabits() (commands []*cobra.Command) {
 	for name, advice := range map[string]string{
 		"compose": stacks, "stack": stacks,
 		"service": "the commands for services stand alone, such as `skep ls`, `skep ps`, `skep logs` and `skep scale`",
-		"node":    "`skep nodes` lists the nodes, `skep drain` empties one, and `docker node` changes or removes them",
+		"node":    "`skep nodes` lists the nodes, `skep drain` empties one, `skep nodes rm` removes one, and `docker node` changes them",
 		"init":    "`skep up` creates a swarm", "join": "`skep token` prints the command that joins a node",
 		"stop":    "`skep scale SERVICE=0` stops a service, and `skep rm STACK` removes a stack",
 		"inspect": "`skep explain SERVICE` describes a service, and `skep history SERVICE` its changes",

@@ -29,8 +29,8 @@ func volumeRestoreCommand(a *cmdutil.App) *cobra.Command {
 beside the volume and verified. Only then do the tasks stop, and start on the restored data. The data
 that it replaces is kept for a day, for skep volume revert.
 
-If the node with the volume is down and may still run the task, remove it first with docker node rm
---force. On a new swarm, restore before you deploy, and name the service instead of the volume.`,
+If the node with the volume is down and may still run the task, remove it first with skep nodes rm.
+On a new swarm, restore before you deploy, and name the service instead of the volume.`,
 		Example: `  skep volume restore shop_data
   skep volume restore shop_data --at 2026-12-20 --node w2
   skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect`,

@@ -13,7 +13,7 @@ import (
 )
 
 func nodesCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	nodes := &cobra.Command{
 		Use:   "nodes",
 		Short: "List the nodes of the swarm",
 		Long: `List the nodes of the swarm with their role, state and address. A star marks the node that the
@@ -55,4 +55,6 @@ command talks to. To change nodes, use docker node.`,
 			return a.Table([]string{"ID", "NODE", "ROLE", "STATE", "AVAILABILITY", "ADDRESS", "ENGINE", ""}, rows)
 		},
 	}
+	nodes.AddCommand(nodesRemoveCommand(a))
+	return nodes
 }
