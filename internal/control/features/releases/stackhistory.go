@@ -192,7 +192,7 @@ func (h *History) applyStep(ctx context.Context, before *store.Snapshot, step *s
 	old := before.Service(before.IDByName(model.Services, step.GetName()))
 	switch {
 	case step.GetAction() == specdiff.PlanRemove:
-		_, err := h.ops.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: old.GetId()})
+		_, err := h.ops.RemoveService(admission.Restoring(ctx), &api.RemoveServiceRequest{ServiceId: old.GetId()})
 		return 0, err
 	case step.GetAction() == specdiff.PlanCreate:
 		_, err := h.ops.CreateService(admission.Restoring(admission.SkipImageAccess(ctx)), &api.CreateServiceRequest{Spec: spec})
