@@ -44,7 +44,7 @@ var rolloutMutants = []mutant{
 	{"scaling keeps a pause", "has changed the rollout", []edit{
 		{"control/versions/replace.go", "; same || rollout.PausedByFailure", "; true || rollout.PausedByFailure"},
 	}},
-	{"monitoring", "is stable", []edit{{"core/orch/monitor.go", "return w.changed(i).Add(w.monitor())", "return w.changed(i)"}}},
+	{"monitoring", "is stable", []edit{{"core/orch/monitor.go", "return start.Add(w.monitor())", "return start"}}},
 }
 
 // volumeMutants remove one mechanism of volumes each. TestRandomVolumes in the package storage detects them.

@@ -130,7 +130,7 @@ func fieldClasses() classes {
 func labelClasses() classes {
 	return table{
 		Harmless: `
-			stay move fence run-once notify min-ready rebalance canary rollback follow relabel import mesh.source closed reach
+			stay move fence run-once notify min-ready rebalance canary rollback follow relabel import import.stopped mesh.source closed reach
 			backup backup.zone backup.to backup.keep backup.mode backup.dump backup.test
 			schedule schedule.zone schedule.overlap schedule.late schedule.timeout
 			https.backend https.strip https.allow https.allow.paths https.users.paths https.users.forward https.users.preflight

@@ -41,7 +41,7 @@ func (c *cluster) scratch() *State {
 }
 
 // allow changes the consents that the swarm gives.
-func (c *cluster) allow(given ...model.Consent) {
+func (c *cluster) allow(given ...containeropt.Consent) {
 	c.allowed = given
 	c.state.SetRules(policy.Set{Allowed: given})
 }

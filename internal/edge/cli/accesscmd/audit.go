@@ -46,7 +46,7 @@ the caller, source address, action, outcome and change. Without --all, this need
 or admin.
 
 With --all, the records of all managers are merged chronologically, and managers that do not respond
-are reported. Viewers and operators see the changes to stacks, volumes and their other objects in
+are reported. Viewers and operators see the changes to the services, volumes and other objects of
 their own stacks.`,
 		Example: `  skep audit ls --tail 20
 

@@ -63,9 +63,9 @@ A service or job whose definition did not change is left alone, and the command 
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
 
-The command first requests a plan from the swarm. If the swarm rejects any part, the command says why for each
-rejected object and changes nothing. --plan only shows the plan: what would be created, changed and removed, and
-which tasks would restart. --as-planned deploys only if the plan is still the same.
+The command first requests a plan from the swarm. If the swarm rejects any part, the command says why for
+each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
+removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
 
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,

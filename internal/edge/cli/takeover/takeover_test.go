@@ -312,3 +312,14 @@ func TestCopyNames(t *testing.T) {
 		}
 	}
 }
+
+func FuzzStamp(f *testing.F) {
+	f.Add("2026-01-02T15:04:05.5Z a b")
+	f.Add("volume")
+	f.Fuzz(func(t *testing.T, text string) {
+		s := parseStamp(text)
+		if year := s.at.UTC().Year(); year > 0 && year < 10000 && parseStamp(s.String()).String() != s.String() {
+			t.Errorf("%q does not survive being written", text)
+		}
+	})
+}
