@@ -220,7 +220,8 @@ func (m *scaleManager) admit(ctx context.Context) error {
 	if _, err := m.replica.Update(ctx, func(tx *store.Tx) error {
 		self := model.Clone(tx.Snapshot().Node(m.swarm.ManagerID))
 		self.Description = &api.NodeDescription{
-			Hostname: "manager", Engine: &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(uint32(feature.LevelNewest))}},
+			Hostname: "manager",
+			Engine:   &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(uint32(feature.LevelNewest))}},
 		}
 		return tx.Update(self)
 	}); err != nil {

@@ -170,7 +170,8 @@ func validateOptions(spec *api.ServiceSpec) error {
 		return nil //nolint:nilerr // checkLabels refuses the value, unless it is stored already
 	}
 	if o.CPUPeriod+o.CPUQuota > 0 && spec.GetTask().GetResources().GetLimits().GetNanoCpus() > 0 {
-		return model.Invalidf("label %s and the CPU limit of the service exclude each other: keep one of them", containeropt.OptionLabel("cpu-quota"))
+		return model.Invalidf("label %s and the CPU limit of the service exclude each other: keep one of them",
+			containeropt.OptionLabel("cpu-quota"))
 	}
 	if o.ReadyHost != "" && (o.Ready == nil || o.Ready.Path == "") {
 		return model.Invalidf("label %s has no effect without an HTTP probe: set %s=http://:PORT/PATH, or remove it",

@@ -172,5 +172,7 @@ func nodeOf(c model.Change) string {
 
 // inClosed reports whether one of a task's networks is closed.
 func inClosed(s *store.Snapshot, t *api.Task) bool {
-	return slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return netspec.Closed(s.Network(a.GetNetwork().GetId())) })
+	return slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool {
+		return netspec.Closed(s.Network(a.GetNetwork().GetId()))
+	})
 }

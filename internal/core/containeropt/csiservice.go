@@ -43,7 +43,8 @@ var csiDriverName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]{0,61}[a-zA-Z
 
 func (c *CSIService) readDriver(value string) error {
 	if !csiDriverName.MatchString(value) {
-		return model.Invalidf("a driver's name has up to 63 letters, digits, dots, dashes and underscores, and begins and ends with a letter or digit")
+		return model.Invalidf("a driver's name has up to 63 letters, digits, dots, dashes and underscores, " +
+			"and begins and ends with a letter or digit")
 	}
 	c.Driver = value
 	return nil

@@ -48,7 +48,8 @@ func (o *Options) readDevices(value string) error {
 		}
 		d, ok := readDevice(v)
 		if !ok {
-			return model.Errorf(model.Invalid, "%q must be /dev/NAME, /dev/NAME:/dev/NAME-IN-CONTAINER:rwm, or a CDI device such as vendor.com/class=name", v)
+			return model.Errorf(model.Invalid,
+				"%q must be /dev/NAME, /dev/NAME:/dev/NAME-IN-CONTAINER:rwm, or a CDI device such as vendor.com/class=name", v)
 		}
 		o.Devices = append(o.Devices, d)
 	}

@@ -72,7 +72,8 @@ func hooks(to *[]Hook) func(string) error {
 			}
 		}
 		if err != nil {
-			return model.Errorf(model.Invalid, `must be a shell command, or a list such as [{"command": ["warm-up", "now"], "user": "root"}] in JSON: %s`,
+			return model.Errorf(model.Invalid,
+				`must be a shell command, or a list such as [{"command": ["warm-up", "now"], "user": "root"}] in JSON: %s`,
 				strings.NewReplacer("json: ", "", "Go struct field Hook.", "", "Go value of type ", "").Replace(err.Error()))
 		}
 		for _, h := range read {

@@ -185,7 +185,8 @@ func ReadOptions(labels map[string]string) (*Options, error) {
 		}
 	}
 	if conflict := o.UserNSConflict(false); o.UserNS == UserNSAuto && conflict != "" {
-		return nil, model.Errorf(model.Invalid, "label %s=%s cannot be combined with %s: remove one of them", OptionLabel("userns"), UserNSAuto, conflict)
+		return nil, model.Errorf(model.Invalid, "label %s=%s cannot be combined with %s: remove one of them", OptionLabel("userns"), UserNSAuto,
+			conflict)
 	}
 	return o, nil
 }

@@ -25,7 +25,8 @@ func ReadRelabel(value string) (map[string]string, error) {
 	}
 	for _, entry := range entries {
 		if !path.IsAbs(entry) || !strings.HasSuffix(entry, ":z") && !strings.HasSuffix(entry, ":Z") {
-			return nil, model.Errorf(model.Invalid, "label %s: %q must be the target of a bind mount with :z or :Z, such as /data:z", RelabelLabel, entry)
+			return nil, model.Errorf(model.Invalid, "label %s: %q must be the target of a bind mount with :z or :Z, such as /data:z", RelabelLabel,
+				entry)
 		}
 		modes[path.Clean(entry[:len(entry)-len(":z")])] = entry[len(entry)-1:]
 	}

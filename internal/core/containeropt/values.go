@@ -63,7 +63,8 @@ func oneOf(to *string, values ...string) func(string) error {
 			*to = value
 			return nil
 		case strings.HasPrefix(value, "container:") || strings.HasPrefix(value, "service:"):
-			return model.Errorf(model.Invalid, "containers of different services may run on different nodes, so they cannot share a namespace; must be %s",
+			return model.Errorf(model.Invalid,
+				"containers of different services may run on different nodes, so they cannot share a namespace; must be %s",
 				strings.Join(values, " or "))
 		}
 		return model.Errorf(model.Invalid, "must be %s", strings.Join(values, " or "))
@@ -238,7 +239,8 @@ func checkSecurityOpt(value string) error {
 	case name == "seccomp" && rest != "":
 		return model.Errorf(model.Invalid, "%q names a file, which nodes cannot read: write the profile itself, in JSON", value)
 	case name == "label":
-		return model.Errorf(model.Invalid, "%q must be label=disable, or user, role, type, level or filetype with a value, as in label=type:spc_t", value)
+		return model.Errorf(model.Invalid,
+			"%q must be label=disable, or user, role, type, level or filetype with a value, as in label=type:spc_t", value)
 	}
 	return model.Errorf(model.Invalid, "%q must be no-new-privileges, seccomp=unconfined, apparmor=PROFILE, label=… or systempaths=unconfined",
 		value)

@@ -20,7 +20,8 @@ func LabelLevel(key string) Level {
 	case slices.ContainsFunc([]string{model.MoveDataLabel, model.BackupLabel, model.CSILabel}, matches):
 		return LevelStorage
 	case slices.ContainsFunc([]string{
-		model.ScheduleLabel, model.ReadyLabel, model.MinReadyLabel, model.RebalanceLabel, model.ScaleLabel, model.NotifyLabel, model.CanaryLabel, model.RollbackLabel, model.FollowLabel,
+		model.ScheduleLabel, model.ReadyLabel, model.MinReadyLabel, model.RebalanceLabel, model.ScaleLabel, model.NotifyLabel,
+		model.CanaryLabel, model.RollbackLabel, model.FollowLabel,
 		model.WithLabel, model.ApartLabel,
 	}, matches):
 		return LevelWorkloads

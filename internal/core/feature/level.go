@@ -96,14 +96,16 @@ func Levels() []LevelSpec {
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{model.ConsentKind, "skep.images", "skep.registry-login"}},
 		{
 			Level: LevelPolicies, Since: "0.5.0", Kinds: []string{
-				model.AdmissionKind, model.RevisionKind, model.StackKind, model.UserKind, model.UserAuthorityKind, model.NetPolicyKind, model.TrustKind, model.SignaturesKind, model.LimitKind, model.DefaultsKind,
+				model.AdmissionKind, model.RevisionKind, model.StackKind, model.UserKind, model.UserAuthorityKind, model.NetPolicyKind,
+				model.TrustKind, model.SignaturesKind, model.LimitKind, model.DefaultsKind,
 			},
 		},
 		{Level: LevelSafety, Since: "0.6.0", Kinds: []string{model.SlotVolumesKind}},
 		{Level: LevelHosts, Since: "0.7.0"},
 		{Level: LevelTeams, Since: "0.8.0", Kinds: []string{model.PolicyKind, model.SocketApprovalKind}, Settings: teamSettings()},
 		{
-			Level: LevelHTTPS, Since: "0.9.0", Kinds: []string{model.HTTPSKind, model.HTTPSKeysKind, model.HTTPSAccountKind, model.HTTPSCertificateKind},
+			Level: LevelHTTPS, Since: "0.9.0",
+			Kinds:    []string{model.HTTPSKind, model.HTTPSKeysKind, model.HTTPSAccountKind, model.HTTPSCertificateKind},
 			Settings: []protoreflect.FullName{"skep.v1.SwarmPolicy.hosts"},
 		},
 		{

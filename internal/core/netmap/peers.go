@@ -101,7 +101,9 @@ func (n *network) leaderKeys() bool {
 // sameKeys reports whether a node's key labels are unchanged for every encryption method.
 func sameKeys(old, now *api.Node) bool {
 	was, is := old.GetDescription().GetEngine().GetLabels(), now.GetDescription().GetEngine().GetLabels()
-	return !slices.ContainsFunc(netspec.EncryptionMethods(), func(m netspec.EncryptionMethod) bool { return was[m.KeyLabel] != is[m.KeyLabel] })
+	return !slices.ContainsFunc(netspec.EncryptionMethods(), func(m netspec.EncryptionMethod) bool {
+		return was[m.KeyLabel] != is[m.KeyLabel]
+	})
 }
 
 func epoch(n *api.Node) string {

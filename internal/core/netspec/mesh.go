@@ -19,6 +19,7 @@ func CheckMeshSource(labels map[string]string) error {
 	if !ok || v == MeshSourceKeep || v == MeshSourceMasquerade {
 		return nil
 	}
-	return model.Errorf(model.Invalid, "label %s=%q: must be %s (tasks see the client's address at published ports) or %s (they see the entry node's)",
+	return model.Errorf(model.Invalid,
+		"label %s=%q: must be %s (tasks see the client's address at published ports) or %s (they see the entry node's)",
 		MeshSourceLabel, v, MeshSourceKeep, MeshSourceMasquerade)
 }

@@ -65,7 +65,8 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
 	labels := map[string]string{model.RunLabel: a.GetName()}
-	dropped := append(feature.ControllerLabels(a), model.RunLabel, model.StayLabel, netspec.PublishAddressLabel, containeropt.OptionLabel("mac-address"),
+	dropped := append(feature.ControllerLabels(a), model.RunLabel, model.StayLabel, netspec.PublishAddressLabel,
+		containeropt.OptionLabel("mac-address"),
 		containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"))
 	for key, value := range maps.All(a.GetLabels()) {
 		// Labels of other tools would make proxies route to the command, or add-ons start it again.

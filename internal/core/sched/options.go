@@ -62,7 +62,8 @@ func optionsOf(t *api.Task) *containeropt.Options {
 
 // consent rejects every node while a service's options need a consent that has not been granted.
 func (s *State) consent(t *api.Task) filter {
-	if model.PluginOf(t.GetSpec()) != nil && !slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), containeropt.ConsentPlugins) {
+	if model.PluginOf(t.GetSpec()) != nil &&
+		!slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), containeropt.ConsentPlugins) {
 		const why = "plugins need an administrator's consent: run `skep allow plugins`"
 		return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}
 	}
@@ -127,7 +128,8 @@ func options(t *api.Task) []filter {
 	if o.StorageSize > 0 {
 		out = append(out, filter{
 			"Option",
-			plural("label " + containeropt.OptionLabel("storage-opt") + " needs xfs or ext4 with the mount option prjquota on %s"), func(n *node) bool {
+			plural("label " + containeropt.OptionLabel("storage-opt") + " needs xfs or ext4 with the mount option prjquota on %s"),
+			func(n *node) bool {
 				return n.GetDescription().GetEngine().GetLabels()[containeropt.StorageLabel] != ""
 			},
 		})

@@ -93,7 +93,8 @@ func normalContainer(c *api.ContainerSpec) {
 	c.Env = normalEnv(c.GetEnv())
 	c.Groups = asSet(c.GetGroups(), itself)
 	c.StopSignal = strings.TrimPrefix(strings.ToUpper(c.GetStopSignal()), "SIG")
-	c.CapabilityAdd, c.CapabilityDrop = containeropt.NormalCapabilities(c.GetCapabilityAdd()), containeropt.NormalCapabilities(c.GetCapabilityDrop())
+	c.CapabilityAdd = containeropt.NormalCapabilities(c.GetCapabilityAdd())
+	c.CapabilityDrop = containeropt.NormalCapabilities(c.GetCapabilityDrop())
 	c.Hosts = normalHosts(c.GetHosts())
 	c.Ulimits = sorted(c.GetUlimits(), (*api.ContainerSpec_Ulimit).GetName)
 	if c.GetStopGracePeriod() == nil {

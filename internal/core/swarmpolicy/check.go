@@ -58,7 +58,8 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 			}
 		}
 		if r, err := policy.ByName(set.GetRule()); err == nil && r.Since != 0 && !s.Allows(r.Since) {
-			return model.Errorf(model.Precondition, "rule %s needs Skep %s on all managers: upgrade them first", r.Name, feature.SinceVersion(r.Since))
+			return model.Errorf(model.Precondition, "rule %s needs Skep %s on all managers: upgrade them first", r.Name,
+				feature.SinceVersion(r.Since))
 		}
 	}
 	for _, consent := range p.GetAllow() {

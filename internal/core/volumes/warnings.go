@@ -40,7 +40,8 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 // BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
 func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	_, decided := spec.GetAnnotations().GetLabels()[model.StayLabel]
-	if decided || spec.GetReplicated() == nil || several(spec) || Protects(s, spec) || len(spec.GetTask().GetPlacement().GetConstraints()) > 0 {
+	if decided || spec.GetReplicated() == nil || several(spec) || Protects(s, spec) ||
+		len(spec.GetTask().GetPlacement().GetConstraints()) > 0 {
 		return nil
 	}
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {

@@ -35,8 +35,8 @@ func OpenWithin(dir, path string) (*os.File, error) {
 	return f, nil
 }
 
-// Pin mounts an open file, with the mounts below it, at a new path in scratch. Other programs can then use that path, which
-// no container can redirect. The caller must call [Unpin].
+// Pin mounts an open file, with the mounts below it, at a new path in scratch. Other programs can then use that path,
+// which no container can redirect. The caller must call [Unpin].
 func Pin(scratch string, f *os.File) (path string, err error) {
 	info, err := f.Stat()
 	if err != nil {

@@ -158,7 +158,9 @@ func leaving(s *store.Snapshot) []string {
 			runs := t.GetDesiredState() <= api.TaskState_RUNNING && t.GetStatus().GetState() <= api.TaskState_RUNNING
 			limited := !rules.EgressOf(s.Service(t.GetServiceId()).GetSpec().GetAnnotations()).Unrestricted()
 			if runs && (limited ||
-				slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return netspec.Closed(s.Network(a.GetNetwork().GetId())) })) {
+				slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool {
+					return netspec.Closed(s.Network(a.GetNetwork().GetId()))
+				})) {
 				services[cmp.Or(t.GetServiceAnnotations().GetName(), "a container of docker run")] = true
 			}
 		}

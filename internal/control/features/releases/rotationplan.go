@@ -37,7 +37,8 @@ func (r *Rotation) PlanRotation(ctx context.Context, req *skepv1.PlanRotationReq
 		return nil, err
 	}
 	t := &stackTrial{Ops: ops.New(ops.Config{State: state}), before: before}
-	t.add("secret", model.NameOf(secret), specdiff.PlanUpdate, nil).Changes = versions.Secrets().ContentChange(before, secret, done.GetVersion())
+	changes := versions.Secrets().ContentChange(before, secret, done.GetVersion())
+	t.add("secret", model.NameOf(secret), specdiff.PlanUpdate, nil).Changes = changes
 	for _, site := range routes.Sites(before) {
 		if site.UsersSecret.GetId() == secret.GetId() || site.CertificateSecret.GetId() == secret.GetId() {
 			t.add("routes of service", site.Name(), specdiff.PlanUpdate, nil).Note = "routers get the value at once"

@@ -111,7 +111,8 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
 	c.MarkFlagsMutuallyExclusive("plan", "as-planned")
 	c.MarkFlagsMutuallyExclusive("plan", "load")
 	c.MarkFlagsMutuallyExclusive("plan", "wait")
-	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout, "time limit of each wait: for a dependency, and for the services at the end")
+	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
+		"time limit of each wait: for a dependency, and for the services at the end")
 	return c
 }
 

@@ -68,7 +68,8 @@ func (e *Engine) addRequested(spec *specs.Spec, requests []container.DeviceReque
 
 // chooseDevices returns the CDI devices that a request means.
 func chooseDevices(r container.DeviceRequest, have []string) ([]string, error) {
-	if r.Driver == "cdi" || len(r.DeviceIDs) > 0 && !slices.ContainsFunc(r.DeviceIDs, func(id string) bool { return !containeropt.IsCDI(id) }) {
+	if r.Driver == "cdi" ||
+		len(r.DeviceIDs) > 0 && !slices.ContainsFunc(r.DeviceIDs, func(id string) bool { return !containeropt.IsCDI(id) }) {
 		return r.DeviceIDs, nil
 	}
 	gpu := r.Driver == "nvidia" || r.Driver == "amd" ||

@@ -205,7 +205,8 @@ func (x *Handle) Guards() []*netlink.XfrmPolicy {
 		Priority: priorityGuard, Action: netlink.XFRM_POLICY_BLOCK,
 	}
 	require := &netlink.XfrmPolicy{
-		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: netspec.ESPPort, Dir: netlink.XFRM_DIR_IN, Priority: priorityGuard,
+		Src: x.anywhere(), Dst: x.anywhere(), Proto: unix.IPPROTO_UDP, DstPort: netspec.ESPPort, Dir: netlink.XFRM_DIR_IN,
+		Priority: priorityGuard,
 		Tmpls: []netlink.XfrmPolicyTmpl{
 			{Src: zero, Dst: zero, Proto: netlink.XFRM_PROTO_ESP, Mode: netlink.XFRM_MODE_TRANSPORT, Reqid: requestID},
 		},
