@@ -71,10 +71,10 @@ func (m *Manager) forgetCommand(ctx context.Context, command *api.Service) error
 	return err
 }
 
-// changesAllVolumes reports whether an event changes what the records say about every service.
+// changesAllVolumes reports whether an event may change what the records say about any service.
 func changesAllVolumes(e model.Event) bool {
 	r, _ := e.New.(*api.Resource)
-	return r.GetKind() == model.LevelKind || r.GetKind() == model.VolumeSettingsKind
+	return r.GetKind() == model.LevelKind || r.GetKind() == model.VolumeSettingsKind || e.Table == model.Nodes && e.New == nil
 }
 
 // movesVolumes returns the id of the service whose volume records an event may change, "" for none.

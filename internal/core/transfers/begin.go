@@ -82,6 +82,9 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		if err := CheckIdle(s, slot); err != nil {
 			return err
 		}
+		if why := volumes.Doubt(s, slot); why != "" && t.GetKind() == skepv1.VolumeTransfer_MOVE { // it would make that copy the current one
+			return model.Errorf(model.Precondition, "%s", why)
+		}
 		if t.GetFromLost() && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
 			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
 				"or make sure that it is off and run `skep nodes rm %[1]s`", t.GetFrom(), volumes.SlotName(slot))

@@ -109,6 +109,19 @@ func Undecided(s *store.Snapshot, slot Slot) string {
 	return Locate(s, standIn(Service(s, slot), slot.GetSlot())).Undecided
 }
 
+// Doubt returns why the data that a restored state names for a protected slot may be outdated, or "".
+func Doubt(s *store.Snapshot, slot Slot) string {
+	q := &query{book: open(s), slot: SlotOf(slot)}
+	for _, u := range q.uses(slot) {
+		if u.GetUnconfirmed() && u.GetProtected() && u.current() != nil {
+			if why := q.doubt(u.record, u.current()); why != "" {
+				return why
+			}
+		}
+	}
+	return ""
+}
+
 // rank orders the choices of a task by which decides its node.
 func (c choice) rank() (n int) {
 	for _, counts := range []bool{c.required, !c.readOnly, c.own, true} {

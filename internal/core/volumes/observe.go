@@ -90,6 +90,9 @@ func (b *book) observe(service *api.Service, m mount, tasks []*api.Task, now tim
 		case !contested && (!writes(u.user) || !onlyReads(t, m.name)): // a task that reads does not move its slot's data
 			b.failOver(u, copyOf(t), now)
 			u.ServiceId, u.After = service.GetId(), t.GetMeta().GetCreatedAt()
+		case u.GetNodeId() == "" && !u.GetUnconfirmed(): // unless it has none left
+			u.ReadOnly = true
+			bind(u.user, copyOf(t))
 		case leftOn(u.user, t.GetNodeId()) == nil:
 			leave(u.user, copyOf(t), now, false)
 		}

@@ -75,6 +75,10 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612360018, 1512, map[string]int{})
 	// A former writer only read an empty copy on another node, and a new service followed it there.
 	playSequence(t, 202612560000, 1906, map[string]int{})
+	// A move began before all nodes had reported to a restored state, and took an outdated copy.
+	playSequence(t, 202612760021, 1766, map[string]int{})
+	// A former writer that only read lost its data with a node, and status no longer named its separate copy.
+	playSequence(t, 202612760031, 192, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

@@ -33,6 +33,8 @@ type oracle struct {
 	split, accepted map[string]bool
 	// unknown are the volumes whose records may be missing or outdated, since the state was restored.
 	unknown map[string]bool
+	// replaced are the IDs of the tasks that got a replacement beside them while their service was not protected.
+	replaced map[string]bool
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
 	asked bool
 	// unsaved are the writes that a scheduled backup must store, and overdue counts the checks of late ones.
@@ -48,7 +50,7 @@ type write struct {
 func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
-		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{},
+		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{}, replaced: map[string]bool{},
 	}
 }
 
@@ -152,7 +154,10 @@ func (o *oracle) checkWriters(s *store.Snapshot, h *host, t *api.Task, name stri
 				o.fail("%s starts beside its predecessor", slotName(t))
 			case other == h && s.Service(c.task.GetServiceId()) == nil && c.task.GetServiceAnnotations().GetName() != t.GetServiceAnnotations().GetName():
 				o.fail("%s starts beside %s, which was removed", slotName(t), slotName(c.task))
-			case slotName(c.task) == slotName(t) && o.last[name][slotName(t)] != 0 && protected(s.Service(t.GetServiceId()).GetSpec()) && !o.asked:
+			case slotName(c.task) != slotName(t), o.replaced[c.task.GetId()]:
+			case !protected(s.Service(t.GetServiceId()).GetSpec()):
+				o.replaced[c.task.GetId()] = true
+			case o.last[name][slotName(t)] != 0 && !o.asked:
 				o.fail("%s starts on %s while it runs on %s", slotName(t), h.name, other.name)
 			}
 		}
