@@ -333,7 +333,7 @@ func (c *chaos) expect(m string, s *chaosService) (string, error) {
 		return "", err
 	}
 	fields := strings.Fields(vip)
-	if fields[0] == "updating" {
+	if fields[0] == "updating" && s.replicas != 0 { // an update that was scaled to zero waits for a task
 		return "", fmt.Errorf("%s is %s", s.name, fields[0])
 	}
 	network := c.Docker(c.t, m, "network", "inspect", "--format", "{{.ID}}", s.network)
