@@ -151,14 +151,15 @@ func (p *report) compare(r *record, c *nodeCopy) {
 		c.Empty = true
 	}
 	for _, u := range users {
-		running := runningOn(p.s, u) == p.s.Node(c.GetNodeId())
 		switch {
-		case c.GetId() == "":
-			c.External = c.GetExternal() || running
+		case c.GetId() == "": // a volume that a running task mounts, and that the node does not report, is not on its disk
+			c.External = c.GetExternal() || slices.ContainsFunc(Tasks(p.s, u), func(t *api.Task) bool {
+				return runs(p.s, t) && t.GetNodeId() == c.GetNodeId() && mounts(t, mount{name: r.GetName()})
+			})
 		case u.GetUnconfirmed() && !written(r, c): // whatever is there now counts as found
 			u.Unconfirmed = false
 		case u.GetUnconfirmed():
-			c.Lost, u.Unconfirmed = !same, !same || !have.GetInUse() || !running
+			c.Lost, u.Unconfirmed = !same, !same || !have.GetInUse() || runningOn(p.s, u).GetId() != c.GetNodeId()
 		}
 	}
 }

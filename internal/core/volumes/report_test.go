@@ -120,3 +120,33 @@ func TestObsolete(t *testing.T) {
 		})
 	}
 }
+
+// A volume is known to have a driver only if a task runs on it. A task of an earlier spec says nothing about it.
+func TestExternalVolume(t *testing.T) {
+	mounting := func(name string) *api.TaskSpec {
+		mounts := []*api.Mount{{Type: api.Mount_VOLUME, Source: name, Target: "/data"}}
+		return &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{Mounts: mounts}}}
+	}
+	for mounted, external := range map[string]bool{"data": true, "logs": false} {
+		t.Run("the task mounts "+mounted, func(t *testing.T) {
+			n, name := node("old", "w1", "10.0.0.1", api.NodeStatus_READY), &api.Annotations{Name: "db"}
+			tx := store.Begin(state(t, n, false, data("")), 2, time.Unix(1e9, 0))
+			err := errors.Join(
+				tx.Create(&api.Service{Id: "s", Spec: &api.ServiceSpec{
+					Annotations: name, Task: mounting("data"), Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+				}}),
+				tx.Create(&api.Task{
+					Id: "t", ServiceId: "s", ServiceAnnotations: name, Slot: 1, NodeId: "old", Spec: mounting(mounted),
+					DesiredState: api.TaskState_RUNNING, Status: &api.TaskStatus{State: api.TaskState_RUNNING},
+				}),
+				tx.RaiseLevel(rand.Reader, feature.LevelVolumes, ""), volumes.Convert(tx, rand.Reader, math.MaxInt))
+			update, _ := volumes.Report(tx.Snapshot(), n, &skepv1.ReportVolumesRequest{Complete: true})
+			if _, unsaved := update.Save(tx, rand.Reader, math.MaxInt); errors.Join(err, unsaved) != nil {
+				t.Fatal(err, unsaved)
+			}
+			if slot := volumes.Find(tx.Snapshot(), "db", 1); volumes.Has(slot.GetCurrent(), "data") == external {
+				t.Errorf("the slot is %v, want the volume to be external: %v", slot, external)
+			}
+		})
+	}
+}
