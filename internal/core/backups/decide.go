@@ -74,6 +74,14 @@ func (s Slot) scheduleSince(clock time.Time) *timestamppb.Timestamp {
 
 // Due returns the work that is due at a wall clock time. Missed backups are made up once.
 func (s Slot) Due(clock time.Time) Work {
+	if work := s.scheduled(clock); work == Enroll || s.Doubt == "" { // an enrolled slot is reported when it is late
+		return work
+	}
+	return Nothing
+}
+
+// scheduled returns the work that the schedule or a user asks for.
+func (s Slot) scheduled(clock time.Time) Work {
 	status := s.Status
 	switch {
 	case s.Err != nil:

@@ -44,16 +44,19 @@ func (w Work) Noun() string {
 	return "backup"
 }
 
-// Waiting says which work in progress keeps the slot's next backup or test from starting, and since when that runs. It
-// returns "" if there is none. The text names nothing of another tenant.
+// Waiting says what keeps the slot's next backup or test from starting, and since when if that is known. It returns "" if
+// nothing does. The text names nothing of another tenant.
 func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, since time.Time) {
-	due := s.Due(clock)
+	due := s.scheduled(clock)
 	own, _ := Running(s.Status)
 	if own == Test && (s.Status.GetBackupsRequested() > s.Status.GetLast().GetRequests() || !s.NextBackup(clock).After(clock)) {
 		due = Backup
 	}
 	if s.Err != nil || due != Backup && due != Test || own == due || own == Backup {
 		return "", time.Time{}
+	}
+	if s.Doubt != "" {
+		return fmt.Sprintf("the %s of %s waits, because %s", due.Noun(), volumes.SlotName(s.Record), s.Doubt), time.Time{}
 	}
 	owners := teams.Of(state)
 	for _, status := range List(state) {

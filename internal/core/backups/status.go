@@ -67,6 +67,8 @@ type Slot struct {
 	Task *api.Task
 	// Surplus is the result of the function of that name.
 	Surplus bool
+	// Doubt says why the copy that a restored state names may be outdated. A backup of it would pass for the newest data.
+	Doubt string
 }
 
 // Surplus reports whether a service runs with fewer replicas, and without a slot. The slot's data is still backed up
@@ -91,7 +93,7 @@ func Slots(s *store.Snapshot, service *api.Service) []Slot {
 		if started := slices.DeleteFunc(volumes.Tasks(s, record), func(t *api.Task) bool { return !model.Started(t) }); len(started) > 0 {
 			slot.Task = slices.MaxFunc(started, created)
 		}
-		slot.Surplus = Surplus(s, service, record)
+		slot.Surplus, slot.Doubt = Surplus(s, service, record), volumes.Doubt(s, record)
 		if invalid == nil {
 			slot.Target, slot.Err = TargetOf(s, service, slot.Status)
 		}

@@ -45,7 +45,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	return list
 }
 
-// backupWaitNotes names the backups and tests that wait for one which has run for a while.
+// backupWaitNotes names the backups and tests that wait for a user, or for one which has run for a while.
 func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, v := range e.services {
 		for _, slot := range backups.Slots(e.State, v.record) {
@@ -103,6 +103,9 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 		return nil
 	case last.GetError() != "":
 		return slotProblem(slot, "backup-failed", slot.FailingSince(e.now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
+	case !late.IsZero() && slot.Doubt != "":
+		return slotProblem(slot, "backup-late", late, "ls",
+			fmt.Sprintf("%s has had no backup since it was due at %s, because %s", name, late.UTC().Format(time.RFC3339), slot.Doubt))
 	case !late.IsZero():
 		list := slotProblem(slot, "backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
 			"node %s must be reachable, and no move or restore in progress",

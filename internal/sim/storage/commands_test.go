@@ -501,6 +501,14 @@ func (u *user) restoreSaved() error {
 		}
 		u.oracle.unknown[name] = true
 	}
+	for _, h := range u.hosts {
+		if h.cut && u.saved.Node(h.id) == nil { // it joined after the backup, so the state cannot wait for its report
+			for name := range h.disks {
+				u.oracle.forget(name)
+				u.oracle.split[name] = true
+			}
+		}
+	}
 	clear(u.oracle.last) // the state may not know which slots have used a volume
 	u.oracle.restartPeriods(u.saved)
 	lost := u.state.View()

@@ -10,7 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -316,6 +318,26 @@ func TestStateRestore(t *testing.T) {
 		u.assignTo("db", "n2")
 		u.wantOn("db", "n2")
 		u.wantStatus()
+	})
+	scenario(t, "a copy that may be outdated is not backed up", func(u *user) {
+		u.deploy(serviceSpec("db", 0, map[string]string{model.BackupLabel: hourly}, "data"))
+		saved := u.state.View()
+		u.change("n2", cut)
+		u.restoreState(saved)
+		u.jumped += 150 * time.Minute
+		u.settle()
+		backedUp := func() bool { return backups.Status(u.state.View(), u.slot("db")).GetGood() != nil }
+		if backedUp() {
+			u.Fatal("db was backed up before all nodes had reported")
+		}
+		problems := strings.Join(health.Evaluate(health.Input{State: u.state.View()}, u.clock()).GetProblems(), "\n")
+		if !strings.Contains(problems, "db.1 has had no backup") || !strings.Contains(problems, "a node that has not reported") {
+			u.Fatalf("status says:\n%s", problems)
+		}
+		u.change("n2", reconnect)
+		if !backedUp() {
+			u.Fatal("db was not backed up after all nodes had reported")
+		}
 	})
 	scenario(t, "a volume has moved off a node that is then removed", func(u *user) {
 		saved := u.state.View()
