@@ -196,8 +196,7 @@ func TestCertificateBackup(t *testing.T) {
 	p.wantOrders(t, 2, 2)
 }
 
-// TestCertificateRenewal checks that no handshake fails while certificates of a minute's life are renewed, and that a moved
-// renewal window is followed.
+// TestCertificateRenewal checks that no handshake fails while certificates of a minute's life are renewed.
 func TestCertificateRenewal(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
@@ -226,12 +225,19 @@ func TestCertificateRenewal(t *testing.T) {
 		})
 	}
 	clients.Wait()
+}
 
-	p.skep(t, "https", "enable", "--profile", "default")
-	var leaf *x509.Certificate
-	for leaf == nil || time.Until(leaf.NotAfter) < time.Hour {
-		leaf = p.wantCertificate(t, host, p.roots, leaf)
-	}
+// TestCertificateRenewalWindow checks that a moved renewal window is followed. It has a swarm of its own, because early
+// renewals of short-lived certificates can use up a host's weekly limit.
+func TestCertificateRenewalWindow(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	const host = "shop.example.com"
+	p := startPebble(t, harness.NewSwarm(t, 1, 0))
+	p.serveZone(t).point(t, host, p.Nodes...)
+	p.enable(t)
+	p.route(t, host)
+	leaf := p.wantCertificate(t, host, p.roots, nil)
 	window := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339) }
 	body, _ := json.Marshal(map[string]string{
 		"Certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: leaf.Raw})),
