@@ -1,6 +1,7 @@
 package certificates
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -148,6 +150,28 @@ func TestDeactivatedAccountIsReplaced(t *testing.T) {
 		former := certs.Keys().Get(w.state.View())
 		w.ca.set(func() { w.ca.accounts[0].deactivated = true })
 		w.wantAccounts("first(deactivated) first", former)
+	})
+}
+
+// TestFormerKeyPlacesNoOrder covers the moment between a change of the account and the restart of the hosts' goroutines.
+func TestFormerKeyPlacesNoOrder(t *testing.T) {
+	withAccount(t, func(w *world) {
+		c, state := w.controller(0), w.state.View()
+		h := newHost(c, routes.Claims(state)[0], routes.Settings().Get(state).GetAcme(), certs.Keys().Get(state))
+		h.authority = newAuthority(c, h.settings, h.keys)
+		w.must(w.admin.RenewAccount(w.t.Context(), &skepv1.RenewAccountRequest{Replace: true}))
+		w.pass(time.Minute)
+		w.stop()
+		w.renew(shop)
+
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+		defer cancel()
+		for ctx.Err() == nil && h.step(ctx) == nil {
+			w.wantProblem()
+		}
+		w.lead(0)
+		w.pass(time.Second)
+		w.wantCount(shop, 2, 2)
 	})
 }
 

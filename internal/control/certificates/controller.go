@@ -3,6 +3,7 @@ package certificates
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -92,7 +93,9 @@ func (c *Controller) update(ctx context.Context, fn func(*store.Tx) error) (*sto
 		if err == nil || ctx.Err() != nil {
 			return s, err
 		}
-		c.cfg.Log.Warn("certificate state not stored, trying again", slog.Any("error", err))
+		if !errors.Is(err, errOutdated) {
+			c.cfg.Log.Warn("certificate state not stored, trying again", slog.Any("error", err))
+		}
 		if err := b.Wait(ctx); err != nil {
 			return nil, err
 		}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -19,7 +21,8 @@ import (
 // maxSleep bounds a wait, so that a corrected clock takes effect.
 const maxSleep = time.Hour
 
-var errOtherAuthority = errors.New("the authority was changed during the order")
+// errOutdated means that the authority or the keys have changed since a goroutine was started, so it is about to be stopped.
+var errOutdated = errors.New("the authority or the keys have changed")
 
 // host runs the steps for one host name.
 type host struct {
@@ -51,9 +54,15 @@ func (h *host) now() time.Time {
 
 func (h *host) view() certs.View { return certs.Read(h.controller.cfg.State.View(), h.claim) }
 
-// edit changes the host's records and returns the state that has the change. It fails only when ctx has ended.
+// edit changes the host's records and returns the state that has the change. It fails only when ctx has ended. An
+// outdated goroutine changes nothing: it would sign the orders of a new account with the former key, for example.
 func (h *host) edit(ctx context.Context, change func(certs.View)) (*store.Snapshot, error) {
-	return h.controller.update(ctx, func(tx *store.Tx) error { return certs.Edit(tx, rand.Reader, h.claim, change) })
+	return h.controller.update(ctx, func(tx *store.Tx) error {
+		if s := tx.Snapshot(); !proto.Equal(routes.Settings().Get(s).GetAcme(), h.settings) || !proto.Equal(certs.Keys().Get(s), h.keys) {
+			return errOutdated
+		}
+		return certs.Edit(tx, rand.Reader, h.claim, change)
+	})
 }
 
 func (h *host) run(ctx context.Context) {
@@ -152,11 +161,7 @@ func (h *host) lookUp(ctx context.Context, v certs.View) error {
 // obtained stores a new certificate.
 func (h *host) obtained(ctx context.Context, chain, key []byte) error {
 	var unusable error
-	if _, err := h.edit(ctx, func(v certs.View) {
-		if unusable = errOtherAuthority; v.Settings.GetDirectory() == h.settings.GetDirectory() {
-			unusable = v.Obtained(chain, key, h.now())
-		}
-	}); err != nil {
+	if _, err := h.edit(ctx, func(v certs.View) { unusable = v.Obtained(chain, key, h.now()) }); err != nil {
 		return err
 	}
 	if unusable != nil {

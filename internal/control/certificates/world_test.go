@@ -75,15 +75,18 @@ func inWorld(t *testing.T, test func(w *world)) {
 	})
 }
 
+func (w *world) controller(skew time.Duration) *Controller {
+	return New(Config{
+		State: w.state, Services: ops.New(ops.Config{State: w.state}), Log: slog.New(slog.DiscardHandler), Transport: w.ca, Exchange: w.exchange,
+		AwaitRouters: func(context.Context, uint64) error { return nil }, Clock: func() time.Time { return trueTime().Add(skew) },
+	})
+}
+
 // lead replaces the leader with one whose clock is off by skew.
 func (w *world) lead(skew time.Duration) {
 	w.stop()
 	ctx, cancel := context.WithCancel(w.t.Context())
-	c := New(Config{
-		State: w.state, Services: ops.New(ops.Config{State: w.state}), Log: slog.New(slog.DiscardHandler), Transport: w.ca, Exchange: w.exchange,
-		AwaitRouters: func(context.Context, uint64) error { return nil }, Clock: func() time.Time { return trueTime().Add(skew) },
-	})
-	done := make(chan error)
+	c, done := w.controller(skew), make(chan error)
 	w.ca.set(func() { w.kill = cancel })
 	w.skew, w.stop = skew, sync.OnceFunc(func() {
 		cancel()
