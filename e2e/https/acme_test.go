@@ -227,17 +227,21 @@ func TestCertificateRenewal(t *testing.T) {
 	clients.Wait()
 }
 
-// TestCertificateRenewalWindow checks that a moved renewal window is followed. It has a swarm of its own, because early
-// renewals of short-lived certificates can use up a host's weekly limit.
+// TestCertificateRenewalWindow checks that a changed profile and a moved renewal window are followed. It has a swarm of its
+// own, because early renewals of short-lived certificates can use up a host's weekly limit.
 func TestCertificateRenewalWindow(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
 	const host = "shop.example.com"
-	p := startPebble(t, harness.NewSwarm(t, 1, 0))
+	p := startPebble(t, harness.NewSwarm(t, 1, 2))
 	p.serveZone(t).point(t, host, p.Nodes...)
-	p.enable(t)
+	p.enable(t, "--profile", "minute")
 	p.route(t, host)
 	leaf := p.wantCertificate(t, host, p.roots, nil)
+	p.skep(t, "https", "enable", "--profile", "default")
+	for time.Until(leaf.NotAfter) < time.Hour {
+		leaf = p.wantCertificate(t, host, p.roots, leaf)
+	}
 	window := func(ago time.Duration) string { return time.Now().Add(-ago).UTC().Format(time.RFC3339) }
 	body, _ := json.Marshal(map[string]string{
 		"Certificate": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: leaf.Raw})),
