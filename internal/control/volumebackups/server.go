@@ -101,7 +101,7 @@ func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupS
 		return nil, wire.ToStatus(err)
 	}
 	list := backups.List(s)
-	if slices.ContainsFunc(list, func(status *skepv1.BackupStatus) bool { _, since := backups.Running(status); return since != nil }) {
+	if slices.ContainsFunc(list, busy) {
 		for _, status := range list {
 			for _, slot := range backups.Slots(s, volumes.Service(s, status.GetSlot())) {
 				if slot.Record.GetSlot() == status.GetSlot().GetSlot() {
@@ -111,6 +111,13 @@ func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupS
 		}
 	}
 	return &skepv1.ListBackupStatusResponse{Slots: list}, nil
+}
+
+// busy reports whether a backup or test runs, or a user has asked for one.
+func busy(status *skepv1.BackupStatus) bool {
+	_, since := backups.Running(status)
+	return since != nil || status.GetBackupsRequested() > status.GetLast().GetRequests() ||
+		status.GetTestsRequested() > status.GetLastTest().GetRequests()
 }
 
 // listing is the content of one slot's repository.

@@ -503,10 +503,7 @@ func (u *user) restoreSaved() error {
 	}
 	for _, h := range u.hosts {
 		if h.cut && u.saved.Node(h.id) == nil { // it joined after the backup, so the state cannot wait for its report
-			for name := range h.disks {
-				u.oracle.forget(name)
-				u.oracle.split[name] = true
-			}
+			u.oracle.giveUp(h)
 		}
 	}
 	clear(u.oracle.last) // the state may not know which slots have used a volume
@@ -553,10 +550,7 @@ func (u *user) removeHost(h *host) error {
 	u.oracle.note("remove node %s", h.name)
 	clear(h.containers)
 	h.id = fmt.Sprint(h.name, "-", u.next())
-	for name := range h.disks { // its users are released, as by the command
-		u.oracle.forget(name)
-		u.oracle.split[name] = true
-	}
+	u.oracle.giveUp(h) // the users of its volumes are released, as by the command
 	return nil
 }
 

@@ -172,6 +172,14 @@ func (o *oracle) forget(name string) {
 	o.asked = true
 }
 
+// giveUp notes that the swarm does not wait for the volumes of a host.
+func (o *oracle) giveUp(h *host) {
+	for name := range h.disks {
+		o.forget(name)
+		o.split[name] = true
+	}
+}
+
 // restored notes that a volume has been replaced by a backup, which is the data that its users must see from now on.
 func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 	slot := t.GetSlots()[0]

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/health"
@@ -324,7 +326,19 @@ func TestStateRestore(t *testing.T) {
 		saved := u.state.View()
 		u.change("n2", cut)
 		u.restoreState(saved)
-		u.jumped += 150 * time.Minute
+		u.jumped += 61 * time.Minute
+		u.settle()
+		if notes := fmt.Sprint(health.Evaluate(health.Input{State: u.state.View()}, u.clock()).GetNotes()); !strings.Contains(notes, "the backup of db.1 waits") {
+			u.Fatalf("status notes: %s", notes)
+		}
+		requested := backups.Status(u.state.View(), u.slot("db"))
+		requested.BackupsRequested++
+		u.must(u.write(func(tx *store.Tx) error { return backups.Put(tx, rand.Reader, requested) }))
+		list, err := volumebackups.New(volumebackups.Config{State: u.state, Clock: u.clock}).ListBackupStatus(u.Context(), nil)
+		if u.must(err); !strings.Contains(list.GetSlots()[0].GetWaiting(), "has not reported") {
+			u.Fatalf("a user who waits for a backup learns: %v", list)
+		}
+		u.jumped += 90 * time.Minute
 		u.settle()
 		backedUp := func() bool { return backups.Status(u.state.View(), u.slot("db")).GetGood() != nil }
 		if backedUp() {

@@ -170,7 +170,7 @@ func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]st
 }
 
 func lastResult(good, last *skepv1.BackupResult) string {
-	text := "never"
+	text := "none recorded" // a restored state does not know the backups that were made after it
 	if good != nil {
 		text = cmdutil.Ago(good.GetStartedAt().AsTime())
 	}
