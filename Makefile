@@ -194,7 +194,7 @@ full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; lon
 full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos (root)
 	SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos)$$' ./e2e/faults
 
-full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, in a virtual machine (root)
+full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, and a swarm with ESP, in a virtual machine (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestGuestKernel$$' ./e2e/machines
 
 full-platforms: deps-full-platforms build $(BIN)/gotestsum ## a swarm on emulated arm64 machines and on the oldest supported kernel (root)

@@ -19,16 +19,15 @@ import (
 )
 
 // guestTimeout bounds a guest on a busy host. Without acceleration, a guest is about ten times slower than the host:
-// beside two other tests, the data plane's tests took 321 s and the swarm's 219 s. It runs at normal priority, or a
-// busy host would starve it. Each test program has its own timeout, at which it prints what hangs; this one adds time
-// to boot.
+// beside two other tests, the data plane's tests take five to eight minutes. It runs at normal priority, or a busy host
+// would starve it. Each test program has its own timeout, at which it prints what hangs; this one adds time to boot.
 const guestTimeout = guestBoot + guestDataplane + guestSwarmTest
 
 // The parts of guestTimeout.
 const (
 	guestBoot      = 3 * time.Minute
-	guestDataplane = 12 * time.Minute
-	guestSwarmTest = 8 * time.Minute
+	guestDataplane = 18 * time.Minute
+	guestSwarmTest = 12 * time.Minute
 )
 
 // fastKernel turns off what is slow in an emulator, and has no bearing on the tests.
@@ -45,8 +44,8 @@ func encryptionTests() string {
 		"TestESPOneChangeIsFlat|TestSCTP)$"
 }
 
-// TestGuestKernel runs the data plane's encryption tests, and a swarm that encrypts with ESP, in a virtual machine.
-// Its kernel has WireGuard and ESP, like production hosts, while the test host's may not.
+// TestGuestKernel runs the data plane's encryption tests in a virtual machine, and with SKEP_FULL a swarm that encrypts
+// with ESP. Its kernel has WireGuard and ESP, like production hosts, while the test host's may not.
 func TestGuestKernel(t *testing.T) {
 	if testing.Short() {
 		t.Skip("boots a virtual machine")
@@ -67,12 +66,15 @@ func TestGuestKernel(t *testing.T) {
 	harness.Run(t, "../../tools/guest-kernel.sh", kernel)
 	root := filepath.Join(dir, "root")
 	guestRoot(t, root, kernel)
-	guestSwarm(t, root)
-	for _, p := range []guestProgram{
+	programs := []guestProgram{
 		{"dataplane", "../../internal/worker/dataplane", "-test.run " + encryptionTests() + " -test.timeout " + guestDataplane.String()},
 		{"xfrm", "../../internal/worker/dataplane/encrypt/esp/xfrm", "-test.run ^TestKernel$"},
-		{"e2e/network", "../network", "-test.run ^TestESP$ -test.timeout " + guestSwarmTest.String()},
-	} {
+	}
+	if harness.Full() { // three emulated daemons need the host's CPUs for themselves
+		guestSwarm(t, root)
+		programs = append(programs, guestProgram{"e2e/network", "../network", "-test.run ^TestESP$ -test.timeout " + guestSwarmTest.String()})
+	}
+	for _, p := range programs {
 		p.add(t, root)
 	}
 	image := filepath.Join(dir, "initrd")
@@ -83,7 +85,7 @@ func TestGuestKernel(t *testing.T) {
 		"-no-reboot", "-nographic", "-nodefaults", "-serial", "stdio", "-kernel", filepath.Join(kernel, "vmlinuz"), "-initrd", image,
 		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet "+fastKernel)
 	out = strings.ReplaceAll(out, "\r", "")
-	if err != nil || strings.Count(out, "guest: exit 0 of") != 3 {
+	if err != nil || strings.Count(out, "guest: exit 0 of") != len(programs) {
 		t.Fatalf("guest: %v\n%s", err, out)
 	}
 	for _, line := range regexp.MustCompile(`(?m)^(guest: |\s*--- |    (encryption|espcost)_test|\s+esp_test).*`).FindAllString(out, -1) {

@@ -25,7 +25,7 @@ import (
 // associations are deleted.
 func TestESP(t *testing.T) {
 	if err := kernelHasESP(); err != nil {
-		t.Skipf("this kernel has no ESP; TestGuestKernel runs this test on one that does: %v", err)
+		t.Skipf("this kernel has no ESP; make full-kernel runs this test on one that does: %v", err)
 	}
 	s := harness.NewSwarm(t, 1, 2)
 	m := s.ByRole("manager")[0]
