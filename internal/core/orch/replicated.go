@@ -70,7 +70,8 @@ func (w *work) replaceable(s *slot, i *item) bool {
 	return w.restartable(s, i) || w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
 }
 
-// grow fills n more slots, lowest free numbers first, and returns them.
+// grow fills n more slots, lowest free numbers first, and returns them. It adds none below a replica that has the service's
+// first data, because shrink would keep that one in its place.
 func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	used := make(map[uint64]bool, len(occupied))
 	for _, s := range occupied {
@@ -80,9 +81,13 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	for _, s := range dead {
 		old[s.number] = s
 	}
+	var first uint64
+	if len(used) > 0 && !used[1] && w.FirstSlot != nil {
+		first = w.FirstSlot()
+	}
 	var out []*slot
 	for number := uint64(1); n > 0; number++ {
-		if used[number] {
+		if used[number] || number < first && used[first] && old[number] == nil {
 			continue
 		}
 		if w.Limit > 0 && len(out) >= w.Limit {

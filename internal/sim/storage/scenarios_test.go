@@ -178,6 +178,35 @@ func TestDefault(t *testing.T) {
 	})
 }
 
+func TestScalingUpAndDownKeepsTheData(t *testing.T) {
+	for _, source := range []string{"logs", "own{{.Task.Slot}}"} {
+		scenario(t, source, func(u *user) {
+			u.deploy(serviceSpec("web", 2, nil))
+			u.must(u.write(func(tx *store.Tx) error { // slot 1 is the one that goes
+				for task := range tx.Snapshot().TasksByService(u.service("web").GetId()) {
+					if task.GetSlot() == 1 {
+						return tx.Remove(model.Tasks, task.GetId())
+					}
+				}
+				return nil
+			}))
+			u.deploy(serviceSpec("web", 1, nil))
+			u.deploy(serviceSpec("web", 1, nil, source))
+			only := volumes.Find(u.state.View(), "web", 2)
+			if len(volumes.Wanted(u.state.View(), only)) != 1 {
+				u.Fatalf("the only replica is not in slot 2: %v", volumes.List(u.state.View(), "web"))
+			}
+			for _, replicas := range []uint64{2, 3, 1} {
+				u.deploy(serviceSpec("web", replicas, nil, source))
+			}
+			u.wantOn("web", only.GetCurrent().GetHostname())
+			if len(volumes.Wanted(u.state.View(), only)) != 1 {
+				u.Fatal("another slot has taken the place of the one with the data")
+			}
+		})
+	}
+}
+
 func TestSharing(t *testing.T) {
 	scenario(t, "dismissing a removed service does not hide the copies of another", func(u *user) {
 		u.deploy(serviceSpec("web", 1, nil, "data:ro"), serviceSpec("db", 2, nil, "data"))
