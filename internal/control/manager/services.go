@@ -333,7 +333,8 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		Began: c.began, Seen: c.seen, NodeSince: c.nodeSince, Clock: c.clock(), NewID: c.newID, Limit: maxObjects,
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
-	v.Tasks, v.Former, v.Commands = slices.Collect(s.TasksByService(id)), c.former(s, service), runs.FencedCommands(s, service)
+	v.Tasks = slices.Collect(s.TasksByService(id))
+	v.Former, v.Commands = c.former(s, service, v.Tasks), runs.FencedCommands(s, service)
 	var edited *api.Service
 	var unserved error
 	if service != nil {
@@ -404,9 +405,14 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	b.add(u)
 }
 
-// former returns the tasks of removed services of the same name, if the service's tasks must wait for them.
-func (c *services) former(s *store.Snapshot, service *api.Service) []*api.Task {
-	if !model.Fenced(service.GetSpec().GetAnnotations()) && !model.HasWritableMount(service.GetSpec().GetTask()) {
+// former returns the tasks of removed services of the same name, if the service's tasks must wait for them. A task
+// that is held may have the mounts of an earlier spec.
+func (c *services) former(s *store.Snapshot, service *api.Service, tasks []*api.Task) []*api.Task {
+	waits := func(t *api.Task) bool {
+		return t.GetDesiredState() == api.TaskState_READY && model.HasWritableMount(t.GetSpec())
+	}
+	if spec := service.GetSpec(); !model.Fenced(spec.GetAnnotations()) && !model.HasWritableMount(spec.GetTask()) &&
+		!slices.ContainsFunc(tasks, waits) {
 		return nil
 	}
 	var list []*api.Task

@@ -207,6 +207,17 @@ func TestScalingUpAndDownKeepsTheData(t *testing.T) {
 	}
 }
 
+func TestHeldTaskWaitsForRemovedService(t *testing.T) {
+	scenario(t, "the new spec mounts nothing", func(u *user) {
+		u.deploy(serviceSpec("web", 2, nil, "logs"))
+		_, err := u.ops.RemoveService(u.Context(), &api.RemoveServiceRequest{ServiceId: u.service("web").GetId()})
+		u.must(err)
+		u.must(u.create(serviceSpec("web", 2, nil, "logs")))
+		u.pass(stopDelay / 2)
+		u.deploy(serviceSpec("web", 2, nil)) // the oracle fails if a task of the former spec starts early
+	})
+}
+
 func TestSharing(t *testing.T) {
 	scenario(t, "dismissing a removed service does not hide the copies of another", func(u *user) {
 		u.deploy(serviceSpec("web", 1, nil, "data:ro"), serviceSpec("db", 2, nil, "data"))
