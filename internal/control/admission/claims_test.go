@@ -89,6 +89,21 @@ func TestHostPortClaims(t *testing.T) {
 	s.want(s.create(bert, "blog_c", hostPort(7001, "")), "")
 }
 
+func TestTaskKeepsItsIngressPort(t *testing.T) {
+	t.Parallel()
+	s, _, bert := newTeams(t)
+	port := fixture.WithPorts(fixture.Port(api.PortConfig_INGRESS, 7000, 80))
+	s.store(func(tx *store.Tx) error { // which a paused update has left running
+		return tx.Create(&api.Task{
+			Id: "old", ServiceId: "s1", Slot: 1, NodeId: "n1", DesiredState: api.TaskState_RUNNING,
+			Status: &api.TaskStatus{State: api.TaskState_RUNNING}, Endpoint: &api.Endpoint{Spec: fixture.Spec("shop_web", port).GetEndpoint()},
+		})
+	})
+	s.want(s.create(bert, "blog_a", port), taken)
+	s.store(func(tx *store.Tx) error { return tx.Remove(model.Tasks, "old") })
+	s.want(s.create(bert, "blog_a", port), "")
+}
+
 func TestEarlierConflicts(t *testing.T) {
 	t.Parallel()
 	s, anna, _ := newTeams(t)

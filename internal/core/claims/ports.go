@@ -89,18 +89,27 @@ func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []C
 	return list
 }
 
-// usedPorts returns the ports that were assigned to a service, and those that its tasks have on their nodes.
+// usedPorts returns the ports that were assigned to a service, and those that its tasks were created for. A Docker Engine
+// routes an ingress port to such a task also after the service has given it up.
 func (t *Table) usedPorts(service *api.Service) (list []Claim) {
 	for _, p := range service.GetEndpoint().GetPorts() {
 		if p.GetPublishedPort() != 0 && p.GetPublishMode() == api.PortConfig_INGRESS {
 			list = append(list, Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service})
 		}
 	}
+	ingress := map[string]bool{}
 	for task := range t.s.TasksByService(service.GetId()) {
+		if task.GetDesiredState() > api.TaskState_COMPLETE || model.Terminal(task.GetStatus().GetState()) {
+			continue
+		}
 		for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
-			if p.GetPublishedPort() != 0 && p.GetPublishMode() == api.PortConfig_HOST && task.GetNodeId() != "" &&
-				task.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(task.GetStatus().GetState()) {
-				list = append(list, Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service, nodes: []string{task.GetNodeId()}})
+			switch c := (Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service}); {
+			case p.GetPublishedPort() == 0:
+			case p.GetPublishMode() == api.PortConfig_HOST && task.GetNodeId() != "":
+				c.nodes = []string{task.GetNodeId()}
+				list = append(list, c)
+			case p.GetPublishMode() == api.PortConfig_INGRESS && !ingress[c.Name]:
+				ingress[c.Name], list = true, append(list, c)
 			}
 		}
 	}
