@@ -28,7 +28,7 @@ func checkClaims(ctx context.Context, tx *store.Tx) error {
 	}
 	c := claimant{Visibility: &scope.Visibility{User: who.GetUser(), Scope: access.Scope}, s: s, table: claims.Of(s)}
 	for _, e := range tx.Events() {
-		for _, claim := range c.table.Added(e.Old, e.New) {
+		for _, claim := range c.table.Added(tx.Base(), e.Old, e.New) {
 			var err error
 			switch {
 			case !access.Scope.Whole():

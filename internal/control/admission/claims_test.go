@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -87,6 +88,25 @@ func TestHostPortClaims(t *testing.T) {
 	s.want(s.create(bert, "blog_c", hostPort(7001, "")), taken)
 	fixture.SucceedRollouts(t, s.state)
 	s.want(s.create(bert, "blog_c", hostPort(7001, "")), "")
+
+	// The previous spec has no right to a port that it has given up.
+	s.want(s.update(anna, api.UpdateServiceRequest_PREVIOUS), taken)
+	s.want(s.update(anna, forward, hostPort(7001, "")), taken)
+}
+
+func TestFailedRolloutKeepsPreviousPorts(t *testing.T) {
+	t.Parallel()
+	s, anna, bert := newTeams(t)
+	s.want(s.update(anna, forward, hostPort(7000, "")), "")
+	fixture.SucceedRollouts(t, s.state)
+	s.want(s.update(anna, forward, image("busybox:2")), "")
+	s.store(func(tx *store.Tx) error { // the next update keeps the previous spec, and may be rolled back to it
+		service := model.Clone(tx.Snapshot().Service("s1"))
+		record := rollout.Of(tx.Snapshot(), service)
+		rollout.Current(record).Phase = rollout.Failed
+		return errors.Join(rollout.Save(tx, service, record), tx.Update(service))
+	})
+	s.want(s.create(bert, "blog_a", hostPort(7000, "")), taken)
 }
 
 func TestTaskKeepsItsIngressPort(t *testing.T) {

@@ -88,12 +88,12 @@ func (t *Table) Claims(o model.Object) []Claim {
 }
 
 // Added returns the claims of an object that go beyond those of its former version, which is nil for a new object. So a
-// conflict that exists already blocks no change.
-func (t *Table) Added(old, updated model.Object) []Claim {
+// conflict that exists already blocks no change. before is the state that had the former version.
+func (t *Table) Added(before *store.Snapshot, old, updated model.Object) []Claim {
 	had := t.Claims(old)
 	if service, ok := old.(*api.Service); ok { // which it may return to
 		had = append(had, images(service, service.GetPreviousSpec())...)
-		had = append(had, t.specPorts(service, t.rollbackTarget(service))...)
+		had = append(had, t.specPorts(service, rollbackTarget(before, service))...)
 	}
 	return slices.DeleteFunc(t.Claims(updated), func(c Claim) bool {
 		return slices.ContainsFunc(had, func(o Claim) bool { return o.Kind == c.Kind && o.Name == c.Name && t.covers(o, c) })

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -45,7 +46,7 @@ func (t *Table) readPorts() {
 		}
 	}
 	for service := range t.s.Services() {
-		add(slices.Concat(t.specPorts(service, service.GetSpec()), t.specPorts(service, t.rollbackTarget(service)), t.usedPorts(service))...)
+		add(slices.Concat(t.specPorts(service, service.GetSpec()), t.specPorts(service, rollbackTarget(t.s, service)), t.usedPorts(service))...)
 	}
 	for n := range t.s.Networks() {
 		add(networkClaims(n)...)
@@ -59,9 +60,13 @@ func (t *Table) readPorts() {
 	}
 }
 
-// rollbackTarget returns the spec with ports that a service may return to without a user's request, or nil.
-func (t *Table) rollbackTarget(service *api.Service) *api.ServiceSpec {
-	if len(service.GetPreviousSpec().GetEndpoint().GetPorts()) == 0 || rollout.Finished(rollout.CurrentOf(t.s, service)) {
+// rollbackTarget returns the spec with ports that a service may return to without a user's request, or nil. After a failed
+// update that is still the previous spec, because the next update keeps it.
+func rollbackTarget(s *store.Snapshot, service *api.Service) *api.ServiceSpec {
+	if len(service.GetPreviousSpec().GetEndpoint().GetPorts()) == 0 {
+		return nil
+	}
+	if r := rollout.CurrentOf(s, service); rollout.Finished(r) && (r.GetStable() || rollout.Reverts(r)) {
 		return nil
 	}
 	return service.GetPreviousSpec()

@@ -13,6 +13,7 @@ import (
 // Tx is a set of changes on top of a snapshot. Reading through Snapshot sees them.
 // A Tx that is dropped leaves no trace.
 type Tx struct {
+	base    *Snapshot
 	head    *Snapshot
 	version uint64
 	now     time.Time
@@ -23,13 +24,16 @@ type Tx struct {
 // Begin opens a transaction on base, which must be a committed state. Records written get version as their
 // Meta.Version and now as their time; version must exceed that of every record in base.
 func Begin(base *Snapshot, version uint64, now time.Time) *Tx {
-	return &Tx{head: base.copy(), version: version, now: now}
+	return &Tx{base: base, head: base.copy(), version: version, now: now}
 }
 
 // Snapshot returns the state with the changes made so far. It changes with further
 // changes, so it must not be iterated over while changing, and must not outlive the
 // transaction, unlike Commit's.
 func (tx *Tx) Snapshot() *Snapshot { return tx.head }
+
+// Base returns the state without the changes. [Tx.As] does not restrict it.
+func (tx *Tx) Base() *Snapshot { return tx.base }
 
 // Now returns the time that the transaction stamps on records.
 func (tx *Tx) Now() time.Time { return tx.now }
