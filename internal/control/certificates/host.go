@@ -21,7 +21,7 @@ import (
 // maxSleep bounds a wait, so that a corrected clock takes effect.
 const maxSleep = time.Hour
 
-// errOutdated means that the authority or the keys have changed since a goroutine was started, so it is about to be stopped.
+// errOutdated means that the authority or the keys have changed since a goroutine started. It is about to stop.
 var errOutdated = errors.New("the authority or the keys have changed")
 
 // host runs the steps for one host name.

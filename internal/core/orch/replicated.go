@@ -70,8 +70,8 @@ func (w *work) replaceable(s *slot, i *item) bool {
 	return w.restartable(s, i) || w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
 }
 
-// grow fills n more slots, lowest free numbers first, and returns them. It adds none below a replica that has the service's
-// first data, because shrink would keep that one in its place.
+// grow fills n more slots, lowest free numbers first, and returns them. It adds none below a replica that has the
+// service's first data, because shrink would keep that one in its place.
 func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	used := make(map[uint64]bool, len(occupied))
 	for _, s := range occupied {
