@@ -115,9 +115,8 @@ func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupS
 
 // busy reports whether a backup or test runs, or a user has asked for one.
 func busy(status *skepv1.BackupStatus) bool {
-	_, since := backups.Running(status)
-	return since != nil || status.GetBackupsRequested() > status.GetLast().GetRequests() ||
-		status.GetTestsRequested() > status.GetLastTest().GetRequests()
+	work, _ := backups.Outstanding(status)
+	return work != backups.Nothing
 }
 
 // listing is the content of one slot's repository.

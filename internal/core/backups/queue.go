@@ -74,18 +74,28 @@ func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, sinc
 	return "", time.Time{}
 }
 
-// Cancel records the backup or test that is in progress, or else that which a user has requested, as failed. It returns
-// which that is, or Nothing.
-func Cancel(status *skepv1.BackupStatus, who string, clock time.Time) Work {
-	work, since := Running(status)
-	switch {
+// Outstanding is Running, or else the backup or test that a user has requested, which has no time yet.
+func Outstanding(status *skepv1.BackupStatus) (Work, *timestamppb.Timestamp) {
+	switch work, since := Running(status); {
 	case work != Nothing:
+		return work, since
 	case status.GetBackupsRequested() > status.GetLast().GetRequests():
-		work, since = Backup, timestamppb.New(clock)
+		return Backup, nil
 	case status.GetTestsRequested() > status.GetLastTest().GetRequests():
-		work, since = Test, timestamppb.New(clock)
+		return Test, nil
 	default:
+		return Nothing, nil
+	}
+}
+
+// Cancel records the outstanding backup or test as failed. It returns which that is, or Nothing.
+func Cancel(status *skepv1.BackupStatus, who string, clock time.Time) Work {
+	work, since := Outstanding(status)
+	if work == Nothing {
 		return Nothing
+	}
+	if since == nil {
+		since = timestamppb.New(clock)
 	}
 	result := &skepv1.BackupResult{StartedAt: since, EndedAt: timestamppb.New(clock), Error: "canceled by " + who}
 	if work == Test {
