@@ -342,7 +342,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Service = edited
 		}
 		v.Runs, v.Protected = runs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
-		v.FirstSlot = func() uint64 { return volumes.FirstSlot(s, service.GetSpec()) }
+		v.KeptSlot = volumes.KeptSlot(s, service.GetSpec())
 		v.LacksPayloads = func(t *api.Task) bool {
 			c := t.GetSpec().GetContainer()
 			return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return s.Secret(r.GetSecretId()) == nil }) ||

@@ -48,9 +48,11 @@ const (
 	LevelRoutes Level = 13
 	// LevelPipelines adds the messages of deployments, and users who renew their own certificates.
 	LevelPipelines Level = 14
+	// LevelPrimarySlots adds the record of which slot has the data of a service.
+	LevelPrimarySlots Level = 15
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelPipelines
+	LevelNewest = LevelPrimarySlots
 )
 
 // LevelSpec lists what a level introduces.
@@ -127,6 +129,7 @@ func Levels() []LevelSpec {
 			"skep.v1.DeploymentOptions.message", "skep.v1.ServiceRevision.message", "skep.v1.User.self_renew",
 			"skep.v1.AddUserRequest.self_renew", "skep.v1.ChangeUserRequest.self_renew", "skep.v1.RenewOwnCertificateRequest.csr",
 		}},
+		{Level: LevelPrimarySlots, Since: "0.24.0", Kinds: []string{model.PrimarySlotKind}},
 	}
 }
 

@@ -28,6 +28,8 @@ const (
 	VolumeKind = "skep.volume"
 	// VolumeIndexKind is the kind of the resources that list the volumes of a slot.
 	VolumeIndexKind = "skep.volume-index"
+	// PrimarySlotKind is the kind of the resources that name the slot with the data of a service.
+	PrimarySlotKind = "skep.primary-slot"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.

@@ -20,6 +20,9 @@ func (w *work) replicated() {
 		w.restart(s)
 	}
 	want := w.service.GetSpec().GetReplicated().GetReplicas()
+	if want > 0 && slices.ContainsFunc(dead, w.kept) { // no other slot may take its place
+		occupied = append(occupied, w.grow(occupied, dead, 1)...)
+	}
 	switch have := uint64(len(occupied)); {
 	case have < want:
 		occupied = append(occupied, w.grow(occupied, dead, want-have)...)
@@ -70,8 +73,7 @@ func (w *work) replaceable(s *slot, i *item) bool {
 	return w.restartable(s, i) || w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
 }
 
-// grow fills n more slots, lowest free numbers first, and returns them. It adds none below a replica that has the
-// service's first data, because shrink would keep that one in its place.
+// grow fills n more slots and returns them: KeptSlot first, and then the lowest free numbers.
 func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	used := make(map[uint64]bool, len(occupied))
 	for _, s := range occupied {
@@ -81,15 +83,13 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	for _, s := range dead {
 		old[s.number] = s
 	}
-	var first uint64
-	if len(used) > 0 && !used[1] && w.FirstSlot != nil {
-		first = w.FirstSlot()
-	}
 	var out []*slot
-	for number := uint64(1); n > 0; number++ {
-		if used[number] || number < first && used[first] && old[number] == nil {
+	for next := uint64(0); n > 0; next++ {
+		number := cmp.Or(next, w.KeptSlot)
+		if number == 0 || used[number] {
 			continue
 		}
+		used[number] = true
 		if w.Limit > 0 && len(out) >= w.Limit {
 			w.due(w.now.Add(1))
 			break
@@ -105,8 +105,8 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	return out
 }
 
-// shrink keeps n slots and removes the others. For a protected service these are the lowest, even if they do not
-// run: slots have data of their own, and scaling up and down again must not exchange one for another.
+// shrink keeps n slots and removes the others. It keeps KeptSlot, and for a protected service then the lowest, even if
+// they do not run: slots have data of their own, and scaling up and down again must not exchange one for another.
 func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
 	if w.Protected || model.Stays(w.service.GetSpec().GetAnnotations()) {
@@ -114,11 +114,17 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	} else {
 		occupied = w.bestFirst(occupied)
 	}
+	if i := slices.IndexFunc(occupied, w.kept); i > 0 {
+		occupied = slices.Concat(occupied[i:i+1], occupied[:i], occupied[i+1:])
+	}
 	for _, s := range occupied[n:] {
 		w.drop(s)
 	}
 	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
 }
+
+// kept reports whether a slot has the service's data.
+func (w *work) kept(s *slot) bool { return s.number == w.KeptSlot }
 
 // bestFirst orders slots by preference for keeping them: by how reliably they serve, and then so that the tasks are spread
 // most evenly over the nodes.

@@ -20,8 +20,8 @@ type View struct {
 	Rollouts *api.Resource
 	// Protected is set if the tasks wait for their data, with or without the label skep.stay.
 	Protected bool
-	// FirstSlot returns the lowest slot with data that scaling must keep, or 0. It may be nil.
-	FirstSlot func() uint64
+	// KeptSlot is the slot with the service's data, which scaling fills first and removes last; 0 if there is none.
+	KeptSlot uint64
 	// LacksPayloads reports whether a secret or config of a task has been removed. It may be nil.
 	LacksPayloads func(*api.Task) bool
 	// Runs is set for a scheduled job or a one-off command.

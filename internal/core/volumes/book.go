@@ -52,7 +52,7 @@ func Concerns(e model.Event) bool {
 		return Tracked(service.GetSpec())
 	}
 	r, _ := e.New.(*api.Resource)
-	return records().Concerns(e) || slotRecords().Concerns(e) || r.GetKind() == model.VolumeSettingsKind
+	return records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e) || r.GetKind() == model.VolumeSettingsKind
 }
 
 // NamesIn returns the names of the volume and of the services in the resource of a record, and nil for other resources.
@@ -75,10 +75,13 @@ type book struct {
 	loaded, stored map[string]*record
 	// old are the converted records of slots, once they have been read.
 	old map[string]*record
+	// primary has the stored primary slots that have been read, by service. newPrimary is one to store, or nil.
+	primary    map[string]uint64
+	newPrimary *skepv1.Slot
 }
 
 func open(s *store.Snapshot) *book {
-	return &book{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}}
+	return &book{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}, primary: map[string]uint64{}}
 }
 
 // get returns the record with a name, which is empty if there is none.
@@ -211,7 +214,7 @@ func (u Update) Empty() bool {
 	if !u.book.s.Allows(feature.LevelVolumes) {
 		return len(u.book.changedSlots()) == 0
 	}
-	return len(u.book.changed()) == 0
+	return len(u.book.changed()) == 0 && u.book.newPrimary == nil
 }
 
 // Save stores the update in the transaction from whose snapshot it was made. It stops once that has about limit changes,
@@ -228,7 +231,7 @@ func (u Update) Save(tx *store.Tx, random io.Reader, limit int) (more bool, _ er
 			return false, err
 		}
 	}
-	return false, nil
+	return false, u.book.savePrimary(tx, random)
 }
 
 // put stores a record, or removes an empty one, and updates the indexes of its users.
@@ -263,7 +266,7 @@ func setIndexed(tx *store.Tx, random io.Reader, slot Slot, name string, listed b
 		names = append(names, name)
 	}
 	if len(names) == 0 {
-		return tx.Remove(model.Resources, resource.GetId())
+		return errors.Join(tx.Remove(model.Resources, resource.GetId()), forgetPrimary(tx, slot))
 	}
 	return indexes().Put(tx, random, slotKey(slot), &skepv1.SlotIndex{Slot: SlotOf(slot), Volumes: names})
 }

@@ -44,6 +44,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	for i := 0; wait == "" && i < len(mounts); i++ {
 		c.bind(mounts[i])
 	}
+	b.notePrimary(service)
 	return wait, b.save(tx, random)
 }
 

@@ -23,7 +23,7 @@ func Waiting(s *store.Snapshot, name string) (list []*skepv1.SlotVolumes) {
 	if service == nil || !Tracked(service.GetSpec()) {
 		return nil
 	}
-	slots := map[uint64]bool{firstSlot(service.GetSpec()): true}
+	slots := map[uint64]bool{firstSlot(s, service.GetSpec()): true}
 	for t := range s.TasksByService(service.GetId()) {
 		slots[t.GetSlot()] = slots[t.GetSlot()] || wanted(t)
 	}

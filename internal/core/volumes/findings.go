@@ -65,7 +65,7 @@ func (b *book) active(r *record) []*user {
 	return slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *user) bool {
 		spec, c := Service(b.s, u).GetSpec(), copyOn(r, u.GetNodeId())
 		return spec == nil || c == nil || c.GetExternal() || u.GetUnmounted() ||
-			(!writes(u) || u.GetSlot() > max(1, uint64(model.Replicas(spec)))) && len(Wanted(b.s, u)) == 0 && !u.GetAssigned()
+			(!writes(u) || b.position(u) > max(1, uint64(model.Replicas(spec)))) && len(Wanted(b.s, u)) == 0 && !u.GetAssigned()
 	})
 }
 

@@ -147,7 +147,7 @@ func (q *query) conflict(a, b choice) string {
 
 // further reports whether the task is a further replica, which does not share the copy of the first.
 func (q *query) further(m mount) bool {
-	return q.slot.GetSlot() > 1 && q.spec.GetReplicated() != nil && several(q.spec) && !m.perSlot()
+	return q.position(q.slot) > 1 && q.spec.GetReplicated() != nil && several(q.spec) && !m.perSlot()
 }
 
 // eligible reports whether the constraints of the service and its team allow the node of a copy, as far as that is known.
@@ -226,7 +226,7 @@ const (
 func (q *query) precedence(u *user, m mount) int {
 	former := Service(q.s, u) == nil || u.GetUnmounted()
 	switch sibling := sameService(u, q.slot) && q.spec.GetReplicated() != nil && several(q.spec); {
-	case sibling, q.further(m) && (!former || u.GetSlot() != q.slot.GetSlot()):
+	case sibling, q.further(m) && (!former || q.position(u) != q.position(q.slot)):
 		return noSource
 	case q.further(m):
 		return formerSource
@@ -246,7 +246,7 @@ func (q *query) precedence(u *user, m mount) int {
 // furtherUser reports whether a user is a further replica of its service, or a slot that scaling has removed.
 func (b *book) furtherUser(u *user) bool {
 	spec := Service(b.s, u).GetSpec()
-	return u.GetSlot() > 1 && !(mount{source: u.GetSource()}).perSlot() && !model.IsJob(spec) &&
+	return b.position(u) > 1 && !(mount{source: u.GetSource()}).perSlot() && !model.IsJob(spec) &&
 		(several(spec) || len(Wanted(b.s, u)) == 0)
 }
 
@@ -347,7 +347,7 @@ func (b *book) ofFurtherReplicas(c *nodeCopy) bool { return c.GetSeeded() && b.o
 // onlyFurtherOn reports whether further replicas mount a copy, and no other tasks.
 func (b *book) onlyFurtherOn(c *nodeCopy) bool {
 	tasks := b.tasksOn(c)
-	return len(tasks) > 0 && !slices.ContainsFunc(tasks, func(t *api.Task) bool { return t.GetSlot() <= 1 })
+	return len(tasks) > 0 && !slices.ContainsFunc(tasks, func(t *api.Task) bool { return b.position(slotOfTask(t)) <= 1 })
 }
 
 // adopt chooses among the copies that nodes have only reported.
@@ -425,7 +425,7 @@ func describe(copies ...*nodeCopy) string {
 func Followers(s *store.Snapshot, nodeID string, names []string) (slots []*skepv1.Slot) {
 	b := open(s)
 	for service := range b.s.Services() {
-		t := standIn(service, firstSlot(service.GetSpec()))
+		t := standIn(service, firstSlot(s, service.GetSpec()))
 		if !slices.ContainsFunc(Shared(t), func(name string) bool {
 			return slices.Contains(names, name) && userOf(b.get(name), slotOfTask(t)).GetNodeId() != nodeID
 		}) {

@@ -120,8 +120,8 @@ func standIn(service *api.Service, slot uint64) *api.Task {
 	return &api.Task{ServiceId: service.GetId(), ServiceAnnotations: spec.GetAnnotations(), Spec: spec.GetTask(), Slot: slot}
 }
 
-// firstSlot returns the slot of a service's first task.
-func firstSlot(spec *api.ServiceSpec) uint64 {
+// lowestSlot returns the number at which the slots of a service begin.
+func lowestSlot(spec *api.ServiceSpec) uint64 {
 	if spec.GetReplicated() != nil {
 		return 1
 	}
@@ -159,23 +159,4 @@ func Protectable(spec *api.ServiceSpec) bool {
 func Protects(s *store.Snapshot, spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
 	return model.Stays(a) || model.GuardsData(a) && !model.OptsOutOfStay(a) || Protectable(spec) && Settings(s).GetProtect()
-}
-
-// FirstSlot returns the lowest slot that has written to the volumes of a replicated service. It returns 0 if none has, or
-// if the service would not wait for its data even with one replica.
-func FirstSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
-	single := &api.ServiceSpec{
-		Annotations: spec.GetAnnotations(), Task: spec.GetTask(),
-		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
-	}
-	if !Protects(s, single) {
-		return 0
-	}
-	b := open(s)
-	for _, slot := range b.slots(spec.GetAnnotations().GetName()) {
-		if slices.ContainsFunc(b.uses(slot), func(u use) bool { return writes(u.user) && !u.GetUnmounted() && !isPin(u.record.GetName()) }) {
-			return slot.GetSlot()
-		}
-	}
-	return 0
 }

@@ -49,6 +49,7 @@ func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 			}
 		}
 	}
+	b.notePrimary(service)
 	return Update{b}
 }
 

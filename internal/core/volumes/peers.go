@@ -29,7 +29,7 @@ type Peers struct {
 // Announce fills in what placement must know of a service that a deployment has yet to write.
 func Announce(to *skepv1.DeploymentService, spec *api.ServiceSpec) {
 	if Tracked(spec) {
-		to.Volumes = Shared(standIn(&api.Service{Spec: spec}, firstSlot(spec)))
+		to.Volumes = Shared(standIn(&api.Service{Spec: spec}, lowestSlot(spec)))
 		to.Constraints = spec.GetTask().GetPlacement().GetConstraints()
 	}
 }
@@ -92,7 +92,7 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []stri
 		return nil
 	}
 	b, name := open(s), spec.GetAnnotations().GetName()
-	for _, m := range mountsOf(standIn(&api.Service{Spec: spec}, firstSlot(spec))) {
+	for _, m := range mountsOf(standIn(&api.Service{Spec: spec}, firstSlot(s, spec))) {
 		if m.perSlot() || m.perNode() {
 			continue
 		}
@@ -113,7 +113,7 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []stri
 func writerOf(s *store.Snapshot, except, name string) *api.ServiceSpec {
 	for service := range s.Services() {
 		if spec := service.GetSpec(); Tracked(spec) && model.NameOf(service) != except &&
-			slices.ContainsFunc(mountsOf(standIn(service, firstSlot(spec))), func(m mount) bool { return m.name == name && !m.readOnly }) {
+			slices.ContainsFunc(mountsOf(standIn(service, firstSlot(s, spec))), func(m mount) bool { return m.name == name && !m.readOnly }) {
 			return spec
 		}
 	}

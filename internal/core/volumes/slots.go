@@ -44,9 +44,12 @@ func Service(s *store.Snapshot, slot Slot) *api.Service {
 	return s.Service(s.IDByName(model.Services, slot.GetService()))
 }
 
-// ServiceOf returns the name of the service that a slot's index, record, transfer or backup status belongs to, and "" for
-// other resources.
+// ServiceOf returns the name of the service that a slot's index, record, transfer or backup status, or a primary slot,
+// belongs to, and "" for other resources.
 func ServiceOf(r *api.Resource) string {
+	if r.GetKind() == model.PrimarySlotKind {
+		return primaries().Decode(r).GetService()
+	}
 	if !slices.Contains([]string{model.VolumeIndexKind, model.SlotVolumesKind, model.TransferKind, model.BackupKind}, r.GetKind()) {
 		return ""
 	}

@@ -18,7 +18,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 		return nil
 	}
 	b, name := open(s), spec.GetAnnotations().GetName()
-	t := standIn(&api.Service{Id: b.s.IDByName(model.Services, name), Spec: spec}, firstSlot(spec))
+	t := standIn(&api.Service{Id: b.s.IDByName(model.Services, name), Spec: spec}, firstSlot(s, spec))
 	if old != nil && Protects(s, old) && !Protects(s, spec) && !model.Stays(old.GetAnnotations()) && model.HasLocalVolume(spec.GetTask()) &&
 		!model.OptsOutOfStay(spec.GetAnnotations()) {
 		list = append(list, fmt.Sprintf("service %s no longer waits for its data when its node is down: add the label %s=true to keep that",

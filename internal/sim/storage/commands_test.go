@@ -168,6 +168,7 @@ func (u *user) pass(d time.Duration) {
 	}
 	u.must(u.stepBackups())
 	u.oracle.checkBackups()
+	u.oracle.checkSlots()
 	if len(u.oracle.failures) > 0 {
 		for t := range u.state.View().Tasks() {
 			u.oracle.note("task of %s on %q: %s, wanted %s", slotName(t), t.GetNodeId(), t.GetStatus().GetState(), t.GetDesiredState())
@@ -506,6 +507,7 @@ func (u *user) restoreSaved() error {
 			u.oracle.giveUp(h)
 		}
 	}
+	clear(u.oracle.only)
 	clear(u.oracle.last) // the state may not know which slots have used a volume
 	u.oracle.restartPeriods(u.saved)
 	lost := u.state.View()

@@ -17,7 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// oracle checks what tasks find on the nodes' disks, and what status says. It reads no volume record.
+// oracle checks what tasks find on the nodes' disks, and what status says. Of the volume records it reads only the
+// primary slots, which checkSlots checks.
 type oracle struct {
 	*swarm
 
@@ -35,6 +36,8 @@ type oracle struct {
 	unknown map[string]bool
 	// replaced are the IDs of the tasks that got a replacement beside them while their service was not protected.
 	replaced map[string]bool
+	// only has, by service, the slot that last wrote as its only replica, as long as scaling must keep that slot.
+	only map[string]uint64
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
 	asked bool
 	// unsaved are the writes that a scheduled backup must store, and overdue counts the checks of late ones.
@@ -51,6 +54,7 @@ func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
 		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{}, replaced: map[string]bool{},
+		only: map[string]uint64{},
 	}
 }
 
@@ -86,7 +90,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 		d := h.disks[u.name]
 		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
 		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own")
-		further := several && t.GetSlot() > 1
+		further := several && t.GetSlot() != max(1, volumes.Primary(s, spec.GetAnnotations().GetName()))
 		// Constraints keep the writers of different services apart on purpose.
 		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
 			o.latest[u.name].service != spec.GetAnnotations().GetName()
@@ -110,10 +114,40 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 		if !u.readOnly {
 			o.split[u.name] = o.split[u.name] || apart && slices.ContainsFunc(o.hosts, func(other *host) bool { return other != h && other.disks[u.name] != nil })
 			o.checkWriters(s, h, t, u.name)
+			if slots := slotsOf(s, t.GetServiceId()); model.Replicas(spec) == 1 && keepsSlot(spec) && len(slots) == 1 && slots[t.GetSlot()] &&
+				proto.Equal(t.GetSpec(), spec.GetTask()) {
+				o.only[k.service] = t.GetSlot()
+			}
 			o.writes(spec, slot, h, u.name, further)
 			if o.wrote[k] = o.serial; k.scheduled(s) {
 				o.unsaved[k] = unsavedWrite{o.serial, o.clock()}
 			}
+		}
+	}
+}
+
+// keepsSlot reports whether a replicated service would be protected with one replica.
+func keepsSlot(spec *api.ServiceSpec) bool {
+	return spec.GetReplicated() != nil && protected(&api.ServiceSpec{Annotations: spec.GetAnnotations(), Task: spec.GetTask()})
+}
+
+// slotsOf returns the slots of a service that scaling has not removed.
+func slotsOf(s *store.Snapshot, serviceID string) map[uint64]bool {
+	slots := map[uint64]bool{}
+	for t := range s.TasksByService(serviceID) {
+		if t.GetDesiredState() != api.TaskState_REMOVE {
+			slots[t.GetSlot()] = true
+		}
+	}
+	return slots
+}
+
+// checkSlots checks that no other slot has taken the place of a service's only replica.
+func (o *oracle) checkSlots() {
+	s := o.state.View()
+	for name, only := range o.only {
+		if slots := slotsOf(s, s.IDByName(model.Services, name)); len(slots) > 0 && !slots[only] {
+			o.fail("%s has the slots %v, but its data is in slot %d", name, slices.Sorted(maps.Keys(slots)), only)
 		}
 	}
 }
@@ -168,6 +202,7 @@ func (o *oracle) checkWriters(s *store.Snapshot, h *host, t *api.Task, name stri
 func (o *oracle) forget(name string) {
 	delete(o.last, name)
 	delete(o.latest, name)
+	maps.DeleteFunc(o.only, func(service string, slot uint64) bool { return o.wrote[slotUse{service, name, slot}] != 0 })
 	maps.DeleteFunc(o.unsaved, func(k slotUse, _ unsavedWrite) bool { return k.volume == name })
 	o.asked = true
 }
@@ -183,7 +218,8 @@ func (o *oracle) giveUp(h *host) {
 // restored notes that a volume has been replaced by a backup, which is the data that its users must see from now on.
 func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 	slot := t.GetSlots()[0]
-	if o.forget(name); len(writes) > 0 && slot.GetSlot() <= 1 && protected(volumes.Service(o.state.View(), slot).GetSpec()) {
+	primary := slot.GetSlot() == max(1, volumes.Primary(o.state.View(), slot.GetService()))
+	if o.forget(name); len(writes) > 0 && primary && protected(volumes.Service(o.state.View(), slot).GetSpec()) {
 		o.latest[name] = write{writes[len(writes)-1], slot.GetService()}
 	}
 }
@@ -192,6 +228,11 @@ func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 func (o *oracle) specChanged() {
 	s := o.state.View()
 	maps.DeleteFunc(o.unsaved, func(k slotUse, _ unsavedWrite) bool { return !k.scheduled(s) })
+	for name := range o.only {
+		if service := s.Service(s.IDByName(model.Services, name)); service != nil && !keepsSlot(service.GetSpec()) {
+			delete(o.only, name)
+		}
+	}
 	for name, w := range o.latest {
 		if service := s.Service(s.IDByName(model.Services, w.service)); service != nil && !protected(service.GetSpec()) {
 			delete(o.latest, name)

@@ -1,0 +1,107 @@
+package volumes
+
+import (
+	"io"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file records the primary slot of a service: the last one that wrote to its volumes as the only replica.
+
+func primaries() store.Collection[*skepv1.Slot] {
+	return store.Collection[*skepv1.Slot]{Kind: model.PrimarySlotKind, Description: "the slot that has the data of a service"}
+}
+
+// Primary returns the primary slot of the service with a name, which may have been removed, or 0 if it has none.
+func Primary(s *store.Snapshot, service string) uint64 {
+	return primaries().Get(s.Whole(), service).GetSlot()
+}
+
+// KeptSlot returns the slot that scaling must fill first and remove last, or 0. That is the primary slot of a service
+// that would wait for its data with one replica.
+func KeptSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
+	single := &api.ServiceSpec{
+		Annotations: spec.GetAnnotations(), Task: spec.GetTask(),
+		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+	}
+	if spec.GetReplicated() == nil || !Protects(s, single) {
+		return 0
+	}
+	return Primary(s, spec.GetAnnotations().GetName())
+}
+
+// firstSlot returns the slot of a service's first task.
+func firstSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
+	return max(lowestSlot(spec), KeptSlot(s, spec))
+}
+
+// position returns the place of a slot among the replicas of its service: 1 for the primary slot, and then the others by
+// number.
+func (b *book) position(slot Slot) uint64 {
+	primary, known := b.primary[slot.GetService()]
+	if !known {
+		primary = Primary(b.s, slot.GetService())
+		b.primary[slot.GetService()] = primary
+	}
+	switch number := slot.GetSlot(); {
+	case number == 0 || number > primary:
+		return number
+	case number == primary:
+		return 1
+	default:
+		return number + 1
+	}
+}
+
+// notePrimary makes the only slot of a service its primary one, if it is a writer in a record that has been loaded.
+func (b *book) notePrimary(service *api.Service) {
+	slot := onlySlot(b.s, service)
+	if slot == nil || !b.s.Allows(feature.LevelPrimarySlots) || Primary(b.s, slot.GetService()) == slot.GetSlot() {
+		return
+	}
+	if slices.ContainsFunc(b.sorted(), func(r *record) bool {
+		u := userOf(r, slot)
+		return u.GetNodeId() != "" && writes(u) && !u.GetUnmounted()
+	}) {
+		b.newPrimary = slot
+	}
+}
+
+// onlySlot returns the slot of a service with one replica. It returns nil while scaling has yet to remove others.
+func onlySlot(s *store.Snapshot, service *api.Service) (only *skepv1.Slot) {
+	if service.GetSpec().GetReplicated().GetReplicas() != 1 {
+		return nil
+	}
+	for t := range s.TasksByService(service.GetId()) {
+		switch {
+		case t.GetDesiredState() == api.TaskState_REMOVE:
+		case only == nil:
+			only = slotOfTask(t)
+		case only.GetSlot() != t.GetSlot():
+			return nil
+		}
+	}
+	return only
+}
+
+// savePrimary stores the result of notePrimary.
+func (b *book) savePrimary(tx *store.Tx, random io.Reader) error {
+	if b.newPrimary == nil {
+		return nil
+	}
+	return primaries().Put(tx, random, b.newPrimary.GetService(), b.newPrimary)
+}
+
+// forgetPrimary removes the record of a primary slot that is no longer a user of any volume.
+func forgetPrimary(tx *store.Tx, slot Slot) error {
+	resource := primaries().Resource(tx.Snapshot().Whole(), slot.GetService())
+	if resource == nil || primaries().Decode(resource).GetSlot() != slot.GetSlot() {
+		return nil
+	}
+	return tx.Remove(model.Resources, resource.GetId())
+}
