@@ -43,7 +43,7 @@ type upgrade struct {
 // and services are updated. No request may be lost, and no container may stop unexpectedly.
 func TestUpgrade(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	for _, commit := range []string{oldCommit, level4Commit} {
+	for _, commit := range []string{oldCommit, level4Commit, level11Commit} {
 		t.Run(commit, func(t *testing.T) { upgradeFrom(t, commit) })
 	}
 }
