@@ -124,6 +124,7 @@ func (c claimant) checkAddresses(claim claims.Claim) error {
 		return nil
 	}
 	return model.Errorf(model.Denied, "%s: the shared network %s has too few addresses for it, by %d. A service needs one for itself, "+
-		"one for each task, and one for each task that an update replaces at a time: request fewer, remove a service from the network, "+
-		"or ask an admin to free addresses or to use a larger subnet", holder(claim), claim.Name, missing)
+		"one for each task, and one for each task that an update replaces at a time; so do HTTPS routers and tasks that have not stopped: "+
+		"request fewer, remove a service from the network, or ask an admin to free addresses or to use a larger subnet",
+		holder(claim), claim.Name, missing)
 }

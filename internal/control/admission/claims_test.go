@@ -183,6 +183,26 @@ func TestAddressClaims(t *testing.T) {
 	s.want(s.update(anna, forward, shared(8), image("busybox:2")), "")
 }
 
+func TestRoutersClaimAddresses(t *testing.T) {
+	t.Parallel()
+	s, anna := newRouteSwarm(t)
+	s.mustGrant("shop.test", "shop")
+	s.store(func(tx *store.Tx) error {
+		network, router := model.Clone(tx.Snapshot().Network("front")), fixture.SkepNode("n2", api.NodeRole_WORKER, "", "")
+		network.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.77.0.0/28"}}} // 13 addresses
+		router.Description.Engine.Labels[model.RouterLabel] = "true"
+		return errors.Join(tx.Update(network), tx.Create(router))
+	})
+	shared := func(replicas uint64) func(*api.ServiceSpec) {
+		return func(spec *api.ServiceSpec) {
+			spec.Task.Networks, spec.GetReplicated().Replicas = []*api.NetworkAttachmentConfig{{Target: "front"}}, replicas
+		}
+	}
+	s.want(s.create(fixture.As(t.Context(), "bert"), "blog_a", shared(7)), "")
+	s.want(s.update(anna, forward, shared(2)), "")
+	s.want(s.update(anna, forward, shared(2), routed("shop.test")), "too few addresses for it, by 1")
+}
+
 func TestBudgetOfIdleObjects(t *testing.T) {
 	t.Parallel()
 	s, _, bert := newTeams(t)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -121,7 +120,7 @@ func checkNetworks(f finder, spec *api.ServiceSpec) error {
 				"it uses its nodes' ports directly")
 		}
 	}
-	if ingress && claims.IngressNetwork(f.s) == nil {
+	if ingress && f.s.IngressNetwork() == nil {
 		return model.Errorf(model.Precondition, "service needs ingress network, but no ingress network is present")
 	}
 	return nil

@@ -82,6 +82,8 @@ func (n *networking) note(e model.Event, s *store.Snapshot) {
 	}
 	if e.Table == model.Tasks {
 		n.noteTask(e, s)
+	} else {
+		n.SharesChanged() // they depend on specs, rollouts, nodes and teams
 	}
 	if e.Kind == model.Remove {
 		delete(n.waiting, waiter{e.Table, e.ID()})

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -301,6 +302,7 @@ func (c *services) pass(ctx context.Context) error {
 	start := time.Now()
 	b := new(batch)
 	s := c.cursor.Snapshot()
+	c.net.Shares = claims.Of(s)
 	for !b.full() && !c.net.networks.empty() {
 		c.decideNetwork(ctx, s, c.net.networks.pop(), b)
 	}

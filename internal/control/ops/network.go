@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/alloc"
-	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -82,7 +81,7 @@ func (o *Ops) CreateNetwork(ctx context.Context, req *api.CreateNetworkRequest) 
 		if err := netpolicy.CloseByDefault(tx.Snapshot(), spec); err != nil {
 			return err
 		}
-		if other := claims.IngressNetwork(tx.Snapshot()); other != nil && model.Ingress(n) {
+		if other := tx.Snapshot().IngressNetwork(); other != nil && model.Ingress(n) {
 			return model.Errorf(model.Exists, "ingress network (%s) is already present", other.GetId())
 		}
 		if tx.Snapshot().IDByName(model.Networks, spec.GetAnnotations().GetName()) != "" {

@@ -80,6 +80,8 @@ type claim struct {
 type State struct {
 	// Reserved returns the swarm's own ports, which are never assigned automatically. It may be nil.
 	Reserved func() ports.Set
+	// Shares must be of the same snapshot as the records to allocate. It may be nil.
+	Shares Shares
 
 	cluster *api.Cluster
 	// auto are the default subnet pools, in order of use. ula is the pool for IPv6.
@@ -95,6 +97,8 @@ type State struct {
 	ingress  string
 	claims   map[owner][]claim
 	released map[string]bool
+	// refused has the IDs of the networks in which Shares has refused an address.
+	refused map[string]bool
 	// present are the nodes that are not lost.
 	present map[string]*api.Node
 }
@@ -116,7 +120,7 @@ func New(
 		ports:    make(map[api.PortConfig_Protocol]*pool),
 		networks: make(map[string]*network), byName: make(map[string]string),
 		claims: make(map[owner][]claim), released: make(map[string]bool),
-		present: make(map[string]*api.Node),
+		present: make(map[string]*api.Node), refused: make(map[string]bool),
 	}
 	for protocol := range api.PortConfig_Protocol_name {
 		s.ports[api.PortConfig_Protocol(protocol)] = newPool(Ports, firstDynamic, lastDynamic)
@@ -253,6 +257,9 @@ type grant struct {
 	added []claim
 	// taken records which entries of added were assigned automatically rather than requested.
 	taken []bool
+	// service is the name of the owner's service, if it has one, and joined are the networks in which it got an IPv4 address.
+	service string
+	joined  []*network
 }
 
 // has returns how many claims the owner already has on a number.
@@ -298,6 +305,7 @@ func (g *grant) takeIf(p *pool, accept func(uint64) bool) (uint64, bool) {
 
 // keep commits a grant: the owner holds both its previous and its new claims until Set reports the stored record.
 func (g *grant) keep() {
+	g.countShares()
 	if len(g.added) > 0 {
 		g.claims[g.owner] = append(slices.Clip(g.claims[g.owner]), g.added...)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 // world is a store and the State that follows it.
@@ -179,7 +180,7 @@ func (w *world) addresses(id string) map[string][]string {
 		}
 	}
 	for _, t := range w.tasks {
-		if !ended(t) {
+		if !netspec.AddressesReleased(t) {
 			attachments(t.GetNetworks(), t.GetId())
 		}
 	}

@@ -40,7 +40,7 @@ func (s *State) Service(v *api.Service, tasks ...*api.Task) (*api.Service, error
 		spec = &api.EndpointSpec{}
 	}
 	want := &api.Endpoint{Spec: spec}
-	g := &grant{State: s, owner: owner{model.Services, v.GetId()}}
+	g := &grant{State: s, owner: owner{model.Services, v.GetId()}, service: model.NameOf(v)}
 	err := g.publish(v, want)
 	if err == nil && spec.GetMode() == api.EndpointSpec_VIP {
 		err = g.virtual(v, want)
@@ -250,12 +250,18 @@ func (n *network) addresses(cidr string) []claim {
 // already has or requests, are kept if possible.
 func (g *grant) addresses(n *network, present []string) ([]string, error) {
 	var out []string
-	before := len(g.added)
+	before, joined := len(g.added), g.joined
 	for _, family := range []api.IPAMConfig_AddressFamily{api.IPAMConfig_IPV4, api.IPAMConfig_IPV6} {
 		if !n.has(family) {
 			continue
 		}
 		cidr := g.kept(n, family, present)
+		if cidr == "" && family == api.IPAMConfig_IPV4 {
+			if err := g.checkShare(n); err != nil {
+				return nil, err
+			}
+			joined = append(joined, n)
+		}
 		if cidr == "" {
 			cidr = g.any(n, family)
 		}
@@ -265,6 +271,7 @@ func (g *grant) addresses(n *network, present []string) ([]string, error) {
 		}
 		out = append(out, cidr)
 	}
+	g.joined = joined
 	return out, nil
 }
 

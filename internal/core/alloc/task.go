@@ -18,11 +18,6 @@ import (
 // pendingMessage is the status message of a task that waits for a node.
 const pendingMessage = "pending task scheduling"
 
-// ended reports whether a task will not use its addresses any more.
-func ended(t *api.Task) bool {
-	return t.GetDesiredState() > api.TaskState_RUNNING && t.GetStatus().GetState() > api.TaskState_RUNNING
-}
-
 // claims returns what an attachment holds in the network.
 func (n *network) claims(a *api.NetworkAttachment) []claim {
 	var out []claim
@@ -46,7 +41,7 @@ func (s *State) attachmentClaims(attachments []*api.NetworkAttachment) []claim {
 func (s *State) setTask(id string, stored *api.Task) {
 	o := owner{model.Tasks, id}
 	switch {
-	case stored == nil || ended(stored):
+	case stored == nil || netspec.AddressesReleased(stored):
 		s.setClaims(o, nil)
 	case len(stored.GetNetworks()) > 0 || s.claims[o] != nil:
 		s.setClaims(o, s.attachmentClaims(stored.GetNetworks()))
@@ -71,7 +66,7 @@ func (s *State) Task(t *api.Task, v *api.Service, service error, now time.Time) 
 	if t.GetStatus().GetState() != api.TaskState_NEW {
 		return false, nil
 	}
-	g := &grant{State: s, owner: owner{model.Tasks, t.GetId()}}
+	g := &grant{State: s, owner: owner{model.Tasks, t.GetId()}, service: model.NameOf(v)}
 	err := service
 	var attachments []*api.NetworkAttachment
 	if err == nil {

@@ -1,7 +1,7 @@
 // Package claims lists what services and networks take from the resources that teams share, and finds the conflicts.
 //
 // A name belongs to the stack that it begins with. A port or an address belongs to the object that claimed it first, for
-// as long as its spec has it, whether or not a task runs. Claims are derived from a snapshot, and never stored. Package
+// as long as its spec or one of its tasks has it. Claims are derived from a snapshot, and never stored. Package
 // routes applies the grants of host names, and package alloc keeps subnets from overlapping.
 package claims
 
@@ -59,7 +59,9 @@ type Claim struct {
 	nodes []string
 	// unplaced is set for a Port whose constraints match no node yet.
 	unplaced bool
-	mount    *api.Mount
+	// routed is set for Addresses if the HTTPS routers need one each to reach the service.
+	routed bool
+	mount  *api.Mount
 }
 
 // Table has the claims in one snapshot, whatever its scope.
@@ -68,18 +70,23 @@ type Table struct {
 	owners teams.Owners
 	// ports are the claims of all ports, once they have been read.
 	ports map[string][]Claim
-	// demands are those of all networks by ID, once they have been read.
-	demands map[string]demand
+	// usages are those of the networks that have been read, by ID.
+	usages map[string]*usage
 }
 
 // Of returns the table of a snapshot.
-func Of(s *store.Snapshot) *Table { return &Table{s: s.Whole(), owners: teams.Of(s)} }
+func Of(s *store.Snapshot) *Table {
+	return &Table{s: s.Whole(), owners: teams.Of(s), usages: map[string]*usage{}}
+}
 
 // Claims returns what an object claims. It need not be in the snapshot, and may be nil.
-func (t *Table) Claims(o model.Object) []Claim {
+func (t *Table) Claims(o model.Object) []Claim { return t.claims(t.s, o) }
+
+// claims is Claims for an object whose rollouts are those in s.
+func (t *Table) claims(s *store.Snapshot, o model.Object) []Claim {
 	switch o := o.(type) {
 	case *api.Service:
-		return slices.Concat(t.specPorts(o, o.GetSpec()), t.addresses(o), t.names(o))
+		return slices.Concat(t.specPorts(o, o.GetSpec()), t.addresses(s, o), t.names(o))
 	case *api.Network:
 		return networkClaims(o)
 	default:
@@ -90,7 +97,7 @@ func (t *Table) Claims(o model.Object) []Claim {
 // Added returns the claims of an object that go beyond those of its former version, which is nil for a new object. So a
 // conflict that exists already blocks no change. before is the state that had the former version.
 func (t *Table) Added(before *store.Snapshot, old, updated model.Object) []Claim {
-	had := t.Claims(old)
+	had := t.claims(before, old)
 	if service, ok := old.(*api.Service); ok { // which it may return to
 		had = append(had, images(service, service.GetPreviousSpec())...)
 		had = append(had, t.specPorts(service, rollbackTarget(before, service))...)
@@ -107,7 +114,7 @@ func (t *Table) covers(had, c Claim) bool {
 		sameNodes := had.nodes == nil || slices.Equal(had.nodes, c.nodes)
 		return sameNodes || !slices.ContainsFunc(t.Rivals(c), func(rival Claim) bool { return !had.mayOverlap(rival) })
 	case Addresses:
-		return c.Count <= had.Count
+		return c.Count <= had.Count && (had.routed || !c.routed)
 	case DNSName, FixedAddress:
 		return had.Network.GetId() == c.Network.GetId() && sameExpansion(had, c)
 	case Volume:

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,8 +47,9 @@ func (t *Table) readPorts() {
 		}
 	}
 	for service := range t.s.Services() {
-		add(slices.Concat(t.specPorts(service, service.GetSpec()), t.specPorts(service, rollbackTarget(t.s, service)), t.usedPorts(service))...)
+		add(slices.Concat(t.specPorts(service, service.GetSpec()), t.specPorts(service, rollbackTarget(t.s, service)), assignedPorts(service))...)
 	}
+	add(t.taskPorts()...)
 	for n := range t.s.Networks() {
 		add(networkClaims(n)...)
 	}
@@ -60,16 +62,18 @@ func (t *Table) readPorts() {
 	}
 }
 
-// rollbackTarget returns the spec with ports that a service may return to without a user's request, or nil. After a failed
+// rollbackTarget returns the spec that a service may return to without a user's request, or nil. After a failed
 // update that is still the previous spec, because the next update keeps it.
 func rollbackTarget(s *store.Snapshot, service *api.Service) *api.ServiceSpec {
-	if len(service.GetPreviousSpec().GetEndpoint().GetPorts()) == 0 {
+	previous := service.GetPreviousSpec()
+	shared := func(a *api.NetworkAttachmentConfig) bool { return netspec.Shared(s.Network(a.GetTarget())) }
+	if len(previous.GetEndpoint().GetPorts()) == 0 && !slices.ContainsFunc(model.NetworksOf(previous), shared) { // it claims nothing
 		return nil
 	}
 	if r := rollout.CurrentOf(s, service); rollout.Finished(r) && (r.GetStable() || rollout.Reverts(r)) {
 		return nil
 	}
-	return service.GetPreviousSpec()
+	return previous
 }
 
 // specPorts returns the ports that a spec of a service requests. One in host mode is claimed on all nodes that its
@@ -94,27 +98,36 @@ func (t *Table) specPorts(service *api.Service, spec *api.ServiceSpec) (list []C
 	return list
 }
 
-// usedPorts returns the ports that were assigned to a service, and those that its tasks were created for. A Docker Engine
-// routes an ingress port to such a task also after the service has given it up.
-func (t *Table) usedPorts(service *api.Service) (list []Claim) {
+// assignedPorts returns the ingress ports that were assigned to a service.
+func assignedPorts(service *api.Service) (list []Claim) {
 	for _, p := range service.GetEndpoint().GetPorts() {
 		if p.GetPublishedPort() != 0 && p.GetPublishMode() == api.PortConfig_INGRESS {
 			list = append(list, Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service})
 		}
 	}
-	ingress := map[string]bool{}
-	for task := range t.s.TasksByService(service.GetId()) {
-		if task.GetDesiredState() > api.TaskState_COMPLETE || model.Terminal(task.GetStatus().GetState()) {
+	return list
+}
+
+// taskPorts returns the ports at which tasks can answer, even if their service has given them up or was removed. A task has
+// a port in host mode until it has stopped, and a Docker Engine routes an ingress port to it until it is told to stop.
+func (t *Table) taskPorts() (list []Claim) {
+	type key struct{ serviceID, port string }
+	ingress := map[key]bool{}
+	for task := range t.s.Tasks() {
+		published := task.GetEndpoint().GetSpec().GetPorts()
+		if len(published) == 0 || model.Terminal(task.GetStatus().GetState()) {
 			continue
 		}
-		for _, p := range task.GetEndpoint().GetSpec().GetPorts() {
-			switch c := (Claim{Kind: Port, Name: ports.Of(p).String(), Holder: service}); {
+		holder := &api.Service{Id: task.GetServiceId(), Spec: &api.ServiceSpec{Annotations: task.GetServiceAnnotations()}}
+		for _, p := range published {
+			c := Claim{Kind: Port, Name: ports.Of(p).String(), Holder: holder}
+			switch k := (key{holder.GetId(), c.Name}); {
 			case p.GetPublishedPort() == 0:
 			case p.GetPublishMode() == api.PortConfig_HOST && task.GetNodeId() != "":
 				c.nodes = []string{task.GetNodeId()}
 				list = append(list, c)
-			case p.GetPublishMode() == api.PortConfig_INGRESS && !ingress[c.Name]:
-				ingress[c.Name], list = true, append(list, c)
+			case p.GetPublishMode() == api.PortConfig_INGRESS && task.GetDesiredState() <= api.TaskState_COMPLETE && !ingress[k]:
+				ingress[k], list = true, append(list, c)
 			}
 		}
 	}

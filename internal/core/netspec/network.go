@@ -46,3 +46,8 @@ func Unshared(n *api.Network) string {
 	}
 	return ""
 }
+
+// AddressesReleased reports whether a task will not use its addresses any more.
+func AddressesReleased(t *api.Task) bool {
+	return t.GetDesiredState() > api.TaskState_RUNNING && t.GetStatus().GetState() > api.TaskState_RUNNING
+}

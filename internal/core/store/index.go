@@ -16,10 +16,13 @@ import (
 
 // The keys of the index. Those that end with a space are followed by a value.
 const (
-	stackKey  = "stack "
-	labelKey  = "label "
-	hostKey   = "host "
-	closedKey = "closed"
+	stackKey     = "stack "
+	labelKey     = "label "
+	hostKey      = "host "
+	networkKey   = "network "
+	publishedKey = "published"
+	ingressKey   = "ingress"
+	closedKey    = "closed"
 )
 
 // keysOf returns the keys under which a record is indexed. The record may be nil.
@@ -38,12 +41,38 @@ func keysOf(o model.Object) (keys []string) {
 		for _, host := range hostname.InLabels(a.GetLabels()) {
 			keys = append(keys, hostKey+host)
 		}
+		keys = append(keys, networkKeys(o)...)
+	case *api.Task:
+		for _, attachment := range o.GetNetworks() {
+			if len(attachment.GetAddresses()) > 0 && !netspec.AddressesReleased(o) && netspec.Shared(attachment.GetNetwork()) {
+				keys = append(keys, networkKey+attachment.GetNetwork().GetId())
+			}
+		}
 	case *api.Network:
+		if model.Ingress(o) {
+			keys = append(keys, ingressKey)
+		}
 		if netspec.Closed(o) {
 			keys = append(keys, closedKey)
 		}
 	}
 	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// networkKeys returns the keys that ServicesOnNetwork looks up.
+func networkKeys(service *api.Service) (keys []string) {
+	for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
+		for _, a := range model.NetworksOf(spec) {
+			keys = append(keys, networkKey+a.GetTarget())
+		}
+		if model.PublishesIngress(spec) {
+			keys = append(keys, publishedKey)
+		}
+	}
+	for _, vip := range service.GetEndpoint().GetVirtualIps() {
+		keys = append(keys, networkKey+vip.GetNetworkId())
+	}
 	return keys
 }
 
@@ -102,6 +131,29 @@ func (s *Snapshot) ServicesWithLabel(labels ...string) []*api.Service {
 // ServicesAtHost yields the services whose labels mention a host, which is as hostname.Parse returns it.
 func (s *Snapshot) ServicesAtHost(host string) iter.Seq[*api.Service] {
 	return withKey[*api.Service](s, model.Services, hostKey+host)
+}
+
+// ServicesOnNetwork returns the services that have a virtual IP in a network, or whose current or previous spec uses it,
+// in the order of their IDs.
+func (s *Snapshot) ServicesOnNetwork(n *api.Network) []*api.Service {
+	list := slices.Collect(withKey[*api.Service](s, model.Services, networkKey+n.GetId()))
+	if model.Ingress(n) {
+		list = slices.AppendSeq(list, withKey[*api.Service](s, model.Services, publishedKey))
+	}
+	return SortByID(list)
+}
+
+// TasksOnSharedNetwork yields the tasks that hold an address in a shared network.
+func (s *Snapshot) TasksOnSharedNetwork(id string) iter.Seq[*api.Task] {
+	return withKey[*api.Task](s, model.Tasks, networkKey+id)
+}
+
+// IngressNetwork returns the network of the routing mesh, or nil.
+func (s *Snapshot) IngressNetwork() *api.Network {
+	for n := range withKey[*api.Network](s, model.Networks, ingressKey) {
+		return n
+	}
+	return nil
 }
 
 // WithNamePrefix yields the records of a table whose names begin with a prefix, ignoring case, sorted by name.

@@ -185,15 +185,16 @@ func draw(t *rapid.T) model.Object {
 	id := rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(t, "id")
 	name := rapid.SampledFrom([]string{"", "x", "X", "y", "z"}).Draw(t, "name")
 	ann := &api.Annotations{Name: name, Labels: rapid.MapOfN(
-		rapid.SampledFrom([]string{stackname.Label, hostname.RoutesLabel, netspec.ClosedLabel}),
+		rapid.SampledFrom([]string{stackname.Label, hostname.RoutesLabel, netspec.ClosedLabel, netspec.SharedLabel}),
 		rapid.SampledFrom([]string{"true", "a.test", "A.test/x b.test"}), 0, 3).Draw(t, "labels")}
 	switch model.Table(rapid.IntRange(0, model.TableCount-1).Draw(t, "table")) {
 	case model.Nodes:
 		return &api.Node{Id: id, Description: &api.NodeDescription{Hostname: name}}
 	case model.Services:
-		return &api.Service{Id: id, Spec: &api.ServiceSpec{Annotations: ann}}
+		task := &api.TaskSpec{Networks: []*api.NetworkAttachmentConfig{{Target: name}}}
+		return &api.Service{Id: id, Spec: &api.ServiceSpec{Annotations: ann, Task: task}}
 	case model.Networks:
-		return &api.Network{Id: id, Spec: &api.NetworkSpec{Annotations: ann}}
+		return &api.Network{Id: id, Spec: &api.NetworkSpec{Annotations: ann, Ingress: name == "y"}}
 	case model.Clusters:
 		return &api.Cluster{Id: id, Spec: &api.ClusterSpec{Annotations: ann}}
 	case model.Secrets:
@@ -207,7 +208,11 @@ func draw(t *rapid.T) model.Object {
 	case model.Extensions:
 		return &api.Extension{Id: id, Annotations: ann}
 	default:
-		return &api.Task{Id: id, ServiceId: name, NodeId: rapid.SampledFrom([]string{"", "n", "m"}).Draw(t, "node")}
+		network := &api.Network{Id: name, Spec: &api.NetworkSpec{Annotations: ann}}
+		return &api.Task{
+			Id: id, ServiceId: name, NodeId: rapid.SampledFrom([]string{"", "n", "m"}).Draw(t, "node"),
+			Networks: []*api.NetworkAttachment{{Network: network, Addresses: []string{"10.0.0.2/24"}}},
+		}
 	}
 }
 

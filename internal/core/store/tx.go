@@ -217,6 +217,7 @@ func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 		is, _ := updated.(*api.Task)
 		move(s.self, &s.tasksByService, taskKey(was.GetServiceId(), was), taskKey(is.GetServiceId(), is), is)
 		move(s.self, &s.tasksByNode, taskKey(was.GetNodeId(), was), taskKey(is.GetNodeId(), is), is)
+		s.reindex(table, old, updated)
 	case model.Services, model.Networks, model.Secrets, model.Configs:
 		s.reindex(table, old, updated)
 	case model.Resources:

@@ -6,9 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"time"
-
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -98,7 +95,7 @@ func (s *swarm) ordinary(r *rand.Rand) command {
 func (s *swarm) edits(r *rand.Rand) map[string]edit {
 	port, victim := model.Clone(shopPorts[pickKey(r, shopPorts)]), pickKey(r, shopPorts)
 	port.PublishMode = pick(r, api.PortConfig_HOST, api.PortConfig_HOST, api.PortConfig_INGRESS)
-	n, image := pick[uint64](r, 0, 1, 2, 5, 9, 20), pick(r, "busybox:2", "slow:1", "crashes:1", "shop-web:1", "shop/db")
+	n, image := pick[uint64](r, 0, 1, 2, 5, 9, 20), pick(r, "busybox:2", "slow:1", "crashes:1", "lingers:1", "shop-web:1", "shop/db")
 	node, action := pick(r, "n1", "n2", "nowhere"), pick(r, api.UpdateConfig_ROLLBACK, api.UpdateConfig_PAUSE)
 	label := pick(r, [2]string{model.ApartLabel, victim}, [2]string{model.WithLabel, victim}, [2]string{model.RunLabel, victim},
 		[2]string{stackname.Label, "shop"}, [2]string{model.CanaryLabel, "all"}, [2]string{"skep.privileged", "true"},
@@ -106,6 +103,7 @@ func (s *swarm) edits(r *rand.Rand) map[string]edit {
 	return map[string]edit{
 		fmt.Sprint("port ", port):                    fixture.WithPorts(port),
 		fmt.Sprint("the port ", port):                fixture.WithPorts(port),
+		"no networks":                                withoutNetworks,
 		"no ports":                                   fixture.WithPorts(),
 		fmt.Sprint("replicas ", n):                   withReplicas(n),
 		"image " + image:                             withImage(image),
@@ -120,9 +118,7 @@ func (s *swarm) edits(r *rand.Rand) map[string]edit {
 		"node " + node: func(spec *api.ServiceSpec) {
 			spec.Task.Placement = &api.Placement{Constraints: []string{"node.hostname==" + node}}
 		},
-		"start all first, then " + action.String(): func(spec *api.ServiceSpec) {
-			spec.Update = &api.UpdateConfig{Order: api.UpdateConfig_START_FIRST, FailureAction: action, Monitor: durationpb.New(time.Hour)}
-		},
+		"start all first, then " + action.String(): startFirst(0, action),
 	}
 }
 

@@ -171,7 +171,8 @@ func (s *swarm) seenByShop() string {
 func answers(t *api.Task, service string) (lines []string) {
 	name, c := t.GetServiceAnnotations().GetName(), t.GetSpec().GetContainer()
 	for _, p := range t.GetEndpoint().GetPorts() {
-		if ports.Of(p) == ports.Of(shopPorts[service]) {
+		routed := p.GetPublishMode() == api.PortConfig_HOST || t.GetDesiredState() <= api.TaskState_RUNNING
+		if routed && ports.Of(p) == ports.Of(shopPorts[service]) {
 			lines = append(lines, fmt.Sprintf("%s answers at the port of %s, with %s", name, service, c.GetImage()))
 		}
 	}

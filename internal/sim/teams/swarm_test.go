@@ -150,11 +150,13 @@ func (s *swarm) runAgents(ctx context.Context) {
 	}
 }
 
-// nextState returns the state that a task's node reports next, or zero. The image slow is never pulled, and crashes exits.
+// nextState returns the state that a task's node reports next, or zero. The image slow is never pulled, crashes exits,
+// and lingers does not stop.
 func nextState(t *api.Task) api.TaskState {
 	image, _, _ := strings.Cut(t.GetSpec().GetContainer().GetImage(), ":")
 	switch state := t.GetStatus().GetState(); {
 	case state < api.TaskState_ASSIGNED || model.Terminal(state):
+	case state == api.TaskState_RUNNING && image == "lingers":
 	case t.GetDesiredState() >= api.TaskState_SHUTDOWN:
 		return api.TaskState_SHUTDOWN
 	case image == "slow":
