@@ -5,9 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -41,10 +39,10 @@ type services struct {
 	wakes                                 *agenda
 	// globals are the services that want a task on every node.
 	globals map[string]bool
-	// gone holds removed services that still have tasks. held holds services whose tasks are waiting for other
-	// tasks to end: those of their stack, or of a removed service.
-	gone, held map[string]bool
-	net        *networking
+	removed *removedServices
+	// held holds services whose tasks are waiting for other tasks to end: those of their stack, or of a removed service.
+	held map[string]bool
+	net  *networking
 	// began is when this controller started. seen, nodeSince and drainSince record when tasks and nodes have
 	// changed since then, by this leader's own clock.
 	began      time.Time
@@ -91,7 +89,7 @@ func (m *Manager) runServices(ctx context.Context) error {
 func (c *services) restart() {
 	c.dirtyServices, c.dirtyNodes, c.dirtyLoose = newQueue(), newQueue(), newQueue()
 	c.wakes = newAgenda()
-	c.globals, c.gone, c.held = make(map[string]bool), make(map[string]bool), make(map[string]bool)
+	c.globals, c.removed, c.held = make(map[string]bool), newRemovedServices(), make(map[string]bool)
 	s := c.cursor.Snapshot()
 	c.net = newNetworking(s)
 	for service := range s.Services() {
@@ -105,7 +103,7 @@ func (c *services) restart() {
 		case t.GetServiceId() == "":
 			c.dirtyLoose.push(t.GetId())
 		case s.Service(t.GetServiceId()) == nil:
-			c.gone[t.GetServiceId()] = true
+			c.removed.add(t.GetServiceId(), t.GetServiceAnnotations().GetName())
 			c.dirtyServices.push(t.GetServiceId())
 		}
 	}
@@ -146,7 +144,7 @@ func (c *services) note(e model.Event) {
 			c.globals[e.ID()] = true
 		}
 		if updated == nil {
-			c.gone[e.ID()] = true
+			c.removed.add(e.ID(), model.NameOf(old))
 		}
 		if old != nil &&
 			updated.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] != old.GetSpec().GetAnnotations().GetLabels()[netspec.EgressLabel] {
@@ -336,7 +334,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		DrainSince: c.drainSince, Occupied: func(nodeID string) bool { return orch.Occupied(s.TasksByNode(nodeID)) },
 	}
 	v.Tasks = slices.Collect(s.TasksByService(id))
-	v.Former, v.Commands = c.former(s, service, v.Tasks), runs.FencedCommands(s, service)
+	v.Commands = runs.FencedCommands(s, service)
 	var edited *api.Service
 	var unserved error
 	if service != nil {
@@ -344,7 +342,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 			v.Service = edited
 		}
 		v.Runs, v.Protected = runs.ForOrchestrator(s, service), volumes.Protects(s, service.GetSpec())
-		v.KeptSlot = volumes.KeptSlot(s, service.GetSpec())
+		v.KeptSlot, v.Former = volumes.KeptSlot(s, service.GetSpec()), c.removed.tasks(s, model.NameOf(service))
 		v.LacksPayloads = func(t *api.Task) bool {
 			c := t.GetSpec().GetContainer()
 			return slices.ContainsFunc(c.GetSecrets(), func(r *api.SecretReference) bool { return s.Secret(r.GetSecretId()) == nil }) ||
@@ -358,7 +356,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		}
 		if len(limits.Of(s, service.GetSpec().GetAnnotations().GetName())) > 0 {
 			v.Headroom = func() *orch.Headroom {
-				turn := limits.HeadroomOf(s, service, maps.Keys(c.gone), b.tasks())
+				turn := limits.HeadroomOf(s, service, c.removed.ids(), b.tasks())
 				c.held[id] = turn.Passing > 0
 				return turn
 			}
@@ -381,7 +379,7 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 		}
 	}
 	if service == nil && len(v.Tasks) == 0 {
-		delete(c.gone, id)
+		c.removed.forget(id)
 	}
 	plan := orch.Decide(v, now)
 	c.wakes.set(id, plan.Wake)
@@ -405,28 +403,6 @@ func (c *services) decideService(ctx context.Context, s *store.Snapshot, id stri
 	}
 	c.logUpdateStatus(ctx, service, plan)
 	b.add(u)
-}
-
-// former returns the tasks of removed services of the same name, if the service's tasks must wait for them. A task
-// that is held may have the mounts of an earlier spec.
-func (c *services) former(s *store.Snapshot, service *api.Service, tasks []*api.Task) []*api.Task {
-	waits := func(t *api.Task) bool {
-		return t.GetDesiredState() == api.TaskState_READY && model.HasWritableMount(t.GetSpec())
-	}
-	if spec := service.GetSpec(); !model.Fenced(spec.GetAnnotations()) && !model.HasWritableMount(spec.GetTask()) &&
-		!slices.ContainsFunc(tasks, waits) {
-		return nil
-	}
-	var list []*api.Task
-	for _, id := range slices.Sorted(maps.Keys(c.gone)) {
-		for t := range s.TasksByService(id) {
-			if !strings.EqualFold(t.GetServiceAnnotations().GetName(), model.NameOf(service)) {
-				break
-			}
-			list = append(list, t)
-		}
-	}
-	return list
 }
 
 // updates reports whether a plan writes the service itself.
