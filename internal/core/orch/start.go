@@ -20,10 +20,17 @@ const (
 // promote starts a slot's held tasks once they are allowed to start.
 func (w *work) promote(s *slot, to api.TaskState) {
 	for _, i := range s.live() {
-		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && w.startable(s, i) && w.fitsQuota(i) {
+		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && !w.enginePrepares(i) && w.startable(s, i) && w.fitsQuota(i) {
 			w.desire(i, to)
 		}
 	}
+}
+
+// enginePrepares reports whether a Docker Engine is preparing a task. It cancels that work when the task changes, and
+// Engine 29 can then reject the task instead of trying again.
+func (w *work) enginePrepares(i *item) bool {
+	state := i.GetStatus().GetState()
+	return state >= api.TaskState_ASSIGNED && state < api.TaskState_READY && model.Foreign(w.Nodes[i.GetNodeId()].GetDescription())
 }
 
 // admitStarted ends the hold of the tasks that have started nevertheless, as their nodes report after a state restore. The
