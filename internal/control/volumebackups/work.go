@@ -113,7 +113,7 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 	for _, v := range backups.Volumes(slot) {
 		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
 	}
-	if slot.Config.Mode == backups.Dump && backups.ScaledDown(s, slot) { // its files are consistent, and no container could dump them
+	if slot.Config.Mode == backups.Dump && volumes.ScaledDown(s, slot.Record) { // its files are consistent, and no container can dump them
 		delete(o.GetLabels(), model.BackupDumpLabel)
 		delete(o.GetLabels(), backups.ModeLabel)
 	}

@@ -22,11 +22,6 @@ func Volumes(s Slot) []*skepv1.LocalVolume {
 	})
 }
 
-// ScaledDown reports whether a slot is not meant to have a task.
-func ScaledDown(s *store.Snapshot, slot Slot) bool {
-	return slot.Record.GetSlot() > slot.Service.GetSpec().GetReplicated().GetReplicas() && len(volumes.Wanted(s, slot.Record)) == 0
-}
-
 // Holders returns the slots whose backups have stopped tasks. A slot may occur more than once.
 func Holders(s *store.Snapshot) []*skepv1.Slot {
 	var list []*skepv1.Slot

@@ -74,8 +74,7 @@ type Slot struct {
 // Surplus reports whether a service runs with fewer replicas, and without a slot. The slot's data is still backed up
 // where that is possible, but nothing depends on it.
 func Surplus(s *store.Snapshot, service *api.Service, slot volumes.Slot) bool {
-	replicas := service.GetSpec().GetReplicated().GetReplicas()
-	return replicas > 0 && slot.GetSlot() > replicas && len(volumes.Wanted(s, slot)) == 0
+	return service.GetSpec().GetReplicated().GetReplicas() > 0 && volumes.ScaledDown(s, slot)
 }
 
 // Slots returns the slots of a service that are backed up.

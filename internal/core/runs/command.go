@@ -118,10 +118,10 @@ func FencedCommands(s *store.Snapshot, service *api.Service) []*api.Task {
 	return tasks
 }
 
-// dataOf returns the first slot of a service that has data on a node, and that node. Without one, node is "".
+// dataOf returns the first replica of a service that has data on a node, and that node. Without one, node is "".
 func dataOf(s *store.Snapshot, service *api.Service) (slot uint64, node string) {
 	if volumes.Tracked(service.GetSpec()) {
-		for _, record := range volumes.List(s, model.NameOf(service)) {
+		for _, record := range volumes.Replicas(s, model.NameOf(service)) {
 			if c := record.GetCurrent(); c != nil {
 				return record.GetSlot(), c.GetNodeId()
 			}

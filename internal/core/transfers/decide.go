@@ -145,7 +145,7 @@ func serving(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 		if len(wanted) == 0 && slices.ContainsFunc(volumes.Tasks(s, slot), completed) { // as a migration does
 			continue
 		}
-		if replicas > 0 && (slot.GetSlot() <= replicas || len(wanted) > 0) && !slices.ContainsFunc(wanted, model.Ready) {
+		if replicas > 0 && !volumes.ScaledDown(s, slot) && !slices.ContainsFunc(wanted, model.Ready) {
 			return false
 		}
 	}

@@ -34,7 +34,7 @@ func Arriving(s *store.Snapshot, t *skepv1.VolumeTransfer) []*api.Task {
 	var list []*api.Task
 	for _, slot := range t.GetSlots() {
 		replicas := volumes.Service(s, slot).GetSpec().GetReplicated().GetReplicas()
-		if t.GetFromNodeId() != t.GetToNodeId() && replicas > 0 && (slot.GetSlot() <= replicas || len(volumes.Wanted(s, slot)) > 0) {
+		if t.GetFromNodeId() != t.GetToNodeId() && replicas > 0 && !volumes.ScaledDown(s, slot) {
 			list = append(list, standIn(s, t, slot))
 		}
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"io"
 	"slices"
 
@@ -56,6 +57,18 @@ func (b *book) position(slot Slot) uint64 {
 	default:
 		return number + 1
 	}
+}
+
+// Replicas is List for one service, with its primary slot first.
+func Replicas(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
+	b, list := open(s), List(s, service)
+	slices.SortFunc(list, func(x, y *skepv1.SlotVolumes) int { return cmp.Compare(b.position(x), b.position(y)) })
+	return list
+}
+
+// ScaledDown reports whether a slot has no task, and its service has too few replicas to give it one.
+func ScaledDown(s *store.Snapshot, slot Slot) bool {
+	return open(s).position(slot) > Service(s, slot).GetSpec().GetReplicated().GetReplicas() && len(Wanted(s, slot)) == 0
 }
 
 // notePrimary makes the only slot of a service its primary one, if it is a writer in a record that has been loaded.

@@ -32,7 +32,7 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	switch {
 	case len(slots) > 0:
 		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
-			name, len(slots), SlotName(slots[0]))
+			name, len(slots), SlotName(Replicas(s, slots[0].GetService())[0]))
 	case len(users) == 0:
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
 			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)

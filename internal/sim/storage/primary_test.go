@@ -5,7 +5,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -77,6 +79,18 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 		node := u.leaveSlot2("logs")
 		u.deploy(serviceSpec("app", 1, nil, "logs:ro"))
 		u.wantOn("app", node)
+	})
+	scenario(t, "commands and backups are for its data", func(u *user) {
+		u.leaveSlot2("own{{.Task.Slot}}")
+		s := u.state.View()
+		command, err := runs.CommandSpec(s, u.service("web"), &skepv1.RunCommandRequest{Command: []string{"migrate"}}, "x")
+		u.must(err)
+		if source := command.GetTask().GetContainer().GetMounts()[0].GetSource(); source != "own2" {
+			u.Errorf("a command mounts %s", source)
+		}
+		if !backups.Surplus(s, u.service("web"), u.slot("web")) {
+			u.Error("backups expect a task in slot 1")
+		}
 	})
 	scenario(t, "scaled down in steps during an outage", func(u *user) {
 		scale(1, 3)(u, "logs")
