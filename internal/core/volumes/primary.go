@@ -33,7 +33,28 @@ func KeptSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
 	if spec.GetReplicated() == nil || !Protects(s, single) {
 		return 0
 	}
-	return Primary(s, spec.GetAnnotations().GetName())
+	if own := Primary(s, spec.GetAnnotations().GetName()); own != 0 {
+		return own
+	}
+	return open(s).inheritedPrimary(spec)
+}
+
+// inheritedPrimary returns the primary slot of another service whose volume a new service mounts only in the slot with
+// that number, as after a rename. It returns 0 if there is none.
+func (b *book) inheritedPrimary(spec *api.ServiceSpec) uint64 {
+	service := &api.Service{Spec: spec}
+	numbered := func(m mount) bool { return m.perSlot() && !isPin(m.name) }
+	if !slices.ContainsFunc(mountsOf(standIn(service, 1)), numbered) || len(b.slots(model.NameOf(service))) > 0 {
+		return 0
+	}
+	for _, other := range primaries().List(b.s, "") {
+		for _, m := range mountsOf(standIn(service, other.GetSlot())) {
+			if u := userOf(b.get(m.name), other); numbered(m) && u != nil && writes(u) {
+				return other.GetSlot()
+			}
+		}
+	}
+	return 0
 }
 
 // firstSlot returns the slot of a service's first task.

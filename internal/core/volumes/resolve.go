@@ -12,8 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Resolve returns the record that a user means by the name of a volume, by SERVICE or by SERVICE.SLOT. Of the slots that
-// share a volume, it prefers one with backups. The error is of kind NotFound if nothing has the name.
+// Resolve returns the record that a user means by the name of a volume, by SERVICE or by SERVICE.SLOT. SERVICE means its
+// only replica. Of the slots that share a volume, it prefers one with backups. The error is of kind NotFound if nothing
+// has the name.
 func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	if name == "" {
 		return nil, model.Errorf(model.Invalid, "no volume was named: `skep volume ls` lists them")
@@ -27,6 +28,10 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	})
 	if len(slots) == 1 {
 		return slots[0], nil
+	}
+	remaining := slices.DeleteFunc(slices.Clone(slots), func(r *skepv1.SlotVolumes) bool { return ScaledDown(s, r) })
+	if len(remaining) == 1 {
+		return remaining[0], nil
 	}
 	users := matching(func(r *skepv1.SlotVolumes) bool { return Has(r.GetCurrent(), name) })
 	switch {

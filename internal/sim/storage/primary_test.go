@@ -69,12 +69,14 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 			})
 		}
 	}
-	scenario(t, "renamed", func(u *user) {
-		node := u.leaveSlot2("logs")
-		u.must(u.remove(u.service("web")))
-		u.deploy(serviceSpec("app", 1, nil, "logs"))
-		u.wantOn("app", node)
-	})
+	for _, source := range []string{"logs", "own{{.Task.Slot}}"} {
+		scenario(t, "renamed with "+source, func(u *user) {
+			node := u.leaveSlot2(source)
+			u.must(u.remove(u.service("web")))
+			u.deploy(serviceSpec("app", 1, nil, source))
+			u.wantOn("app", node)
+		})
+	}
 	scenario(t, "a reader follows it", func(u *user) {
 		node := u.leaveSlot2("logs")
 		u.deploy(serviceSpec("app", 1, nil, "logs:ro"))
@@ -87,6 +89,9 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 		u.must(err)
 		if source := command.GetTask().GetContainer().GetMounts()[0].GetSource(); source != "own2" {
 			u.Errorf("a command mounts %s", source)
+		}
+		if slot, err := volumes.Resolve(s, "web"); slot.GetSlot() != 2 {
+			u.Errorf("the name of the service means %v: %v", slot, err)
 		}
 		if !backups.Surplus(s, u.service("web"), u.slot("web")) {
 			u.Error("backups expect a task in slot 1")

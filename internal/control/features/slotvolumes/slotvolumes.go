@@ -159,7 +159,7 @@ func selectSlots(s *store.Snapshot, selector *skepv1.SlotSelector) ([]*skepv1.Sl
 	if name == "" {
 		return nil, model.Errorf(model.Invalid, "no service was named: `skep volume ls` lists those that have volumes")
 	}
-	list := append(volumes.List(s, name), volumes.Waiting(s, name)...)
+	list := append(volumes.Replicas(s, name), volumes.Waiting(s, name)...)
 	if len(list) == 0 {
 		if user, err := volumes.Resolve(s, name); err == nil {
 			return nil, model.Errorf(model.NotFound, "%s is a volume: name the service that uses it, %s", name, user.GetService())
