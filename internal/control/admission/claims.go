@@ -107,6 +107,9 @@ func (c claimant) checkPort(claim claims.Claim) error {
 		}
 		if !c.Scope.Holds(model.NameOf(rival.Holder)) {
 			advice := "choose another port"
+			if rival.Stopping {
+				advice = "wait until its task has stopped, or " + advice
+			}
 			if claim.HostMode && rival.HostMode {
 				advice += "; in host mode, the same port can be used on other nodes"
 			}

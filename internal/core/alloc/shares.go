@@ -31,8 +31,8 @@ func (g *grant) checkShare(n *network) error {
 	g.refused[n.record.GetId()] = true
 	return &BlockedError{
 		On: n.record.GetId(), Reason: reason.Reason{Codes: []reason.Code{reason.NoFreeAddress}, Subject: nameOf(n.record)},
-		Text: fmt.Sprintf("network %s has no free address left that is not reserved for other teams: wait for your old tasks on it "+
-			"to stop, run fewer, or ask an admin for a larger subnet", nameOf(n.record)),
+		Text: fmt.Sprintf("network %s has no free address left that is not reserved for other teams: old tasks keep theirs "+
+			"until they stop, also on a node that is down. Wait for that, run fewer tasks, or ask an admin for a larger subnet", nameOf(n.record)),
 	}
 }
 

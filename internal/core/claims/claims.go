@@ -52,6 +52,8 @@ type Claim struct {
 	Count, surge int64
 	// HostMode is set for a Port that is published in host mode.
 	HostMode bool
+	// Stopping is set for the Port of a task that has been told to stop.
+	Stopping bool
 	// Prefix is set for a Subnet.
 	Prefix netip.Prefix
 

@@ -124,7 +124,7 @@ func (t *Table) taskPorts() (list []Claim) {
 			switch k := (key{holder.GetId(), c.Name}); {
 			case p.GetPublishedPort() == 0:
 			case p.GetPublishMode() == api.PortConfig_HOST && task.GetNodeId() != "":
-				c.nodes = []string{task.GetNodeId()}
+				c.nodes, c.Stopping = []string{task.GetNodeId()}, task.GetDesiredState() > api.TaskState_COMPLETE
 				list = append(list, c)
 			case p.GetPublishMode() == api.PortConfig_INGRESS && task.GetDesiredState() <= api.TaskState_COMPLETE && !ingress[k]:
 				ingress[k], list = true, append(list, c)

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -91,6 +92,9 @@ func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api
 		if s.state != serving || next == s.task || !wanted(next) || ended(next) || model.Moves(next) != "" || !e.current(v.record, next) {
 			continue
 		}
+		if reason.OfTask(next).Has(reason.NoFreeAddress) && e.freesAddress(v, reason.OfTask(next).Subject) {
+			continue
+		}
 		if err := next.GetStatus().GetErr(); err != "" && e.lasted(model.StatusTime(next), Grace) {
 			return err, model.StatusTime(next), next
 		}
@@ -99,6 +103,18 @@ func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api
 		}
 	}
 	return "", time.Time{}, nil
+}
+
+// freesAddress reports whether a task of a service is stopping on a reachable node, and has an address in a network.
+func (e *evaluation) freesAddress(v *service, network string) bool {
+	inNetwork := func(a *api.NetworkAttachment) bool { return model.NameOf(a.GetNetwork()) == network }
+	for t := range e.State.TasksByService(v.GetId()) {
+		n := e.State.Node(t.GetNodeId())
+		if !wanted(t) && !ended(t) && n != nil && !isDown(n) && slices.ContainsFunc(t.GetNetworks(), inNetwork) {
+			return true
+		}
+	}
+	return false
 }
 
 // updateProblems reports the updates that are paused or blocked.

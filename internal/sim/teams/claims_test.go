@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -107,10 +108,27 @@ func TestStoppingTaskKeepsItsHostPort(t *testing.T) {
 		s.wantRunning("blog_a", "lingers:1", 1)
 		s.must(s.remove(blog, "blog_a"))
 		s.pass(time.Minute)
-		if err := s.create(shop, fixture.Spec("shop_web", port)); !strings.Contains(fmt.Sprint(err), "already in use") {
+		if err := s.create(shop, fixture.Spec("shop_web", port)); !strings.Contains(fmt.Sprint(err), "wait until its task has stopped") {
 			t.Fatalf("publishing a port at which blog answers: %v", err)
 		}
 		s.crash(func(*api.Task) bool { return true })
 		s.must(s.create(shop, fixture.Spec("shop_web", port)))
+	})
+}
+
+func TestUpdateThatWaitsForAStopIsNotBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startSwarm(t)
+		shop, blog, proxy := fixture.As(t.Context(), "shop"), fixture.As(t.Context(), "blog"), s.withNetwork("proxy")
+		s.must(s.create(shop, fixture.Spec("shop_web", proxy, withReplicas(23))))
+		s.must(s.create(blog, fixture.Spec("blog_a", proxy, withReplicas(2), withImage("lingers:1"), startFirst(1, api.UpdateConfig_PAUSE))))
+		s.wantRunning("blog_a", "lingers:1", 2)
+		s.must(s.update(blog, "blog_a", withImage("busybox:2")))
+		s.wantRunning("blog_a", "busybox:2", 1)
+		if problems := health.Evaluate(health.Input{State: s.state.View()}, time.Now()).GetProblems(); strings.Contains(fmt.Sprint(problems), "proceed") {
+			t.Errorf("status says %q", problems)
+		}
+		s.crash(func(t *api.Task) bool { return t.GetDesiredState() > api.TaskState_RUNNING })
+		s.wantRunning("blog_a", "busybox:2", 2)
 	})
 }
