@@ -291,7 +291,9 @@ func (s *story) node(id string, args []string) {
 				}
 			}
 		case arg == "docker":
-			s.editNode(id, func(n *api.Node) { n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}} })
+			s.editNode(id, func(n *api.Node) {
+				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}}
+			})
 		case arg == "gone":
 			s.removeNode(id)
 		case arg == "deaf", arg == "hears":
