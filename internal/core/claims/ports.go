@@ -108,8 +108,8 @@ func assignedPorts(service *api.Service) (list []Claim) {
 	return list
 }
 
-// taskPorts returns the ports at which tasks can answer, even if their service has given them up or was removed. A task has
-// a port in host mode until it has stopped, and a Docker Engine routes an ingress port to it until it is told to stop.
+// taskPorts returns the ports at which tasks can answer, even if their service has given them up or was removed. A task
+// has a host port until it has stopped, and a Docker Engine routes an ingress port to it until it is told to stop.
 func (t *Table) taskPorts() (list []Claim) {
 	type key struct{ serviceID, port string }
 	ingress := map[key]bool{}
