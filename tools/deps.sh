@@ -76,11 +76,6 @@ if [ "${#packages[@]}" -gt 0 ]; then
 	[ "${#packages[@]}" -eq 0 ] || refuse "apt reported success, but the files of these Debian packages are still missing: ${packages[*]}"
 fi
 
-for row in "${scripts[@]}"; do
-	read -r script dir <<<"$row"
-	"$tools/$script" "$bin/$dir" >/dev/null || refuse "Cannot install ${script%.sh}; the error of tools/$script is above."
-done
-
 for row in "${conda[@]}"; do
 	read -r names dir <<<"$row"
 	if ! installed micromamba; then
@@ -89,6 +84,12 @@ for row in "${conda[@]}"; do
 	fi
 	echo "installing from conda-forge: ${names//,/ }"
 	# shellcheck disable=SC2086 # a list of packages
-	micromamba create -y -q -p "$bin/$dir" -c conda-forge ${names//,/ } >/dev/null ||
-		refuse "Cannot install these packages of conda-forge; micromamba's error is above: ${names//,/ }"
+	output=$(micromamba create -y -p "$bin/$dir" -c conda-forge ${names//,/ } 2>&1) ||
+		refuse "$output" "Cannot install these packages of conda-forge; micromamba's error is above: ${names//,/ }"
+done
+
+# Scripts come last, because micromamba refuses a directory that one of them has created.
+for row in "${scripts[@]}"; do
+	read -r script dir <<<"$row"
+	"$tools/$script" "$bin/$dir" >/dev/null || refuse "Cannot install ${script%.sh}; the error of tools/$script is above."
 done
