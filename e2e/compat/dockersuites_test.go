@@ -43,7 +43,11 @@ func dockerSuite(t *testing.T, name string) {
 	}
 	t.Cleanup(func() {
 		endSuiteDaemons(t)
-		_ = os.RemoveAll(dir) // what a failed test left there may still be mounted
+		if err := process.UnmountBelow(dir); err != nil {
+			t.Error(err)
+			return
+		}
+		_ = os.RemoveAll(dir) // a leftover is harmless
 	})
 	program := filepath.Join(dir, "suite")
 	if _, err := harness.Try(t, 15*time.Minute, "go", "test", "-C", "../../tools/docker-tests", "-trimpath", "-c", "-o", program,

@@ -44,6 +44,7 @@ func NewDaemon(t *testing.T) *Daemon {
 		t.Fatal(err)
 	}
 	d := &Daemon{Dir: dir, Program: skep, port: FreePort(t), Log: filepath.Join(dir, "log")}
+	keepTempDirs(t)
 	t.Cleanup(func() {
 		if t.Failed() {
 			if data, err := os.ReadFile(d.Log); err == nil {

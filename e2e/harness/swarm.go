@@ -43,10 +43,18 @@ func NewSwarm(t *testing.T, managers, workers int, more ...string) *Swarm {
 	return NewSwarmOf(t, SkepBinary(t), managers, workers, more...)
 }
 
+// keepTempDirs makes all temporary directories of a test outlast the cleanups that are registered next, so that no
+// container writes to one while it is removed. The first call of TempDir registers the removal of all.
+func keepTempDirs(t *testing.T) {
+	t.Helper()
+	t.TempDir()
+}
+
 // NewSwarmOf is like NewSwarm, but the nodes run the given skep program.
 func NewSwarmOf(t *testing.T, skep string, managers, workers int, more ...string) *Swarm {
 	t.Helper()
 	s := &Swarm{Name: "e" + strconv.FormatUint(rand.Uint64N(1<<30), 36)} // short: links are named after it
+	keepTempDirs(t)
 	t.Cleanup(func() {
 		if t.Failed() {
 			s.dumpLogs(t)
