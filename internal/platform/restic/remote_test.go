@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -59,25 +60,36 @@ func listen(t *testing.T) *net.TCPListener {
 	return l
 }
 
+// serveREST starts a REST server and returns its URL. The server chooses the port: a listener that the test has closed
+// still accepts connections while another test's child process is between fork and exec.
+func serveREST(t *testing.T, args ...string) string {
+	t.Helper()
+	log, address := filepath.Join(t.TempDir(), "log"), regexp.MustCompile(`(http://127\.0\.0\.1:\d+)/`)
+	server := exec.CommandContext(t.Context(), "rclone",
+		append([]string{"serve", "restic", "--config=", "--addr", "127.0.0.1:0", "--log-file", log}, args...)...)
+	must(t, server.Start())
+	t.Cleanup(func() {
+		_ = server.Wait()
+		text, _ := os.ReadFile(log)
+		t.Logf("rclone: %s", text)
+	})
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(50 * time.Millisecond) {
+		text, _ := os.ReadFile(log)
+		if match := address.FindSubmatch(text); match != nil {
+			return string(match[1])
+		}
+	}
+	t.Fatal("rclone does not listen")
+	return ""
+}
+
 func TestREST(t *testing.T) {
 	t.Parallel()
 	need(t, "rclone")
 	const password = "hidden:/@%"
-	l, dir := listen(t), t.TempDir()
-	must(t, l.Close())
-	server := exec.CommandContext(t.Context(), "rclone", "serve", "restic", "--config=", "--addr", l.Addr().String(), "--private-repos",
-		"--user", "anna", "--pass", password, dir)
-	must(t, server.Start())
-	t.Cleanup(func() { _ = server.Wait() })
-	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
-		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", l.Addr().String())
-		if err == nil || time.Since(began) > time.Minute {
-			must(t, err)
-			must(t, conn.Close())
-			break
-		}
-	}
-	location, secret := "rest:http://"+l.Addr().String()+"/anna", "RESTIC_REST_USERNAME=anna\nRESTIC_REST_PASSWORD="+password
+	dir := t.TempDir()
+	location := "rest:" + serveREST(t, "--private-repos", "--user", "anna", "--pass", password, dir) + "/anna"
+	secret := "RESTIC_REST_USERNAME=anna\nRESTIC_REST_PASSWORD=" + password
 	roundTrip(t, remote(t, location, secret))
 	_, err := os.Stat(filepath.Join(dir, "anna", "volumes-db.1", "config"))
 	must(t, err)
