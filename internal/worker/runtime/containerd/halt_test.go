@@ -11,8 +11,12 @@ import (
 func TestHalt(t *testing.T) {
 	b := newBench(t, nil).withBusybox(t)
 	run := func(policy container.RestartPolicyMode) string {
-		return b.run(t, &container.Config{Cmd: []string{"sh", "-c", "trap 'exit 3' USR2; while :; do sleep 0.1; done"}, StopSignal: "USR2"},
+		const script = "trap 'exit 3' USR2; echo ready; while :; do sleep 0.1; done"
+		id := b.run(t, &container.Config{Cmd: []string{"sh", "-c", script}, StopSignal: "USR2"},
 			&container.HostConfig{RestartPolicy: container.RestartPolicy{Name: policy}})
+		// The kernel discards a signal for which process 1 has no handler yet.
+		until(t, "it handles the signal", func() bool { return b.logs(t, id) != "" })
+		return id
 	}
 	unless, no, stopped := run("unless-stopped"), run("no"), run("unless-stopped")
 	if err := b.Stop(t.Context(), stopped, "", nil); err != nil {
