@@ -17,10 +17,7 @@ const level10Commit = "f4f2c73"
 func TestUpgradeToEvents(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level10Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	u.CreateService(t, "m1", "web", []string{"--quiet"}, "pause")
 	leader := u.wantLeader()

@@ -21,10 +21,7 @@ const level7Commit = "51a83ed"
 func TestUpgradeToRouter(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old, dir := programAt(t, level7Commit), t.TempDir()
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	byOld := func(command string) string {
 		return harness.Run(t, "sh", "-c", `cd "$1" && $0 -H unix://$2 `+command, old, dir, u.Node(t, "m1").Socket)

@@ -12,11 +12,7 @@ import (
 func TestUpgradeLevel(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := oldVersion(t)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{},
-	}
-	u.clients = harness.NewTraffic("", nil, 0) // they send no requests
+	u := newUpgrade(t, old, 3, 0)
 	status := func(want string) {
 		t.Helper()
 		harness.Eventually(t, 30*time.Second, "skep status reports "+want, func() error {

@@ -20,10 +20,7 @@ const level13Commit = "a75f0fca"
 func TestUpgradeToPipelines(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level13Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	dir := t.TempDir()
 	file, stolen, compose := filepath.Join(dir, "ci"), filepath.Join(dir, "stolen"), filepath.Join(dir, "compose.yaml")

@@ -13,10 +13,7 @@ import (
 func TestUpgradeToPrimarySlots(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level13Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	flags := []string{"--quiet", "--mount", "source=data,target=/data", "--restart-delay", "1h"}
 	update := func(args ...string) {

@@ -39,6 +39,15 @@ type upgrade struct {
 	counted time.Time
 }
 
+// newUpgrade starts a swarm of the program old.
+func newUpgrade(t *testing.T, old string, managers, workers int) *upgrade {
+	t.Helper()
+	return &upgrade{
+		Swarm: harness.NewSwarmOf(t, old, managers, workers), t: t, old: old, now: harness.SkepBinary(t), steady: map[string]string{},
+		downtimes: map[string][]downtime{}, moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
+	}
+}
+
 // TestUpgrade upgrades three managers and two workers from old versions node by node, while clients send requests
 // and services are updated. No request may be lost, and no container may stop unexpectedly.
 func TestUpgrade(t *testing.T) {
@@ -52,10 +61,7 @@ func upgradeFrom(t *testing.T, commit string) {
 	installed := filepath.Join(t.TempDir(), "old")
 	harness.Run(t, "cp", "-r", filepath.Dir(programAt(t, commit)), installed)
 	old := filepath.Join(installed, "skep")
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 2), t: t, old: old, now: harness.SkepBinary(t), steady: map[string]string{},
-		downtimes: map[string][]downtime{}, moved: map[string][]move{}, slow: map[string]bool{},
-	}
+	u := newUpgrade(t, old, 3, 2)
 	u.LoadImages(t)
 	u.create()
 	u.clients = harness.NewTraffic(u.NewExternalHost(t).NetNS, u.Nodes, 8080)

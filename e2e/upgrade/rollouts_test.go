@@ -23,10 +23,7 @@ const level11Commit = "b4c07f7d"
 func TestUpgradeToRollouts(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level11Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	create := func(name string, flags ...string) {
 		u.CreateService(t, "m1", name, append(flags, "--quiet", "--replicas", "2", "--constraint", "node.hostname==w1",

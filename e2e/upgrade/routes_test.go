@@ -20,10 +20,7 @@ const level12Commit = "e2eaa9a5"
 func TestUpgradeToRoutes(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level12Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	lan := u.NewExternalHost(t)
 	roots := u.EnableHTTPS(t, "m1", "--trusted-proxy", lan.Addr.String())

@@ -22,11 +22,7 @@ func programOfLevel5(t *testing.T) string {
 // manager can change its address.
 func TestUpgradeFiles(t *testing.T) {
 	old := programOfLevel5(t)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{},
-	}
-	u.clients = harness.NewTraffic("", nil, 0) // they send no requests
+	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	const compose = `
 services:

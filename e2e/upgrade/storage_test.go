@@ -21,10 +21,7 @@ const level9Commit = "3248df0"
 func TestUpgradeToStorage(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level9Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 2), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 2)
 	u.LoadImages(t)
 	u.Docker(t, "m1", "node", "update", "--availability", "pause", "w2")
 	u.CreateService(t, "m1", "db", []string{

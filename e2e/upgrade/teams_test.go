@@ -54,10 +54,7 @@ hosts: []
 func TestUpgradePolicy(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old, dir := programAt(t, level6Commit), t.TempDir()
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 0)
 	u.Docker(t, "m1", "network", "create", "-d", "overlay", "shop_net")
 	u.Pipe(t, "m1", "x", "secret", "create", "shop_eu_pw", "-")
 	byOld := func(command string) string {

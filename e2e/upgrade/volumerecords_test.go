@@ -19,10 +19,7 @@ func TestUpgradeToVolumeRecords(t *testing.T) {
 		t.Fatal("backups need restic: run make full-upgrade")
 	}
 	old := programAt(t, level11Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	target, key := t.TempDir(), filepath.Join(t.TempDir(), "key")
 	u.wantSkep("m1", "volume target add nas "+target+" -o "+key)

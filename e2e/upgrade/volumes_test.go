@@ -18,11 +18,7 @@ const level4Commit = "99d0833"
 func TestUpgradeVolumes(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level4Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 2, 0), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{},
-	}
-	u.clients = harness.NewTraffic("", nil, 0) // they send no requests
+	u := newUpgrade(t, old, 2, 0)
 	u.LoadImages(t)
 	skep := func(program string, args ...string) string {
 		t.Helper()

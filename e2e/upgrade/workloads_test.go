@@ -19,10 +19,7 @@ const level8Commit = "0878e06"
 func TestUpgradeToWorkloads(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := programAt(t, level8Commit)
-	u := &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, 3, 1), t: t, old: old, now: harness.SkepBinary(t), downtimes: map[string][]downtime{},
-		moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
-	}
+	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	u.CreateService(t, "m1", "shop_web", []string{
 		"--quiet", "--replicas", "4", "--label", "com.docker.stack.namespace=shop", "--update-order", "start-first", "--update-monitor", "1s",
