@@ -183,24 +183,42 @@ func TestAddressClaims(t *testing.T) {
 	s.want(s.update(anna, forward, shared(8), image("busybox:2")), "")
 }
 
+// narrowFront gives the network front 13 addresses, and adds a node.
+func (s routeSwarm) narrowFront(n *api.Node) {
+	s.store(func(tx *store.Tx) error {
+		network := model.Clone(tx.Snapshot().Network("front"))
+		network.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.77.0.0/28"}}}
+		return errors.Join(tx.Update(network), tx.Create(n))
+	})
+}
+
+func inFront(replicas uint64) func(*api.ServiceSpec) {
+	return func(spec *api.ServiceSpec) {
+		spec.Task.Networks, spec.GetReplicated().Replicas = []*api.NetworkAttachmentConfig{{Target: "front"}}, replicas
+	}
+}
+
 func TestRoutersClaimAddresses(t *testing.T) {
 	t.Parallel()
 	s, anna := newRouteSwarm(t)
 	s.mustGrant("shop.test", "shop")
-	s.store(func(tx *store.Tx) error {
-		network, router := model.Clone(tx.Snapshot().Network("front")), fixture.SkepNode("n2", api.NodeRole_WORKER, "", "")
-		network.Ipam = &api.IPAMOptions{Configs: []*api.IPAMConfig{{Subnet: "10.77.0.0/28"}}} // 13 addresses
-		router.Description.Engine.Labels[model.RouterLabel] = "true"
-		return errors.Join(tx.Update(network), tx.Create(router))
-	})
-	shared := func(replicas uint64) func(*api.ServiceSpec) {
-		return func(spec *api.ServiceSpec) {
-			spec.Task.Networks, spec.GetReplicated().Replicas = []*api.NetworkAttachmentConfig{{Target: "front"}}, replicas
-		}
-	}
-	s.want(s.create(fixture.As(t.Context(), "bert"), "blog_a", shared(7)), "")
-	s.want(s.update(anna, forward, shared(2)), "")
-	s.want(s.update(anna, forward, shared(2), routed("shop.test")), "too few addresses for it, by 1")
+	router := fixture.SkepNode("n2", api.NodeRole_WORKER, "", "")
+	router.Description.Engine.Labels[model.RouterLabel] = "true"
+	s.narrowFront(router)
+	s.want(s.create(fixture.As(t.Context(), "bert"), "blog_a", inFront(7)), "")
+	s.want(s.update(anna, forward, inFront(2)), "")
+	s.want(s.update(anna, forward, inFront(2), routed("shop.test")), "too few addresses for it, by 1")
+}
+
+func TestEnginesClaimAddresses(t *testing.T) {
+	t.Parallel()
+	s, anna := newRouteSwarm(t)
+	engine := fixture.Node("n2", api.NodeRole_WORKER, api.NodeStatus_READY)
+	engine.Description.Engine = &api.EngineDescription{EngineVersion: "29.0.0"}
+	s.narrowFront(engine)
+	s.want(s.create(fixture.As(t.Context(), "bert"), "blog_a", inFront(7)), "")
+	s.want(s.update(anna, forward, inFront(2)), "too few addresses for it, by 1")
+	s.want(s.update(anna, forward, inFront(1)), "")
 }
 
 func TestBudgetOfIdleObjects(t *testing.T) {

@@ -109,7 +109,9 @@ func (t *Table) usageOf(n *api.Network) *usage {
 	routing := routes.Routing(routes.Settings().Get(t.s))
 	inNetwork := func(a *api.NetworkAttachment) bool { return a.GetNetwork().GetId() == n.GetId() }
 	for node := range t.s.Nodes() {
-		if routed && routing(node) || slices.ContainsFunc(node.GetAttachments(), inNetwork) {
+		// A Docker Engine takes an address as soon as it gets a task in the network.
+		engine := len(u.tenants) > 1 && model.Foreign(node.GetDescription()) && netspec.Unshared(n) == ""
+		if engine || routed && routing(node) || slices.ContainsFunc(node.GetAttachments(), inNetwork) {
 			u.size--
 		}
 	}
