@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -375,6 +376,21 @@ func TestFailedUpdate(t *testing.T) {
 	if got := w.want(131, health.Healthy).GetServices()[0].GetReason(); got != "the update was rolled back: no such image" {
 		t.Errorf("reason %q", got)
 	}
+}
+
+func TestUpdateWaitsForAddressOfStoppingTask(t *testing.T) {
+	w := newWorld(t, nil)
+	old := model.Clone(w.state.Task(w.add(0, 2, "n1", running, running)))
+	w.add(0, 1, "n1", running, running)
+	w.update(100, "web:2", api.UpdateStatus_UPDATING)
+	old.DesiredState = api.TaskState_REMOVE
+	old.Networks = []*api.NetworkAttachment{{Network: &api.Network{Spec: &api.NetworkSpec{Annotations: &api.Annotations{Name: "front"}}}}}
+	w.put(100, old)
+	next := model.Clone(w.state.Task(w.add(100, 1, "", ready, api.TaskState_NEW)))
+	reason.SetError(next.GetStatus(), "no free address", reason.Reason{Codes: []reason.Code{reason.NoFreeAddress}, Subject: "front"})
+	w.put(100, next)
+	w.want(120, health.Changing)
+	w.want(420, health.Degraded, "update-blocked: no free address")
 }
 
 // TestRollbackAfterCleanExit checks that a server which exited with code 0 is named as the cause of a rollback.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -105,12 +106,13 @@ func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api
 	return "", time.Time{}, nil
 }
 
-// freesAddress reports whether a task of a service is stopping on a reachable node, and has an address in a network.
+// freesAddress reports whether a task of a service has an address in a network, and can be expected to stop soon.
 func (e *evaluation) freesAddress(v *service, network string) bool {
 	inNetwork := func(a *api.NetworkAttachment) bool { return model.NameOf(a.GetNetwork()) == network }
 	for t := range e.State.TasksByService(v.GetId()) {
 		n := e.State.Node(t.GetNodeId())
-		if !wanted(t) && !ended(t) && n != nil && !isDown(n) && slices.ContainsFunc(t.GetNetworks(), inNetwork) {
+		overdue := e.lasted(timeOf(t.GetMeta().GetUpdatedAt()), orch.Grace(t)+stuckAfter)
+		if !wanted(t) && !ended(t) && !overdue && n != nil && !isDown(n) && slices.ContainsFunc(t.GetNetworks(), inNetwork) {
 			return true
 		}
 	}
