@@ -12,7 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file records the primary slot of a service: the last one that wrote to its volumes as the only replica.
+// This file records the primary slot of a service: the last one that wrote to its volumes as the only replica. Until
+// one has, a service gets a primary slot only if its data is not in slot 1.
 
 func primaries() store.Collection[*skepv1.Slot] {
 	return store.Collection[*skepv1.Slot]{Kind: model.PrimarySlotKind, Description: "the slot that has the data of a service"}
@@ -36,15 +37,33 @@ func KeptSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
 	if own := Primary(s, spec.GetAnnotations().GetName()); own != 0 {
 		return own
 	}
-	return open(s).inheritedPrimary(spec)
+	return open(s).initialPrimary(spec)
 }
+
+// initialPrimary returns the slot with the data of a service that has no primary slot yet: the lowest that has written,
+// or the one that a new service inherits. It returns 0 for slot 1, which scaling fills first anyway.
+func (b *book) initialPrimary(spec *api.ServiceSpec) uint64 {
+	slots := b.slots(spec.GetAnnotations().GetName())
+	if len(slots) == 0 {
+		return b.inheritedPrimary(spec)
+	}
+	lowest := first(slots, func(slot *skepv1.Slot) bool {
+		return slices.ContainsFunc(b.uses(slot), func(u use) bool { return hasWritten(u.user) })
+	})
+	if lowest.GetSlot() == 1 {
+		return 0
+	}
+	return lowest.GetSlot()
+}
+
+func hasWritten(u *user) bool { return u.GetNodeId() != "" && writes(u) && !u.GetUnmounted() }
 
 // inheritedPrimary returns the primary slot of another service whose volume a new service mounts only in the slot with
 // that number, as after a rename. It returns 0 if there is none.
 func (b *book) inheritedPrimary(spec *api.ServiceSpec) uint64 {
 	service := &api.Service{Spec: spec}
 	numbered := func(m mount) bool { return m.perSlot() && !isPin(m.name) }
-	if !slices.ContainsFunc(mountsOf(standIn(service, 1)), numbered) || len(b.slots(model.NameOf(service))) > 0 {
+	if !slices.ContainsFunc(mountsOf(standIn(service, 1)), numbered) {
 		return 0
 	}
 	for _, other := range primaries().List(b.s, "") {
@@ -92,35 +111,36 @@ func ScaledDown(s *store.Snapshot, slot Slot) bool {
 	return open(s).position(slot) > Service(s, slot).GetSpec().GetReplicated().GetReplicas() && len(Wanted(s, slot)) == 0
 }
 
-// notePrimary makes the only slot of a service its primary one, if it is a writer in a record that has been loaded.
+// notePrimary updates the primary slot of a service from its tasks and from the records that have been loaded.
 func (b *book) notePrimary(service *api.Service) {
-	slot := onlySlot(b.s, service)
-	if slot == nil || !b.s.Allows(feature.LevelPrimarySlots) || Primary(b.s, slot.GetService()) == slot.GetSlot() {
+	spec, name := service.GetSpec(), model.NameOf(service)
+	stored, single := Primary(b.s, name), spec.GetReplicated().GetReplicas() == 1
+	if !b.s.Allows(feature.LevelPrimarySlots) || spec.GetReplicated() == nil || stored != 0 && !single {
 		return
 	}
-	if slices.ContainsFunc(b.sorted(), func(r *record) bool {
-		u := userOf(r, slot)
-		return u.GetNodeId() != "" && writes(u) && !u.GetUnmounted()
-	}) {
+	lowest, highest := SlotRange(b.s, service)
+	slot := &skepv1.Slot{Service: name, Slot: lowest}
+	wrote := slices.ContainsFunc(b.sorted(), func(r *record) bool { return hasWritten(userOf(r, slot)) })
+	switch {
+	case wrote && (single && lowest == highest || stored == 0 && lowest > 1):
+	case stored == 0 && len(b.changed()) > 0 && len(b.slots(name)) == 0: // its first claim
+		slot.Slot = b.inheritedPrimary(spec)
+	default:
+		return
+	}
+	if slot.GetSlot() != stored {
 		b.newPrimary = slot
 	}
 }
 
-// onlySlot returns the slot of a service with one replica. It returns nil while scaling has yet to remove others.
-func onlySlot(s *store.Snapshot, service *api.Service) (only *skepv1.Slot) {
-	if service.GetSpec().GetReplicated().GetReplicas() != 1 {
-		return nil
-	}
+// SlotRange returns the lowest and the highest slot of a replicated service that scaling has not removed, or zeros.
+func SlotRange(s *store.Snapshot, service *api.Service) (lowest, highest uint64) {
 	for t := range s.TasksByService(service.GetId()) {
-		switch {
-		case t.GetDesiredState() == api.TaskState_REMOVE:
-		case only == nil:
-			only = slotOfTask(t)
-		case only.GetSlot() != t.GetSlot():
-			return nil
+		if t.GetDesiredState() != api.TaskState_REMOVE {
+			lowest, highest = min(cmp.Or(lowest, t.GetSlot()), t.GetSlot()), max(highest, t.GetSlot())
 		}
 	}
-	return only
+	return lowest, highest
 }
 
 // savePrimary stores the result of notePrimary.

@@ -77,6 +77,20 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 			u.wantOn("app", node)
 		})
 	}
+	scenario(t, "renamed while it is scaled up", func(u *user) {
+		const source = "own{{.Task.Slot}}"
+		node := u.leaveSlot2(source)
+		u.must(u.remove(u.service("web")))
+		u.deploy(serviceSpec("app", 3, nil, source))
+		u.deploy(serviceSpec("app", 1, nil, source))
+		u.wantOn("app", node)
+	})
+	scenario(t, "it never had only one replica", func(u *user) {
+		scale(3)(u, "logs")
+		u.scaleDuringOutage(serviceSpec("web", 2, nil, "logs"))
+		scale(3, 1)(u, "logs")
+		u.wantOnlySlot(2)
+	})
 	scenario(t, "a reader follows it", func(u *user) {
 		node := u.leaveSlot2("logs")
 		u.deploy(serviceSpec("app", 1, nil, "logs:ro"))
