@@ -120,7 +120,7 @@ func (r *Request) find(m *api.Mount, nth int) (list []*api.Volume, why string) {
 			list = append(list, v)
 		}
 	}
-	slices.SortFunc(list, func(a, b *api.Volume) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
+	slices.SortFunc(list, byName)
 	group, isGroup := strings.CutPrefix(m.GetSource(), model.GroupPrefix)
 	if isGroup {
 		own := slices.DeleteFunc(slices.Clone(list), func(v *api.Volume) bool { return !slices.Contains(r.pool.slots(v), slotName(r.task)) })
@@ -146,7 +146,7 @@ func (r *Request) find(m *api.Mount, nth int) (list []*api.Volume, why string) {
 
 // slotName identifies a slot across removals of its service.
 func slotName(t *api.Task) string {
-	if service := model.OneOffOf(t.GetServiceAnnotations()); service != "" { // a command works on the first replica's data
+	if service := model.OneOffOf(t.GetServiceAnnotations()); service != "" { // see ResolveGroups for other slots
 		return strings.ToLower(service) + ".1"
 	}
 	place := strconv.FormatUint(t.GetSlot(), 10)
@@ -155,6 +155,21 @@ func slotName(t *api.Task) string {
 	}
 	return strings.ToLower(t.GetServiceAnnotations().GetName()) + "." + place
 }
+
+// ResolveGroups replaces the groups in mounts with the volumes that a slot of a service has got from them.
+func ResolveGroups(mounts []*api.Mount, volumes []*api.Volume, service string, slot uint64) {
+	name := strings.ToLower(service) + "." + strconv.FormatUint(slot, 10)
+	own := slices.DeleteFunc(slices.Clone(volumes), func(v *api.Volume) bool { return !slices.Contains(notes(v, slotKey), name) })
+	slices.SortFunc(own, byName)
+	for _, m := range mounts {
+		if i := slices.IndexFunc(own, func(v *api.Volume) bool { return Matches(v, m.GetSource()) }); i >= 0 && model.IsGroupMount(m) {
+			m.Source = model.NameOf(own[i])
+			own = slices.Delete(own, i, i+1)
+		}
+	}
+}
+
+func byName(a, b *api.Volume) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) }
 
 // slots returns the slots that got a volume from its group, including those that are not recorded yet.
 func (p *Pool) slots(v *api.Volume) []string {

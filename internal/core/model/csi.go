@@ -16,6 +16,11 @@ func IsClusterMount(m *api.Mount) bool { return m.GetType() == api.Mount_CLUSTER
 // GroupPrefix begins the source of a cluster mount that accepts any volume of a group.
 const GroupPrefix = "group:"
 
+// IsGroupMount reports whether a mount gives each slot a cluster volume of a group.
+func IsGroupMount(m *api.Mount) bool {
+	return IsClusterMount(m) && strings.HasPrefix(m.GetSource(), GroupPrefix)
+}
+
 // VolumeOrGroup returns the name that decides which stack owns the source of a mount.
 func VolumeOrGroup(m *api.Mount) string {
 	if IsClusterMount(m) {

@@ -105,11 +105,13 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 	return out
 }
 
-// shrink keeps n slots and removes the others. It keeps KeptSlot, and for a protected service then the lowest, even if
-// they do not run: slots have data of their own, and scaling up and down again must not exchange one for another.
+// shrink keeps n slots and removes the others. It keeps KeptSlot, and then the lowest if slots have data of their own,
+// even if they do not run: scaling up and down again must not exchange one for another.
 func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
-	if w.Protected || model.Stays(w.service.GetSpec().GetAnnotations()) {
+	spec := w.service.GetSpec()
+	grouped := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), model.IsGroupMount)
+	if w.Protected || model.Stays(spec.GetAnnotations()) || grouped {
 		slices.SortFunc(occupied, byNumber)
 	} else {
 		occupied = w.bestFirst(occupied)

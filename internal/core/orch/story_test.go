@@ -359,6 +359,8 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 		case "mount":
 			kind := api.Mount_Type(s.enum(api.Mount_Type_value, strings.ToUpper(value)))
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: kind, Source: "data", Target: "/data"}}
+		case "group":
+			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: model.GroupPrefix + value, Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, model.StayLabel, value)
 		case "min-ready", "ready", "run-once":

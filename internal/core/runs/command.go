@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -52,6 +53,9 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 	for _, m := range c.GetMounts() {
 		m.Source = slotTemplate.ReplaceAllLiteralString(serviceTemplate.ReplaceAllLiteralString(m.GetSource(), name),
 			strconv.FormatUint(slot, 10))
+	}
+	if slot > 1 {
+		clustervol.ResolveGroups(c.GetMounts(), slices.Collect(clustervol.All(s.Whole())), name, slot)
 	}
 	if node != "" && (!s.Allows(feature.LevelVolumes) || !volumes.Follows(service, slot)) {
 		if spec.GetTask().GetPlacement() == nil {
@@ -128,7 +132,8 @@ func dataOf(s *store.Snapshot, service *api.Service) (slot uint64, node string) 
 		}
 	}
 	if service.GetSpec().GetReplicated() != nil {
-		return 1, ""
+		lowest, _ := volumes.SlotRange(s, service)
+		return max(1, lowest), ""
 	}
 	return 0, ""
 }
