@@ -97,7 +97,7 @@ you can look at them; skep dev down removes them.`,
 			if err != nil {
 				if _, known := devnet.Open(cfg, o.name); known == nil && c.Context().Err() == nil {
 					return cmdutil.Hint(err, fmt.Sprintf("the nodes that were started are left, so that you can look at them; "+
-						"`skep dev down --name %s` removes them", o.name))
+						"`skep dev down%s` removes them", swarmFlags(c)))
 				}
 				return err
 			}
@@ -105,7 +105,7 @@ you can look at them; skep dev down removes them.`,
 				return err
 			}
 			a.Infof("\nNext: docker -H unix://%s node ls\n     skep -H unix://%s status\n     skep dev kill%s %s",
-				s.Nodes[0].Socket, s.Nodes[0].Socket, nameFlag(o.name), s.Nodes[len(s.Nodes)-1].Name)
+				s.Nodes[0].Socket, s.Nodes[0].Socket, swarmFlags(c), s.Nodes[len(s.Nodes)-1].Name)
 			return nil
 		},
 	}
@@ -117,11 +117,14 @@ you can look at them; skep dev down removes them.`,
 	return c
 }
 
-func nameFlag(name string) string {
-	if name == "dev" {
-		return ""
+// swarmFlags returns the given flags that select the swarm, each after a space.
+func swarmFlags(c *cobra.Command) (text string) {
+	for _, name := range []string{"name", "dir"} {
+		if f := c.Flag(name); f.Changed {
+			text += " --" + name + " " + f.Value.String()
+		}
 	}
-	return " --name " + name
+	return text
 }
 
 // formSwarm builds a swarm from started nodes: the first initializes it, the other managers join one at a time, and the
