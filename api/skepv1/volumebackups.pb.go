@@ -690,7 +690,9 @@ type VolumeBackup struct {
 	// True for the last backup that this swarm has recorded.
 	Recorded bool `protobuf:"varint,10,opt,name=recorded,proto3" json:"recorded,omitempty"`
 	// True if the last restore test was of this backup, and has failed.
-	TestFailed    bool `protobuf:"varint,11,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
+	TestFailed bool `protobuf:"varint,11,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
+	// The primary slot that its service had; 0 if it had none, or a version before 0.24.0 made the backup.
+	PrimarySlot   uint64 `protobuf:"varint,12,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -800,6 +802,13 @@ func (x *VolumeBackup) GetTestFailed() bool {
 		return x.TestFailed
 	}
 	return false
+}
+
+func (x *VolumeBackup) GetPrimarySlot() uint64 {
+	if x != nil {
+		return x.PrimarySlot
+	}
+	return 0
 }
 
 type RequestBackupRequest struct {
@@ -1425,7 +1434,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	" \x01(\bR\x04dump\x12\x18\n" +
 	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
 	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
-	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xc8\x02\n" +
+	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xeb\x02\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1439,7 +1448,8 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\brecorded\x18\n" +
 	" \x01(\bR\brecorded\x12\x1f\n" +
 	"\vtest_failed\x18\v \x01(\bR\n" +
-	"testFailed\"_\n" +
+	"testFailed\x12!\n" +
+	"\fprimary_slot\x18\f \x01(\x04R\vprimarySlot\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +

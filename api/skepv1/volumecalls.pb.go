@@ -705,7 +705,9 @@ type BackupOrder struct {
 	// The snapshot of the last good backup.
 	Last string `protobuf:"bytes,7,opt,name=last,proto3" json:"last,omitempty"`
 	// True if the data in the repository must be checked before the backup reuses any.
-	Repair        bool `protobuf:"varint,8,opt,name=repair,proto3" json:"repair,omitempty"`
+	Repair bool `protobuf:"varint,8,opt,name=repair,proto3" json:"repair,omitempty"`
+	// The primary slot of the service, or 0.
+	PrimarySlot   uint64 `protobuf:"varint,9,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -794,6 +796,13 @@ func (x *BackupOrder) GetRepair() bool {
 		return x.Repair
 	}
 	return false
+}
+
+func (x *BackupOrder) GetPrimarySlot() uint64 {
+	if x != nil {
+		return x.PrimarySlot
+	}
+	return 0
 }
 
 // TreeMessage is a message of the protocol that copies a directory tree. The receiver first sends what it has, as
@@ -1145,7 +1154,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
 	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
 	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
-	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xd6\x02\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xf9\x02\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
@@ -1155,7 +1164,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06tested\x18\x05 \x01(\tR\x06tested\x12\x14\n" +
 	"\x05swarm\x18\x06 \x01(\tR\x05swarm\x12\x12\n" +
 	"\x04last\x18\a \x01(\tR\x04last\x12\x16\n" +
-	"\x06repair\x18\b \x01(\bR\x06repair\x1a9\n" +
+	"\x06repair\x18\b \x01(\bR\x06repair\x12!\n" +
+	"\fprimary_slot\x18\t \x01(\x04R\vprimarySlot\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +

@@ -5,11 +5,8 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -119,107 +116,6 @@ func busy(status *skepv1.BackupStatus) bool {
 	return work != backups.Nothing
 }
 
-// listing is the content of one slot's repository.
-type listing struct {
-	*skepv1.ListVolumeBackupsResponse
-
-	state *store.Snapshot
-	user  *scope.Visibility // nil for one who sees everything
-	repo  *skepv1.BackupRepository
-	// reader is the node that could read it.
-	reader *api.Node
-	// lost is true if the repository no longer holds the last good backup.
-	lost  bool
-	clock time.Time
-}
-
-// list reads the repository that a user means. named is a worker that may do that if no manager can, or "".
-func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (*listing, error) {
-	s, err := c.cfg.Mover.Read(ctx)
-	if err != nil {
-		return nil, err
-	}
-	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, clock: c.cfg.Clock()}
-	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
-		return nil, err
-	}
-	record, err := volumes.Resolve(s, selector.GetName())
-	if l.Slot = volumes.SlotOf(record); model.KindOf(err) == model.NotFound {
-		l.Slot, err = volumes.SlotNamed(selector.GetName())
-	}
-	if err = cmp.Or(err, l.inScope("service", l.GetSlot().GetService())); err != nil {
-		return nil, err
-	}
-	status := backups.Status(s, l.GetSlot())
-	target, err := backups.TargetOf(s, volumes.Service(s, l.GetSlot()), status)
-	if selector.GetTarget() != "" {
-		target, err = backups.Target(s, selector.GetTarget())
-	}
-	if err == nil {
-		l.Target = target.GetName()
-		l.repo, err = repository(s, target, backups.PathOf(l.GetSlot()))
-	}
-	if err == nil {
-		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if status.GetTarget() != l.GetTarget() {
-		status = nil
-	}
-	backups.Annotate(l.GetBackups(), s.Whole().Cluster().GetId(), status)
-	last := cmp.Or(status.GetGood(), status.GetMissing())
-	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
-	// Only the node that makes the backups is known to see the right directory.
-	if l.lost && status.GetGood() != nil && l.reader.GetId() == record.GetCurrent().GetNodeId() {
-		err = c.recordCheck(ctx, status, l.GetBackups(), nil)
-	}
-	return l, err
-}
-
-func (l *listing) inScope(kind, name string) error {
-	if l.user != nil && !l.user.Scope.Holds(name) {
-		return l.user.OutsideError(kind, name)
-	}
-	return nil
-}
-
-// read asks the first node that can use the target. Other workers than holder and named are not sent the password.
-func (c *Controller) read(ctx context.Context, l *listing, holder, named string) error {
-	var first error
-	for _, n := range c.preferredNodes(l.state, holder) {
-		if n.GetRole() != api.NodeRole_MANAGER && n.GetId() != holder && n.GetId() != named && model.NodeName(n) != named {
-			continue
-		}
-		reply, err := c.ask(ctx, n, &skepv1.VolumeCall{Action: skepv1.VolumeCall_LIST, Repository: l.repo})
-		if kind := model.KindOf(err); err == nil || kind == model.Internal || kind == model.Denied {
-			l.Backups, l.reader = reply.GetBackups(), n
-			return model.Wrap(model.Precondition, err, "list the backups of "+volumes.SlotName(l.GetSlot()))
-		}
-		first = cmp.Or(first, err)
-	}
-	return model.Errorf(model.Precondition, "no manager can read the backups of %s: %w", volumes.SlotName(l.GetSlot()), first)
-}
-
-// choose returns the backup that a user means.
-func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
-	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
-		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
-			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
-			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
-	}
-	if l.lost && len(l.GetBackups()) == 0 {
-		return nil, model.Errorf(model.NotFound, "target %s no longer holds the backups of %s: check that it is the right storage, "+
-			"and find out what has deleted them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
-	}
-	if l.lost && selector.GetSnapshot() == "" && selector.GetAt() == nil {
-		return nil, model.Errorf(model.Precondition, "target %s no longer holds the last backup of %s: choose another with --backup; "+
-			"`skep volume backups %[2]s` lists them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
-	}
-	return backups.Select(l.GetBackups(), selector, l.clock)
-}
-
 // ListVolumeBackups implements skepv1.VolumeBackupsServer.
 func (c *Controller) ListVolumeBackups(ctx context.Context, req *skepv1.BackupSelector) (*skepv1.ListVolumeBackupsResponse, error) {
 	l, err := c.list(ctx, req, "")
@@ -235,7 +131,11 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	t, err := l.restoration(req)
+	b, err := c.choose(ctx, l, req.GetBackup())
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	t, err := l.restoration(req, b)
 	if err == nil {
 		t, err = c.cfg.Mover.Start(ctx, l.state, t, req.GetNode(), req.GetDryRun())
 	}
@@ -246,11 +146,7 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 }
 
 // restoration returns the transfer for a request.
-func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeTransfer, error) {
-	b, err := l.choose(req.GetBackup())
-	if err != nil {
-		return nil, err
-	}
+func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.VolumeBackup) (_ *skepv1.VolumeTransfer, err error) {
 	names, slot := b.GetVolumes(), volumes.SlotName(l.GetSlot())
 	if backups.IsDump(b) {
 		return nil, model.Errorf(model.Precondition, "backup %.8s of %s is a dump, which the application must load: "+
@@ -261,8 +157,12 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 		return nil, model.Errorf(model.NotFound, "backup %.8s of %s does not have volume %s: choose another from `skep volume backups %[2]s`",
 			b.GetSnapshot(), slot, name)
 	}
+	primary := b.GetPrimarySlot() != 0 && b.GetPrimarySlot() == l.GetSlot().GetSlot()
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
 	if req.GetAs() == "" {
+		if err := l.checkReplica(); err != nil && primary {
+			return nil, err
+		}
 		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {
 			return nil, err
 		}
@@ -283,12 +183,23 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest) (*skepv1.VolumeT
 		t.Volumes = append(t.Volumes, v)
 	}
 	t.Bytes = b.GetBytes()
-	t.Backup = &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime()}
+	t.Backup = &skepv1.BackupLocator{Target: l.GetTarget(), Slot: l.GetSlot(), Snapshot: b.GetSnapshot(), Time: b.GetTime(), Primary: primary}
 	holder := l.state.Node(transfers.Record(l.state, l.GetSlot()).GetCurrent().GetNodeId())
 	if holder != nil && transfers.CheckNode(holder) == nil {
 		t.ToNodeId, t.To = holder.GetId(), model.NodeName(holder)
 	}
 	return t, nil
+}
+
+// checkReplica returns an error if the service exists, and has never had a replica in the slot.
+func (l *listing) checkReplica() error {
+	slot := l.GetSlot()
+	if volumes.Service(l.state, slot) == nil || slot.GetSlot() == 1 || transfers.Record(l.state, slot) != nil ||
+		!volumes.ScaledDown(l.state, slot) {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "service %s has no replica in slot %d: remove the service, restore %s, and deploy it again",
+		slot.GetService(), slot.GetSlot(), volumes.SlotName(slot))
 }
 
 // ReadDump implements skepv1.VolumeBackupsServer.
@@ -306,7 +217,7 @@ func (c *Controller) readDump(ctx context.Context, selector *skepv1.BackupSelect
 	if all > 0 && len(l.GetBackups()) == 0 {
 		return model.Errorf(model.NotFound, "the backups of %s hold volumes, not dumps: use `skep volume restore`", volumes.SlotName(l.GetSlot()))
 	}
-	b, err := l.choose(selector)
+	b, err := c.choose(ctx, l, selector)
 	if err != nil {
 		return err
 	}

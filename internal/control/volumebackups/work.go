@@ -109,6 +109,7 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 		Slot: volumes.SlotOf(slot.Record), Labels: backups.Labels(slot.Service.GetSpec().GetAnnotations().GetLabels()),
 		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
 		Swarm: s.Cluster().GetId(), Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
+		PrimarySlot: volumes.Primary(s, slot.Record.GetService()),
 	}
 	for _, v := range backups.Volumes(slot) {
 		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})

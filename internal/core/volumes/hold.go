@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -80,6 +81,9 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 			u.Protected = u.GetProtected() || Service(b.s, u) == nil
 		}
 		b.switchCopy(u, t, v, tx.Now())
+	}
+	if from := t.GetBackup(); from.GetPrimary() && Service(b.s, from.GetSlot()) == nil && b.s.Allows(feature.LevelPrimarySlots) {
+		b.newPrimary = from.GetSlot()
 	}
 	for _, u := range uses {
 		// What has no files to copy goes with its slot.

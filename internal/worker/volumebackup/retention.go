@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
 
-// claim adds the tags that place the new backup among the earlier snapshots: its swarm, and its rank.
+// claim adds the tags that place the new backup among others: its swarm, its rank, and the primary slot.
 //
 // Versions before 0.19.0 did not name the swarm. Such snapshots belong to the swarm whose last recorded backup is one
 // of them.
@@ -32,6 +32,9 @@ func (b *backup) claim(earlier []restic.Snapshot) {
 		}
 	}
 	b.tags = append(b.tags, afterTag+"="+strconv.FormatInt(last, 10))
+	if primary := b.order.GetPrimarySlot(); primary != 0 {
+		b.tags = append(b.tags, primaryTag+"="+strconv.FormatUint(primary, 10))
+	}
 	if swarm == "" { // the leader has an earlier version
 		return
 	}

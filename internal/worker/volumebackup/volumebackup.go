@@ -40,6 +40,7 @@ const (
 	volumeTag     = "volume"
 	checkpointTag = "checkpoint"
 	swarmTag      = "swarm"
+	primaryTag    = "primary-slot"
 	// afterTag is the highest rank among the backups that were made earlier.
 	afterTag = "after"
 )
@@ -109,10 +110,11 @@ func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 	byRank := func(a, b restic.Snapshot) int { return cmp.Compare(rank(a), rank(b)) }
 	for _, s := range slices.SortedStableFunc(slices.Values(snapshots), byRank) {
 		if slices.Contains(s.Tags, completeTag) {
-			size, _ := strconv.ParseUint(value(s, bytesTag), 10, 64) // zero if a user has removed the tag
+			size, _ := strconv.ParseUint(value(s, bytesTag), 10, 64)      // zero if a user has removed the tag
+			primary, _ := strconv.ParseUint(value(s, primaryTag), 10, 64) // zero without the tag
 			list = append(list, &skepv1.VolumeBackup{
 				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: value(s, modeTag), Volumes: s.Values(volumeTag),
-				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag), Swarm: value(s, swarmTag),
+				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag), Swarm: value(s, swarmTag), PrimarySlot: primary,
 			})
 		}
 	}

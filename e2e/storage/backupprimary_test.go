@@ -1,0 +1,51 @@
+package storage
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// TestRestoreOfPrimarySlot loses a swarm in which the only replica of a service was in slot 2. The last backup of slot 1
+// is from before that.
+func TestRestoreOfPrimarySlot(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	needPrograms(t, "restic")
+	location, key := t.TempDir(), filepath.Join(t.TempDir(), "recovery.key")
+	start := func(t *testing.T, workers int, keyFlag string) *backupSwarm {
+		t.Helper()
+		s := &backupSwarm{harness.NewSwarm(t, 1, workers), "m1", location, key}
+		s.LoadImages(t)
+		s.must(t, "volume target add nas "+location+" "+keyFlag+" "+key, "added")
+		return s
+	}
+	flags := func(more ...string) []string {
+		return append(more, "--mount", "source=data-{{.Task.Slot}},target=/data", "--label", "skep.backup="+yearly)
+	}
+	if !t.Run("the old swarm", func(t *testing.T) {
+		s := start(t, 2, "-o")
+		s.CreateService(t, "m1", "db", flags("--replicas", "2", "--replicas-max-per-node", "1", "--constraint", "node.role==worker"))
+		s.WantRunning(t, "m1", "db", 2, time.Minute)
+		s.must(t, "volume backup db.1", "succeeded")
+		s.Dev(t, "kill", s.Docker(t, "m1", "service", "ps", "--filter", "name=db.1", "--format", "{{.Node}}", "db"))
+		s.WantRunning(t, "m1", "db", 1, 2*time.Minute)
+		s.Docker(t, "m1", "service", "update", "--detach", "--replicas", "1", "--label-rm", "skep.backup", "--label-add", "skep.stay=false", "db")
+		s.ExecInTask(t, "m1", "db", "sh", "-c", "echo newest >/data/rows")
+		s.Docker(t, "m1", "service", "update", "--detach", "--label-add", "skep.backup="+yearly, "--label-rm", "skep.stay", "db")
+		s.must(t, "volume backup db.2", "succeeded")
+	}) {
+		return
+	}
+	s := start(t, 0, "--key")
+	s.refused(t, "volume restore db", "name the slot, as db.2")
+	s.CreateService(t, "m1", "db", flags())
+	s.refused(t, "volume restore db.2", "remove the service, restore db.2")
+	s.Docker(t, "m1", "service", "rm", "db")
+	s.must(t, "volume restore db.2", "done")
+	s.CreateService(t, "m1", "db", flags())
+	if got := s.ExecInTask(t, "m1", "db", "cat", "/data/rows"); got != "newest" {
+		t.Errorf("the service reads %q", got)
+	}
+}

@@ -1,0 +1,153 @@
+package volumebackups
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// This file finds the backup that a user means.
+
+// listing is the content of one slot's repository.
+type listing struct {
+	*skepv1.ListVolumeBackupsResponse
+
+	state *store.Snapshot
+	user  *scope.Visibility // nil for one who sees everything
+	repo  *skepv1.BackupRepository
+	// reader is the node that could read it.
+	reader *api.Node
+	// lost is true if the repository no longer holds the last good backup.
+	lost  bool
+	clock time.Time
+}
+
+// list reads the repository that a user means. named is a worker that may do that if no manager can, or "".
+func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (*listing, error) {
+	s, err := c.cfg.Mover.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, clock: c.cfg.Clock()}
+	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
+		return nil, err
+	}
+	record, err := volumes.Resolve(s, selector.GetName())
+	if l.Slot = volumes.SlotOf(record); model.KindOf(err) == model.NotFound {
+		l.Slot, err = volumes.SlotNamed(selector.GetName())
+	}
+	if err = cmp.Or(err, l.inScope("service", l.GetSlot().GetService())); err != nil {
+		return nil, err
+	}
+	status := backups.Status(s, l.GetSlot())
+	target, err := backups.TargetOf(s, volumes.Service(s, l.GetSlot()), status)
+	if selector.GetTarget() != "" {
+		target, err = backups.Target(s, selector.GetTarget())
+	}
+	if err == nil {
+		l.Target = target.GetName()
+		l.repo, err = repository(s, target, backups.PathOf(l.GetSlot()))
+	}
+	if err == nil {
+		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if status.GetTarget() != l.GetTarget() {
+		status = nil
+	}
+	backups.Annotate(l.GetBackups(), s.Whole().Cluster().GetId(), status)
+	last := cmp.Or(status.GetGood(), status.GetMissing())
+	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
+	// Only the node that makes the backups is known to see the right directory.
+	if l.lost && status.GetGood() != nil && l.reader.GetId() == record.GetCurrent().GetNodeId() {
+		err = c.recordCheck(ctx, status, l.GetBackups(), nil)
+	}
+	return l, err
+}
+
+func (l *listing) inScope(kind, name string) error {
+	if l.user != nil && !l.user.Scope.Holds(name) {
+		return l.user.OutsideError(kind, name)
+	}
+	return nil
+}
+
+// read asks the first node that can use the target. Other workers than holder and named are not sent the password.
+func (c *Controller) read(ctx context.Context, l *listing, holder, named string) error {
+	var first error
+	for _, n := range c.preferredNodes(l.state, holder) {
+		if n.GetRole() != api.NodeRole_MANAGER && n.GetId() != holder && n.GetId() != named && model.NodeName(n) != named {
+			continue
+		}
+		reply, err := c.ask(ctx, n, &skepv1.VolumeCall{Action: skepv1.VolumeCall_LIST, Repository: l.repo})
+		if kind := model.KindOf(err); err == nil || kind == model.Internal || kind == model.Denied {
+			l.Backups, l.reader = reply.GetBackups(), n
+			return model.Wrap(model.Precondition, err, "list the backups of "+volumes.SlotName(l.GetSlot()))
+		}
+		first = cmp.Or(first, err)
+	}
+	return model.Errorf(model.Precondition, "no manager can read the backups of %s: %w", volumes.SlotName(l.GetSlot()), first)
+}
+
+// choose returns the backup that a user means.
+func (c *Controller) choose(ctx context.Context, l *listing, selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
+	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
+		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
+			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
+			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
+	}
+	if l.lost && len(l.GetBackups()) == 0 {
+		return nil, model.Errorf(model.NotFound, "target %s no longer holds the backups of %s: check that it is the right storage, "+
+			"and find out what has deleted them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
+	}
+	if l.lost && selector.GetSnapshot() == "" && selector.GetAt() == nil {
+		return nil, model.Errorf(model.Precondition, "target %s no longer holds the last backup of %s: choose another with --backup; "+
+			"`skep volume backups %[2]s` lists them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
+	}
+	b, err := backups.Select(l.GetBackups(), selector, l.clock)
+	if err != nil {
+		return nil, err
+	}
+	return b, c.checkPrimary(ctx, l, selector, b)
+}
+
+// checkPrimary refuses a backup that was chosen by the name of a service alone, if another slot had the service's data.
+func (c *Controller) checkPrimary(ctx context.Context, l *listing, selector *skepv1.BackupSelector, b *skepv1.VolumeBackup) error {
+	slot := volumes.SlotOf(l.GetSlot())
+	if selector.GetSnapshot() != "" || !strings.EqualFold(selector.GetName(), slot.GetService()) {
+		return nil
+	}
+	// The backups of a slot end when its node is lost, so those of the following slots may know better.
+	for more := b.GetForeign(); more; {
+		slot.Slot++
+		next, err := c.list(ctx, &skepv1.BackupSelector{Name: volumes.SlotName(slot), Target: l.GetTarget()}, l.reader.GetId())
+		if err != nil {
+			return model.Errorf(model.Precondition, "%w. To do without them, name the slot, such as %s", err, volumes.SlotName(l.GetSlot()))
+		}
+		for _, o := range next.GetBackups() {
+			at := o.GetTime().AsTime()
+			if o.GetSwarm() == b.GetSwarm() && at.After(b.GetTime().AsTime()) && (selector.GetAt() == nil || !at.After(selector.GetAt().AsTime())) {
+				b = o
+			}
+		}
+		more = len(next.GetBackups()) > 0
+	}
+	if slot.Slot = b.GetPrimarySlot(); slot.GetSlot() == 0 || slot.GetSlot() == l.GetSlot().GetSlot() {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "the data of service %s was in slot %d at %s, and the backups of %s hold other data: "+
+		"name the slot, as %s", slot.GetService(), slot.GetSlot(), b.GetTime().AsTime().Format(time.RFC3339),
+		volumes.SlotName(l.GetSlot()), volumes.SlotName(slot))
+}
