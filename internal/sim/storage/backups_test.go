@@ -102,6 +102,8 @@ type slotUse struct {
 type unsavedWrite struct {
 	number int
 	at     time.Time
+	// untracked is set until a restored state knows the slot. Its schedule counts from then.
+	untracked bool
 }
 
 // scheduled reports whether a slot's service asks for backups of a volume.
@@ -115,7 +117,7 @@ func (k slotUse) scheduled(s *store.Snapshot) bool {
 func (o *oracle) restartPeriods(restored *store.Snapshot) {
 	for k, w := range o.unsaved {
 		if backups.Status(restored, &skepv1.Slot{Service: k.service, Slot: k.slot}) == nil {
-			o.unsaved[k] = unsavedWrite{w.number, o.clock()}
+			o.unsaved[k] = unsavedWrite{number: w.number, at: o.clock(), untracked: true}
 		}
 	}
 }
@@ -124,6 +126,10 @@ func (o *oracle) restartPeriods(restored *store.Snapshot) {
 func (o *oracle) checkBackups() {
 	s := o.state.View()
 	for k, w := range o.unsaved {
+		if w.untracked && volumes.Find(s, k.service, k.slot) != nil {
+			w = unsavedWrite{number: w.number, at: o.clock()}
+			o.unsaved[k] = w
+		}
 		if o.clock().Sub(w.at) <= overdue {
 			continue
 		}

@@ -120,7 +120,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			}
 			o.writes(spec, slot, h, u.name, further)
 			if o.wrote[k] = o.serial; k.scheduled(s) {
-				o.unsaved[k] = unsavedWrite{o.serial, o.clock()}
+				o.unsaved[k] = unsavedWrite{number: o.serial, at: o.clock()}
 			}
 		}
 	}
