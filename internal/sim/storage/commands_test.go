@@ -3,11 +3,9 @@ package storage
 import (
 	"cmp"
 	"crypto/rand"
-	"flag"
 	"fmt"
 	"maps"
 	random "math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -25,37 +23,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
-	"github.com/skep-dev/skep/internal/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/sequence"
 )
 
-var (
-	sequences   = flag.Int("sequences", 60, "the number of command sequences")
-	only        = flag.Int("sequence", -1, "run only the sequence with this number")
-	maxFailures = flag.Int("failures", 1, "stop after this number of failed sequences")
-)
+var sequences = sequence.Flags(60)
 
 const commandsPerSequence = 30
 
 // TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
-func TestRandomVolumes(t *testing.T) {
-	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // the heap is small
-	counts, first, failures := map[string]int{}, seed.For(t), 0
-	for n := range *sequences {
-		if *only >= 0 && n != *only {
-			continue
-		}
-		passed := t.Run(fmt.Sprint(n), func(t *testing.T) { playSequence(t, first, uint64(n), counts) })
-		if !passed {
-			t.Errorf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
-			if failures++; failures == *maxFailures {
-				return
-			}
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
-	}
-}
+func TestRandomVolumes(t *testing.T) { sequences.Run(t, playSequence) }
 
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
 func TestFoundSequences(t *testing.T) {

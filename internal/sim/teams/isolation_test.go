@@ -1,9 +1,7 @@
 package teams
 
 import (
-	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -17,39 +15,25 @@ import (
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/sim/fixture"
-	"github.com/skep-dev/skep/internal/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/sequence"
 )
 
-var (
-	sequences = flag.Int("sequences", 25, "the number of command sequences")
-	only      = flag.Int("sequence", -1, "run only the sequence with this number")
-)
+var sequences = sequence.Flags(25)
 
 const stepsPerSequence = 16
 
 // TestRandomTeams checks that shop's responses, tasks and traffic are the same with and without blog, apart from the ports
 // and addresses that blog has claimed earlier. SKEP_SEED selects the sequences.
-func TestRandomTeams(t *testing.T) {
-	counts, first := map[string]int{}, seed.For(t)
-	for n := range *sequences {
-		if *only >= 0 && n != *only {
-			continue
+func TestRandomTeams(t *testing.T) { sequences.Run(t, playSequence) }
+
+func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
+	t.Helper()
+	shared := play(t, seed, n, counts, nil)
+	alone := play(t, seed, n, map[string]int{}, shared)
+	for i, step := range shared {
+		if step.seen != alone[i].seen {
+			t.Fatalf("after these commands:\n%s\n\nshop sees:\n%s\n\nwithout blog, it sees:\n%s", step.log, step.seen, alone[i].seen)
 		}
-		passed := t.Run(fmt.Sprint(n), func(t *testing.T) {
-			shared := play(t, first, uint64(n), counts, nil)
-			alone := play(t, first, uint64(n), map[string]int{}, shared)
-			for i, step := range shared {
-				if step.seen != alone[i].seen {
-					t.Fatalf("after these commands:\n%s\n\nshop sees:\n%s\n\nwithout blog, it sees:\n%s", step.log, step.seen, alone[i].seen)
-				}
-			}
-		})
-		if !passed {
-			t.Fatalf("repeat it with SKEP_SEED=%d and -sequence %d", first, n)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		fmt.Fprintf(t.Output(), "%9d %s\n", counts[name], name)
 	}
 }
 
