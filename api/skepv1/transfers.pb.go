@@ -522,7 +522,7 @@ type BackupLocator struct {
 	// The ID of restic's snapshot.
 	Snapshot string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Time     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
-	// True if the slot was the primary slot of its service at that time.
+	// True if the slot becomes the primary slot of its service, as it was in the swarm that made the backup.
 	Primary       bool `protobuf:"varint,5,opt,name=primary,proto3" json:"primary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -49,7 +49,12 @@ type SlotVolumes struct {
 	// Whether the slot waits for its data, because of skep.stay or the swarm's default.
 	Protected bool `protobuf:"varint,10,opt,name=protected,proto3" json:"protected,omitempty"`
 	// Volumes that the slot has used, and that its service no longer mounts.
-	Unmounted     []*VolumeCopy `protobuf:"bytes,11,rep,name=unmounted,proto3" json:"unmounted,omitempty"`
+	Unmounted []*VolumeCopy `protobuf:"bytes,11,rep,name=unmounted,proto3" json:"unmounted,omitempty"`
+	// Whether this is the primary slot of its service. Only ListSlotVolumes sets it.
+	Primary bool `protobuf:"varint,12,opt,name=primary,proto3" json:"primary,omitempty"`
+	// Whether scaling has removed the slot, its service was removed, or its one-off command has ended.
+	// Only ListSlotVolumes sets it.
+	Removed       bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +164,20 @@ func (x *SlotVolumes) GetUnmounted() []*VolumeCopy {
 		return x.Unmounted
 	}
 	return nil
+}
+
+func (x *SlotVolumes) GetPrimary() bool {
+	if x != nil {
+		return x.Primary
+	}
+	return false
+}
+
+func (x *SlotVolumes) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
 }
 
 // VolumeCopy is a slot's set of volumes on one node.
@@ -865,7 +884,7 @@ var File_skep_v1_volumes_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xfb\x02\n" +
+	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xaf\x03\n" +
 	"\vSlotVolumes\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12-\n" +
@@ -879,7 +898,9 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\aguarded\x18\t \x01(\bR\aguarded\x12\x1c\n" +
 	"\tprotected\x18\n" +
 	" \x01(\bR\tprotected\x121\n" +
-	"\tunmounted\x18\v \x03(\v2\x13.skep.v1.VolumeCopyR\tunmounted\"\xba\x01\n" +
+	"\tunmounted\x18\v \x03(\v2\x13.skep.v1.VolumeCopyR\tunmounted\x12\x18\n" +
+	"\aprimary\x18\f \x01(\bR\aprimary\x12\x18\n" +
+	"\aremoved\x18\r \x01(\bR\aremoved\"\xba\x01\n" +
 	"\n" +
 	"VolumeCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +

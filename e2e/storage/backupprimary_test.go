@@ -38,14 +38,36 @@ func TestRestoreOfPrimarySlot(t *testing.T) {
 	}) {
 		return
 	}
-	s := start(t, 0, "--key")
-	s.refused(t, "volume restore db", "name the slot, as db.2")
-	s.CreateService(t, "m1", "db", flags())
-	s.refused(t, "volume restore db.2", "remove the service, restore db.2")
-	s.Docker(t, "m1", "service", "rm", "db")
-	s.must(t, "volume restore db.2", "done")
-	s.CreateService(t, "m1", "db", flags())
-	if got := s.ExecInTask(t, "m1", "db", "cat", "/data/rows"); got != "newest" {
-		t.Errorf("the service reads %q", got)
+	wantNewest := func(t *testing.T, s *backupSwarm) {
+		t.Helper()
+		s.WantRunning(t, "m1", "db", 1, time.Minute)
+		if got := s.ExecInTask(t, "m1", "db", "cat", "/data/rows"); got != "newest" {
+			t.Errorf("the service reads %q", got)
+		}
+		s.must(t, "volume ls db", ", primary")
+		s.must(t, "volume ls db", ", no replica")
 	}
+	t.Run("deployed first", func(t *testing.T) {
+		s := start(t, 0, "--key")
+		s.refused(t, "volume restore db", "name the slot, as db.2")
+		s.CreateService(t, "m1", "db", flags())
+		s.refused(t, "volume restore data-1", "name the slot, as db.2")
+		s.refused(t, "volume restore db.2", "remove the service, restore db.2")
+		s.Docker(t, "m1", "service", "rm", "db")
+		s.must(t, "volume restore db.2", "done")
+		s.CreateService(t, "m1", "db", flags())
+		wantNewest(t, s)
+	})
+	t.Run("scaled up", func(t *testing.T) {
+		s := start(t, 0, "--key")
+		s.CreateService(t, "m1", "db", flags("--replicas", "2"))
+		s.must(t, "volume restore db.2", "done")
+		s.must(t, "volume restore db.1", "done")
+		s.Docker(t, "m1", "service", "scale", "db=1")
+		wantNewest(t, s)
+	})
+	t.Run("no backup of slot 1", func(t *testing.T) {
+		harness.Run(t, "rm", "-r", filepath.Join(location, "volumes", "db.1"))
+		start(t, 0, "--key").refused(t, "volume restore db", "name the slot, as db.2")
+	})
 }

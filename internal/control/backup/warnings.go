@@ -21,7 +21,7 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	for _, record := range volumes.List(s, "") {
 		c := record.GetCurrent()
 		switch {
-		case c == nil || s.Node(c.GetNodeId()) != nil || volumes.Service(s, record) == nil:
+		case c == nil || s.Node(c.GetNodeId()) != nil || !volumes.Needed(s, record):
 		case record.GetProtected():
 			list = append(list,
 				fmt.Sprintf("%s waits until host %s, which has its data, is in the swarm again", volumes.SlotName(record), c.GetHostname()))

@@ -3,7 +3,6 @@ package volumebackups
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -102,7 +101,7 @@ func (c *Controller) read(ctx context.Context, l *listing, holder, named string)
 }
 
 // choose returns the backup that a user means.
-func (c *Controller) choose(ctx context.Context, l *listing, selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
+func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
 	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
 		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
 			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
@@ -116,38 +115,5 @@ func (c *Controller) choose(ctx context.Context, l *listing, selector *skepv1.Ba
 		return nil, model.Errorf(model.Precondition, "target %s no longer holds the last backup of %s: choose another with --backup; "+
 			"`skep volume backups %[2]s` lists them", l.GetTarget(), volumes.SlotName(l.GetSlot()))
 	}
-	b, err := backups.Select(l.GetBackups(), selector, l.clock)
-	if err != nil {
-		return nil, err
-	}
-	return b, c.checkPrimary(ctx, l, selector, b)
-}
-
-// checkPrimary refuses a backup that was chosen by the name of a service alone, if another slot had the service's data.
-func (c *Controller) checkPrimary(ctx context.Context, l *listing, selector *skepv1.BackupSelector, b *skepv1.VolumeBackup) error {
-	slot := volumes.SlotOf(l.GetSlot())
-	if selector.GetSnapshot() != "" || !strings.EqualFold(selector.GetName(), slot.GetService()) {
-		return nil
-	}
-	// The backups of a slot end when its node is lost, so those of the following slots may know better.
-	for more := b.GetForeign(); more; {
-		slot.Slot++
-		next, err := c.list(ctx, &skepv1.BackupSelector{Name: volumes.SlotName(slot), Target: l.GetTarget()}, l.reader.GetId())
-		if err != nil {
-			return model.Errorf(model.Precondition, "%w. To do without them, name the slot, such as %s", err, volumes.SlotName(l.GetSlot()))
-		}
-		for _, o := range next.GetBackups() {
-			at := o.GetTime().AsTime()
-			if o.GetSwarm() == b.GetSwarm() && at.After(b.GetTime().AsTime()) && (selector.GetAt() == nil || !at.After(selector.GetAt().AsTime())) {
-				b = o
-			}
-		}
-		more = len(next.GetBackups()) > 0
-	}
-	if slot.Slot = b.GetPrimarySlot(); slot.GetSlot() == 0 || slot.GetSlot() == l.GetSlot().GetSlot() {
-		return nil
-	}
-	return model.Errorf(model.Precondition, "the data of service %s was in slot %d at %s, and the backups of %s hold other data: "+
-		"name the slot, as %s", slot.GetService(), slot.GetSlot(), b.GetTime().AsTime().Format(time.RFC3339),
-		volumes.SlotName(l.GetSlot()), volumes.SlotName(slot))
+	return backups.Select(l.GetBackups(), selector, l.clock)
 }

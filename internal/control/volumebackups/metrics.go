@@ -39,7 +39,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	s := c.state.View()
 	for _, status := range backups.List(s) {
 		service := volumes.Service(s, status.GetSlot())
-		if !backups.Labeled(service) || backups.Surplus(s, service, status.GetSlot()) { // an alert on its age would never end
+		if !backups.Labeled(service) || volumes.Surplus(s, status.GetSlot()) { // an alert on its age would never end
 			continue
 		}
 		for desc, value := range map[*prometheus.Desc]float64{

@@ -131,11 +131,11 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	b, err := c.choose(ctx, l, req.GetBackup())
+	b, primary, err := c.choose(ctx, l, req.GetBackup())
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	t, err := l.restoration(req, b)
+	t, err := l.restoration(req, b, primary)
 	if err == nil {
 		t, err = c.cfg.Mover.Start(ctx, l.state, t, req.GetNode(), req.GetDryRun())
 	}
@@ -146,7 +146,7 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 }
 
 // restoration returns the transfer for a request.
-func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.VolumeBackup) (_ *skepv1.VolumeTransfer, err error) {
+func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.VolumeBackup, primary bool) (_ *skepv1.VolumeTransfer, err error) {
 	names, slot := b.GetVolumes(), volumes.SlotName(l.GetSlot())
 	if backups.IsDump(b) {
 		return nil, model.Errorf(model.Precondition, "backup %.8s of %s is a dump, which the application must load: "+
@@ -157,7 +157,6 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.Volume
 		return nil, model.Errorf(model.NotFound, "backup %.8s of %s does not have volume %s: choose another from `skep volume backups %[2]s`",
 			b.GetSnapshot(), slot, name)
 	}
-	primary := b.GetPrimarySlot() != 0 && b.GetPrimarySlot() == l.GetSlot().GetSlot()
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
 	if req.GetAs() == "" {
 		if err := l.checkReplica(); err != nil && primary {
@@ -191,17 +190,6 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.Volume
 	return t, nil
 }
 
-// checkReplica returns an error if the service exists, and has never had a replica in the slot.
-func (l *listing) checkReplica() error {
-	slot := l.GetSlot()
-	if volumes.Service(l.state, slot) == nil || slot.GetSlot() == 1 || transfers.Record(l.state, slot) != nil ||
-		!volumes.ScaledDown(l.state, slot) {
-		return nil
-	}
-	return model.Errorf(model.Precondition, "service %s has no replica in slot %d: remove the service, restore %s, and deploy it again",
-		slot.GetService(), slot.GetSlot(), volumes.SlotName(slot))
-}
-
 // ReadDump implements skepv1.VolumeBackupsServer.
 func (c *Controller) ReadDump(req *skepv1.BackupSelector, stream skepv1.VolumeBackups_ReadDumpServer) error {
 	return wire.ToStatus(c.readDump(stream.Context(), req, func(data []byte) error { return stream.Send(&skepv1.DumpPart{Data: data}) }))
@@ -217,7 +205,7 @@ func (c *Controller) readDump(ctx context.Context, selector *skepv1.BackupSelect
 	if all > 0 && len(l.GetBackups()) == 0 {
 		return model.Errorf(model.NotFound, "the backups of %s hold volumes, not dumps: use `skep volume restore`", volumes.SlotName(l.GetSlot()))
 	}
-	b, err := c.choose(ctx, l, selector)
+	b, _, err := c.choose(ctx, l, selector)
 	if err != nil {
 		return err
 	}

@@ -71,12 +71,6 @@ type Slot struct {
 	Doubt string
 }
 
-// Surplus reports whether a service runs with fewer replicas, and without a slot. The slot's data is still backed up
-// where that is possible, but nothing depends on it.
-func Surplus(s *store.Snapshot, service *api.Service, slot volumes.Slot) bool {
-	return service.GetSpec().GetReplicated().GetReplicas() > 0 && volumes.ScaledDown(s, slot)
-}
-
 // Slots returns the slots of a service that are backed up.
 func Slots(s *store.Snapshot, service *api.Service) []Slot {
 	if !Labeled(service) {
@@ -92,7 +86,7 @@ func Slots(s *store.Snapshot, service *api.Service) []Slot {
 		if started := slices.DeleteFunc(volumes.Tasks(s, record), func(t *api.Task) bool { return !model.Started(t) }); len(started) > 0 {
 			slot.Task = slices.MaxFunc(started, created)
 		}
-		slot.Surplus, slot.Doubt = Surplus(s, service, record), volumes.Doubt(s, record)
+		slot.Surplus, slot.Doubt = volumes.Surplus(s, record), volumes.Doubt(s, record)
 		if invalid == nil {
 			slot.Target, slot.Err = TargetOf(s, service, slot.Status)
 		}

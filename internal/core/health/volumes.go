@@ -202,7 +202,7 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 			Text: fmt.Sprintf(format, args...), Command: "skep volume ls " + record.GetService(),
 		})
 	}
-	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Service(s, record) != nil &&
+	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Needed(s, record) &&
 		volumes.Undecided(s, record) == "" {
 		add(nodeMissing, current, "the data of %s is on node %s, which is not in the swarm: let that host join again. %s",
 			slot, current.GetHostname(), ifLost(s, record, ""))

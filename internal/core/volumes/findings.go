@@ -107,7 +107,7 @@ func (b *book) splits(r *record) (list []Finding) {
 // unused returns the findings about data that no task will see.
 func (b *book) unused(r *record) []Finding {
 	users := b.active(r)
-	if writer := first(users, writes); writer.GetUnconfirmed() {
+	if writer := cmp.Or(first(users, b.owns), first(users, writes)); writer.GetUnconfirmed() {
 		return nil // status asks for a choice between the copies
 	} else if writer != nil {
 		c := first(r.GetCopies(), func(c *nodeCopy) bool {

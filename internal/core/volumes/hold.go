@@ -82,7 +82,7 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 		}
 		b.switchCopy(u, t, v, tx.Now())
 	}
-	if from := t.GetBackup(); from.GetPrimary() && Service(b.s, from.GetSlot()) == nil && b.s.Allows(feature.LevelPrimarySlots) {
+	if from := t.GetBackup(); from.GetPrimary() && !Surplus(b.s, from.GetSlot()) && b.s.Allows(feature.LevelPrimarySlots) {
 		b.newPrimary = from.GetSlot()
 	}
 	for _, u := range uses {

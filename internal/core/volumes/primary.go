@@ -111,6 +111,18 @@ func ScaledDown(s *store.Snapshot, slot Slot) bool {
 	return open(s).position(slot) > Service(s, slot).GetSpec().GetReplicated().GetReplicas() && len(Wanted(s, slot)) == 0
 }
 
+// Surplus reports whether a service runs with fewer replicas, and without a slot. Nothing depends on that slot's data.
+func Surplus(s *store.Snapshot, slot Slot) bool {
+	return Service(s, slot).GetSpec().GetReplicated().GetReplicas() > 0 && ScaledDown(s, slot)
+}
+
+// Needed reports whether a task can be expected to start in a slot: its service exists, it is not Surplus, and it is not
+// that of a one-off command that has ended.
+func Needed(s *store.Snapshot, slot Slot) bool {
+	service := Service(s, slot)
+	return service != nil && !Surplus(s, slot) && (model.OneOffOf(service.GetSpec().GetAnnotations()) == "" || len(Wanted(s, slot)) > 0)
+}
+
 // notePrimary updates the primary slot of a service from its tasks and from the records that have been loaded.
 func (b *book) notePrimary(service *api.Service) {
 	spec, name := service.GetSpec(), model.NameOf(service)

@@ -1,13 +1,14 @@
 package storage
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -91,6 +92,16 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 		scale(3, 1)(u, "logs")
 		u.wantOnlySlot(2)
 	})
+	scenario(t, "the node of a removed slot is lost", func(u *user) {
+		const source = "own{{.Task.Slot}}"
+		u.leaveSlot2(source)
+		lost := u.slot("web").GetCurrent()
+		u.change(lost.GetHostname(), cut)
+		u.must(u.write(func(tx *store.Tx) error { return tx.Remove(model.Nodes, lost.GetNodeId()) })) // as a restore of the swarm does
+		if text := u.oracle.status(); strings.Contains(text, "web.1") {
+			u.Errorf("status says:\n%s", text)
+		}
+	})
 	scenario(t, "a reader follows it", func(u *user) {
 		node := u.leaveSlot2("logs")
 		u.deploy(serviceSpec("app", 1, nil, "logs:ro"))
@@ -107,7 +118,7 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 		if slot, err := volumes.Resolve(s, "web"); slot.GetSlot() != 2 {
 			u.Errorf("the name of the service means %v: %v", slot, err)
 		}
-		if !backups.Surplus(s, u.service("web"), u.slot("web")) {
+		if !volumes.Surplus(s, u.slot("web")) {
 			u.Error("backups expect a task in slot 1")
 		}
 	})

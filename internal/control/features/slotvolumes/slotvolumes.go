@@ -57,6 +57,10 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 		}
 		list = volumes.List(s, req.GetService()) // without the slots that have not started
 	}
+	for _, r := range list {
+		r.Primary = r.GetSlot() != 0 && r.GetSlot() == volumes.Primary(s, r.GetService())
+		r.Removed = !volumes.Needed(s, r)
+	}
 	return forUsers(list), nil
 }
 

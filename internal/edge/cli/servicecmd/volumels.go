@@ -143,6 +143,13 @@ func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]st
 	case record.GetProtected():
 		state = "current, protected"
 	}
+	sibling := func(r *skepv1.SlotVolumes) bool { return r != record && r.GetService() == record.GetService() }
+	if record.GetPrimary() && slices.ContainsFunc(o.GetSlots(), sibling) {
+		state += ", primary"
+	}
+	if record.GetRemoved() {
+		state += ", no replica"
+	}
 	backup, test := "-", "-"
 	for _, b := range o.GetBackups() {
 		if volumes.SlotName(b.GetSlot()) == slot {

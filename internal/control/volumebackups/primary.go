@@ -1,0 +1,81 @@
+package volumebackups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// This file finds out from backups which slot had the data of a service.
+
+// maxGap is the number of slots in a row without backups at which a search ends. restic cannot list repositories.
+const maxGap = 4
+
+// choose returns the backup that a user means, and whether restoring it makes its slot the primary one. Unless the user
+// has named the slot or the backup, it refuses if another slot had the service's data.
+func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupSelector) (_ *skepv1.VolumeBackup, primary bool, _ error) {
+	b, missing := l.choose(sel)
+	if missing != nil && model.KindOf(missing) != model.NotFound {
+		return nil, false, missing
+	}
+	slot, known := l.GetSlot(), volumes.Primary(l.state, l.GetSlot().GetService())
+	implied := sel.GetSnapshot() == "" && !strings.EqualFold(sel.GetName(), volumes.SlotName(slot)) &&
+		(strings.EqualFold(sel.GetName(), slot.GetService()) || known == slot.GetSlot())
+	primary = slot.GetSlot() != 0 && b.GetPrimarySlot() == slot.GetSlot() && (b.GetForeign() || known == 0)
+	newest := map[string]*skepv1.VolumeBackup{b.GetSwarm(): b}
+	if (b == nil || b.GetForeign()) && (implied || primary) && slot.GetSlot() != 0 {
+		if err := c.addOtherSlots(ctx, l, sel, newest); err != nil && implied {
+			return nil, false, cmp.Or(missing,
+				model.Errorf(model.Precondition, "%w. To do without them, name the slot, as %s", err, volumes.SlotName(slot)))
+		}
+	}
+	for _, swarm := range slices.Sorted(maps.Keys(newest)) {
+		if n := newest[swarm].GetPrimarySlot(); implied && n != 0 && n != slot.GetSlot() {
+			return nil, false, model.Errorf(model.Precondition, "the data of service %s was in slot %d at %s, not in slot %d: "+
+				"name the slot, as %[1]s.%[2]d", slot.GetService(), n, newest[swarm].GetTime().AsTime().Format(time.RFC3339), slot.GetSlot())
+		}
+	}
+	return b, primary && newest[b.GetSwarm()].GetPrimarySlot() == slot.GetSlot(), missing
+}
+
+// addOtherSlots updates the newest backup of each swarm from the other slots of a service. The backups of a slot end when
+// its node is lost, so they may not know of a later primary slot.
+func (c *Controller) addOtherSlots(
+	ctx context.Context, l *listing, sel *skepv1.BackupSelector, newest map[string]*skepv1.VolumeBackup,
+) error {
+	for number, last := uint64(1), uint64(1); number <= last+maxGap; number++ {
+		if number == l.GetSlot().GetSlot() {
+			last = number
+			continue
+		}
+		name := volumes.SlotName(&skepv1.Slot{Service: l.GetSlot().GetService(), Slot: number})
+		other, err := c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.reader.GetId())
+		if err != nil {
+			return err
+		}
+		for _, b := range other.GetBackups() {
+			at := b.GetTime().AsTime()
+			if last = number; at.After(newest[b.GetSwarm()].GetTime().AsTime()) && (sel.GetAt() == nil || !at.After(sel.GetAt().AsTime())) {
+				newest[b.GetSwarm()] = b
+			}
+		}
+	}
+	return nil
+}
+
+// checkReplica refuses to restore the primary slot of a service that runs without that slot.
+func (l *listing) checkReplica() error {
+	slot := l.GetSlot()
+	if !volumes.Surplus(l.state, slot) {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "service %s has no replica in slot %d: remove the service, restore %s, and deploy it again",
+		slot.GetService(), slot.GetSlot(), volumes.SlotName(slot))
+}
