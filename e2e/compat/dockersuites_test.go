@@ -148,6 +148,8 @@ func compareSuite(t *testing.T, suite, row string, events []byte) {
 			t.Logf("%s passed: remove it from the list if it always does", test)
 		case e.Action == "pass":
 			passed++
+		case e.Action == "skip":
+			t.Logf("%s was skipped", test)
 		case e.Action == "fail" && known[test] != "":
 			expected++
 		case e.Action == "fail":
