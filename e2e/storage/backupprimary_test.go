@@ -66,6 +66,12 @@ func TestRestoreOfPrimarySlot(t *testing.T) {
 		s.Docker(t, "m1", "service", "scale", "db=1")
 		wantNewest(t, s)
 	})
+	t.Run("another swarm has backed up an empty slot 1", func(t *testing.T) {
+		s := start(t, 0, "--key")
+		s.CreateService(t, "m1", "db", flags())
+		s.must(t, "volume backup db", "succeeded")
+		start(t, 0, "--key").refused(t, "volume restore db", "name the slot, as db.2")
+	})
 	t.Run("no backup of slot 1", func(t *testing.T) {
 		harness.Run(t, "rm", "-r", filepath.Join(location, "volumes", "db.1"))
 		start(t, 0, "--key").refused(t, "volume restore db", "name the slot, as db.2")

@@ -21,10 +21,7 @@ const maxGap = 4
 // choose returns the backup that a user means, and whether restoring it makes its slot the primary one. Unless the user
 // has named the slot or the backup, it refuses if another slot had the service's data.
 func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupSelector) (_ *skepv1.VolumeBackup, primary bool, _ error) {
-	b, missing := l.choose(sel)
-	if missing != nil && model.KindOf(missing) != model.NotFound {
-		return nil, false, missing
-	}
+	b, refusal := l.choose(sel)
 	slot, known := l.GetSlot(), volumes.Primary(l.state, l.GetSlot().GetService())
 	implied := sel.GetSnapshot() == "" && !strings.EqualFold(sel.GetName(), volumes.SlotName(slot)) &&
 		(strings.EqualFold(sel.GetName(), slot.GetService()) || known == slot.GetSlot())
@@ -32,7 +29,7 @@ func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupS
 	newest := map[string]*skepv1.VolumeBackup{b.GetSwarm(): b}
 	if (b == nil || b.GetForeign()) && (implied || primary) && slot.GetSlot() != 0 {
 		if err := c.addOtherSlots(ctx, l, sel, newest); err != nil && implied {
-			return nil, false, cmp.Or(missing,
+			return nil, false, cmp.Or(refusal,
 				model.Errorf(model.Precondition, "%w. To do without them, name the slot, as %s", err, volumes.SlotName(slot)))
 		}
 	}
@@ -42,7 +39,7 @@ func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupS
 				"name the slot, as %[1]s.%[2]d", slot.GetService(), n, newest[swarm].GetTime().AsTime().Format(time.RFC3339), slot.GetSlot())
 		}
 	}
-	return b, primary && newest[b.GetSwarm()].GetPrimarySlot() == slot.GetSlot(), missing
+	return b, primary && newest[b.GetSwarm()].GetPrimarySlot() == slot.GetSlot(), refusal
 }
 
 // addOtherSlots updates the newest backup of each swarm from the other slots of a service. The backups of a slot end when

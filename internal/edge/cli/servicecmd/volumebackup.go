@@ -128,8 +128,12 @@ after the loss of another, name it as SERVICE or SERVICE.SLOT.`,
 func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 	if len(r.GetBackups()) == 0 {
 		a.Infof("Target %s has no backups under the name %s. Those of a renamed service are under its former name, "+
-			"and `skep status` reports those that are lost.", r.GetTarget(), volumes.SlotName(r.GetSlot()))
+			"those of another slot under SERVICE.SLOT, and `skep status` reports those that are lost.",
+			r.GetTarget(), volumes.SlotName(r.GetSlot()))
 		return nil
+	}
+	if n := r.GetBackups()[len(r.GetBackups())-1].GetPrimarySlot(); n != 0 && n != r.GetSlot().GetSlot() {
+		defer a.Infof("These are the backups of %s. The primary slot was %s.%d.", volumes.SlotName(r.GetSlot()), r.GetSlot().GetService(), n)
 	}
 	header := []string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}
 	if slices.ContainsFunc(r.GetBackups(), (*skepv1.VolumeBackup).GetForeign) {
