@@ -146,7 +146,9 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 }
 
 // restoration returns the transfer for a request.
-func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.VolumeBackup, primary bool) (_ *skepv1.VolumeTransfer, err error) {
+func (l *listing) restoration(
+	req *skepv1.RestoreVolumeRequest, b *skepv1.VolumeBackup, primary bool,
+) (_ *skepv1.VolumeTransfer, err error) {
 	names, slot := b.GetVolumes(), volumes.SlotName(l.GetSlot())
 	if backups.IsDump(b) {
 		return nil, model.Errorf(model.Precondition, "backup %.8s of %s is a dump, which the application must load: "+
@@ -158,10 +160,10 @@ func (l *listing) restoration(req *skepv1.RestoreVolumeRequest, b *skepv1.Volume
 			b.GetSnapshot(), slot, name)
 	}
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
+	if err := l.checkReplica(); err != nil && primary && req.GetAs() == "" {
+		return nil, err
+	}
 	if req.GetAs() == "" {
-		if err := l.checkReplica(); err != nil && primary {
-			return nil, err
-		}
 		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {
 			return nil, err
 		}
