@@ -111,6 +111,10 @@ func (b *book) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Transferred
 		if from == nil && o != u.user && sameService(o, u) { // a released replica has no claim to another's backup
 			continue
 		}
+		member := slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool { return sameSlot(slot, o) })
+		if !member && from != nil && from.GetNodeId() != t.GetFromNodeId() { // the transfer has not replaced its copy
+			continue
+		}
 		if t.GetFromLost() && from != to && b.s.Node(from.GetNodeId()) != nil && b.independent(o) { // it may return with newer data
 			leave(o, from, now, false)
 		}

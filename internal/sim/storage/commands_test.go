@@ -55,6 +55,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612760021, 1766, map[string]int{})
 	// A former writer that only read lost its data with a node, and status no longer named its separate copy.
 	playSequence(t, 202612760031, 192, map[string]int{})
+	// A reader followed another service to a third node during its move, which then switched that node's users too.
+	playSequence(t, 1798701905, 24899, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
