@@ -81,7 +81,10 @@ type user struct {
 
 func newUser(t *testing.T) *user {
 	t.Helper()
-	return &user{swarm: startSwarm(t), backups: map[string]map[string][]int{}}
+	u := &user{swarm: startSwarm(t), backups: map[string]map[string][]int{}}
+	u.mu.Lock()
+	t.Cleanup(u.mu.Unlock)
+	return u
 }
 
 func pick[T any](u *user, from ...T) T { return from[u.random.IntN(len(from))] }
@@ -99,9 +102,7 @@ func (u *user) play() {
 	}, 2)...)
 	for done := 0; done < commandsPerSequence; {
 		name := pick(u, names...)
-		u.mu.Lock()
 		err := commands[name]()
-		u.mu.Unlock()
 		if refused(err) {
 			continue
 		}
@@ -131,15 +132,9 @@ func (u *user) must(err error) {
 // pass lets time pass, and checks what has happened.
 func (u *user) pass(d time.Duration) {
 	u.Helper()
-	time.Sleep(d + time.Millisecond)
-	synctest.Wait()
-	u.mu.Lock()
-	defer u.mu.Unlock()
+	u.sleep(d + time.Millisecond)
 	if u.oracle.omission() != "" { // after its node returns, a slot keeps two tasks for five seconds
-		u.mu.Unlock()
-		time.Sleep(6 * time.Second)
-		synctest.Wait()
-		u.mu.Lock()
+		u.sleep(6 * time.Second)
 		if text := u.oracle.omission(); text != "" {
 			u.oracle.fail("%s", text)
 		}
@@ -196,6 +191,12 @@ func (u *user) commands() map[string]func() error {
 		"hours pass":         func() error { u.oracle.note("hours pass"); u.jumped += 150 * time.Minute; return nil },
 	}
 }
+
+func (u *user) sleep(d time.Duration) {
+	u.unlocked(func() { time.Sleep(d); synctest.Wait() })
+}
+
+func (u *user) restoreTo(saved *store.Snapshot) { u.unlocked(func() { u.restoreState(saved) }) }
 
 // unlocked runs f while the agents may work.
 func (u *user) unlocked(f func()) {
@@ -489,7 +490,7 @@ func (u *user) restoreSaved() error {
 	clear(u.oracle.last) // the state may not know which slots have used a volume
 	u.oracle.restartPeriods(u.saved)
 	lost := u.state.View()
-	u.unlocked(func() { u.restoreState(u.saved) })
+	u.restoreTo(u.saved)
 	for _, h := range u.hosts { // some reports are late
 		h.reportAt = time.Now().Add(pick(u, reportDelay, 20*time.Second))
 	}

@@ -28,9 +28,7 @@ func (u *user) leaveSlot2(source string) string {
 func (u *user) scaleDuringOutage(spec *api.ServiceSpec) {
 	u.Helper()
 	h := u.host(u.slot("web").GetCurrent().GetHostname())
-	u.mu.Lock()
 	u.setNode(h, func(n *api.Node) { cut(h, n); n.Status = h.node().GetStatus() })
-	u.mu.Unlock()
 	u.deploy(spec)
 	u.change(h.name, reconnect)
 }
@@ -62,8 +60,7 @@ func TestOnlyReplicaKeepsItsData(t *testing.T) {
 			scenario(t, name+" with "+source, func(u *user) {
 				node := u.leaveSlot2(source)
 				change(u, source)
-				u.stop()
-				u.lead()
+				u.unlocked(func() { u.stop(); u.lead() })
 				u.deploy(serviceSpec("web", 1, nil, source))
 				u.wantOnlySlot(2)
 				u.wantOn("web", node)

@@ -67,8 +67,6 @@ func (u *user) slot(service string) *skepv1.SlotVolumes {
 // wantOn checks on which reachable hosts a service runs.
 func (u *user) wantOn(service string, want ...string) {
 	u.Helper()
-	u.mu.Lock()
-	defer u.mu.Unlock()
 	var got []string
 	for _, h := range u.hosts {
 		for _, c := range h.containers {
@@ -95,10 +93,8 @@ func (u *user) wantStatus(texts ...string) {
 func (u *user) change(name string, edit func(*host, *api.Node)) {
 	u.Helper()
 	h := u.host(name)
-	u.mu.Lock()
 	u.setNode(h, func(n *api.Node) { edit(h, n); n.Status = h.node().GetStatus() })
 	h.changed()
-	u.mu.Unlock()
 	u.settle()
 }
 
@@ -243,7 +239,7 @@ func TestSharing(t *testing.T) {
 		u.deploy(serviceSpec("web", 1, nil, "data:ro"))
 		u.must(u.moveTo("db", "n3"))
 		u.must(u.create(serviceSpec("app", 1, nil, "data")))
-		time.Sleep(time.Second)
+		u.sleep(time.Second)
 		u.settle()
 		for _, name := range []string{"db", "web", "app"} {
 			u.wantOn(name, "n3")
@@ -353,7 +349,7 @@ func TestStateRestore(t *testing.T) {
 		saved := u.state.View()
 		u.must(u.moveTo("db", "n2"))
 		u.settle()
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		u.settle()
 		u.wantOn("db")
 		u.wantStatus("on node n1, which no longer has it, but there is other data on node n2")
@@ -365,7 +361,7 @@ func TestStateRestore(t *testing.T) {
 		u.deploy(serviceSpec("db", 0, map[string]string{model.BackupLabel: hourly}, "data"))
 		saved := u.state.View()
 		u.change("n2", cut)
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		u.jumped += 61 * time.Minute
 		u.settle()
 		if notes := fmt.Sprint(health.Evaluate(health.Input{State: u.state.View()}, u.clock()).GetNotes()); !strings.Contains(notes, "the backup of db.1 waits") {
@@ -398,7 +394,7 @@ func TestStateRestore(t *testing.T) {
 		u.must(u.moveTo("db", "n3"))
 		u.settle()
 		u.change("n1", cut)
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		u.loseNode("n1")
 		u.wantOn("db", "n3")
 	})
@@ -407,7 +403,7 @@ func TestStateRestore(t *testing.T) {
 		u.deploy(serviceSpec("web", 0, nil, "logs:ro"))
 		saved := u.state.View()
 		u.change("n3", byHand("logs"))
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		u.deploy(serviceSpec("app", 1, nil, "logs"))
 		u.wantOn("app", "n3")
 	})
@@ -418,7 +414,7 @@ func TestStateRestore(t *testing.T) {
 		u.settle()
 		u.must(u.moveTo("app", "n1"))
 		u.settle()
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		for _, h := range u.hosts {
 			h.reportAt = time.Now().Add(20 * time.Second)
 		}
@@ -430,7 +426,7 @@ func TestStateRestore(t *testing.T) {
 		saved := u.state.View()
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n3"))
 		u.change("n3", cut)
-		u.restoreState(saved)
+		u.restoreTo(saved)
 		u.deploy(serviceSpec("app", 1, nil, "logs"))
 		u.wantOn("db", "n1")
 		u.wantOn("app")
@@ -502,9 +498,7 @@ func TestNewVolumes(t *testing.T) {
 func (u *user) loseNode(name string) {
 	u.Helper()
 	u.change(name, cut)
-	u.mu.Lock()
 	u.must(u.removeHost(u.host(name)))
-	u.mu.Unlock()
 	u.settle()
 }
 

@@ -33,7 +33,7 @@ type swarm struct {
 	ops          *ops.Ops
 	volumes      *slotvolumes.Server
 	cancel, stop func()
-	// mu guards the hosts and the oracle against the goroutine of the agents. It is held only while no time passes.
+	// mu guards the hosts and the oracle against the goroutine of the agents. The user holds it unless it waits.
 	mu     sync.Mutex
 	hosts  []*host
 	oracle *oracle
