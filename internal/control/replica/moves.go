@@ -88,14 +88,21 @@ func (r *Replica) Locate(ctx context.Context, addr string) error {
 	return r.call(ctx, func(m *member) { m.noteMove(rm.GetRaftId(), addr) })
 }
 
+// addressCheck identifies a call of verify. A search must not delay the check of an address that the member has sent.
+type addressCheck struct {
+	id     uint64
+	search bool
+}
+
 // verify checks in the background whether member id is at addr. If addr is empty, it asks the other members for it.
 func (t *transport) verify(id uint64, addr string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.r.cfg.Identify == nil || t.verifying[id] || t.ctx.Err() != nil {
+	check := addressCheck{id, addr == ""}
+	if t.r.cfg.Identify == nil || t.verifying[check] || t.ctx.Err() != nil {
 		return
 	}
-	t.verifying[id] = true
+	t.verifying[check] = true
 	t.group.Go(func() {
 		ros := t.r.members.Load()
 		if addr == "" {
@@ -115,7 +122,7 @@ func (t *transport) verify(id uint64, addr string) {
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		delete(t.verifying, id)
+		delete(t.verifying, check)
 	})
 }
 

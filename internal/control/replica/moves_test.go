@@ -100,6 +100,23 @@ func TestAllMembersMove(t *testing.T) {
 	})
 }
 
+// Both happen periodically, so a search could otherwise hide every announcement.
+func TestSearchDoesNotHideAnnouncedAddress(t *testing.T) {
+	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
+		s.identifying()
+		s.move(1, slices.Clone(s.nodes)...)
+		time.Sleep(5 * time.Second)
+		n, other := s.nodes[0], s.nodes[1]
+		id := n.members.Load().byNode(other.id).GetRaftId()
+		n.peers.verify(id, "")
+		n.peers.verify(id, other.addr)
+		time.Sleep(time.Second)
+		if got := n.members.Load().members[id].GetAddr(); got != other.addr {
+			t.Errorf("the member is at %s, want %s", got, other.addr)
+		}
+	})
+}
+
 // TestDistance has the leader's link stall for two seconds, as distant ones do.
 func TestDistance(t *testing.T) {
 	for distance, elects := range map[string]bool{"0": true, "300ms": false} {

@@ -53,7 +53,7 @@ type transport struct {
 	mu        sync.Mutex
 	peers     map[uint64]*peer
 	resolving map[uint64]bool
-	verifying map[uint64]bool // members whose new address is being checked
+	verifying map[addressCheck]bool // members whose new address is being checked
 }
 
 type peer struct {
@@ -71,7 +71,7 @@ type peer struct {
 func newTransport(r *Replica) *transport {
 	ctx, stop := context.WithCancel(context.Background()) //nolint:forbidigo // ended by close
 	return &transport{
-		r: r, ctx: ctx, stop: stop, peers: make(map[uint64]*peer), resolving: make(map[uint64]bool), verifying: make(map[uint64]bool),
+		r: r, ctx: ctx, stop: stop, peers: make(map[uint64]*peer), resolving: make(map[uint64]bool), verifying: make(map[addressCheck]bool),
 	}
 }
 
