@@ -381,6 +381,7 @@ release: deps-release packages clients ## write the files of a release page to d
 site: deps-site ## build the manual as a static site with search in bin/site, and check its links
 	$(GO) test $(TESTFLAGS) -run '^TestLinks$$' .
 	./tools/site.sh $(BIN)/site
+	@touch $(BIN)/site/go.mod # keeps the copies of the examples out of ./...
 
 .PHONY: repository
 repository: deps-repository ## make a signed apt and rpm repository of dist/ in REPOSITORY (default: dist/repository); KEY=your GPG key, URL=its address
