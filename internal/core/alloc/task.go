@@ -134,7 +134,9 @@ func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, e
 		out = append(out, &api.NetworkAttachment{Network: n.record, Addresses: addrs})
 	}
 	wanted := t.GetSpec().GetNetworks()
-	if len(wanted) == 0 {
+	// Only the deprecated list of the service applies to a task without networks. A task of an earlier revision was not
+	// admitted to those of the current template.
+	if len(wanted) == 0 && len(v.GetSpec().GetTask().GetNetworks()) == 0 {
 		wanted = model.NetworksOf(v.GetSpec())
 	}
 	networks, err := g.attached(wanted)

@@ -26,6 +26,12 @@ const stepsPerSequence = 16
 // and addresses that blog has claimed earlier. SKEP_SEED selects the sequences.
 func TestRandomTeams(t *testing.T) { sequences.Run(t, playSequence) }
 
+// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
+func TestFoundSequences(t *testing.T) {
+	// A task of an earlier revision joined the current one's shared network, with a host name of another team.
+	playSequence(t, 1798709031, 1917, map[string]int{})
+}
+
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()
 	shared := play(t, seed, n, counts, nil)
