@@ -26,6 +26,8 @@ type listing struct {
 	repo  *skepv1.BackupRepository
 	// reader is the node that could read it.
 	reader *api.Node
+	// named is the worker that the user has allowed to read, or "".
+	named string
 	// lost is true if the repository no longer holds the last good backup.
 	lost  bool
 	clock time.Time
@@ -37,7 +39,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, clock: c.cfg.Clock()}
+	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, named: named, clock: c.cfg.Clock()}
 	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func (c *Controller) addOtherSlots(
 			continue
 		}
 		name := volumes.SlotName(&skepv1.Slot{Service: l.GetSlot().GetService(), Slot: number})
-		other, err := c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.reader.GetId())
+		other, err := c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.named)
 		if err != nil {
 			return err
 		}
