@@ -15,7 +15,7 @@ import (
 // An existing service may still be changed outside its task spec, such as by scaling, which replaces no tasks.
 func checkTrust(_ context.Context, s *store.Snapshot, old, service *api.Service) error {
 	spec := service.GetSpec()
-	if old != nil && proto.Equal(old.GetSpec().GetTask(), spec.GetTask()) {
+	if old != nil && proto.Equal(model.TemplateOf(old.GetSpec()), model.TemplateOf(spec)) {
 		return nil
 	}
 	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {

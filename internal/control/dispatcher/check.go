@@ -166,7 +166,7 @@ func networksOf(s *store.Snapshot, target string) (map[string]bool, error) {
 			continue
 		}
 		out := map[string]bool{}
-		for _, a := range v.GetSpec().GetTask().GetNetworks() {
+		for _, a := range model.NetworksOf(v.GetSpec()) {
 			out[a.GetTarget()] = true
 		}
 		for _, vip := range v.GetEndpoint().GetVirtualIps() {

@@ -189,7 +189,7 @@ func references(object model.Object, f *api.SelectBy) bool {
 	var spec *api.TaskSpec
 	switch o := object.(type) {
 	case *api.Service:
-		spec = o.GetSpec().GetTask()
+		spec = model.TemplateOf(o.GetSpec())
 	case *api.Task:
 		spec = o.GetSpec()
 	default:

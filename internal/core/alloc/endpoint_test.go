@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 )
@@ -19,5 +20,18 @@ func TestOldRevisionKeepsItsTargetPort(t *testing.T) {
 	}
 	if service.GetPorts()[0].GetTargetPort() != 90 {
 		t.Errorf("the service's endpoint was changed: %v", service)
+	}
+}
+
+func TestOldRevisionStaysOutOfDeprecatedNetworks(t *testing.T) {
+	w := newWorld(t.Fatalf, "10.0.0.0/8", 24)
+	shared, _ := w.network(&api.NetworkSpec{})
+	s := w.service(&api.ServiceSpec{Task: &api.TaskSpec{ForceUpdate: 1}, Networks: attach(shared.GetId()).GetTask().GetNetworks()})
+	if current, err := w.run(s); err != nil || len(current.GetNetworks()) != 1 {
+		t.Errorf("a task of the current revision has the networks %v: %v", current.GetNetworks(), err)
+	}
+	old := &api.Task{Id: "old", ServiceId: s.GetId(), Spec: &api.TaskSpec{}, Status: &api.TaskStatus{}}
+	if _, err := w.state.Task(old, s, nil, time.Unix(0, 0)); err != nil || len(old.GetNetworks()) != 0 {
+		t.Errorf("a task of an earlier revision has the networks %v: %v", old.GetNetworks(), err)
 	}
 }

@@ -134,9 +134,8 @@ func (g *grant) attach(t *api.Task, v *api.Service) ([]*api.NetworkAttachment, e
 		out = append(out, &api.NetworkAttachment{Network: n.record, Addresses: addrs})
 	}
 	wanted := t.GetSpec().GetNetworks()
-	// Only the deprecated list of the service applies to a task without networks. A task of an earlier revision was not
-	// admitted to those of the current template.
-	if len(wanted) == 0 && len(v.GetSpec().GetTask().GetNetworks()) == 0 {
+	// The task may predate model.TemplateOf. One with another template was not admitted to the service's networks.
+	if len(wanted) == 0 && len(model.NetworksOf(v.GetSpec())) > 0 && proto.Equal(t.GetSpec(), v.GetSpec().GetTask()) {
 		wanted = model.NetworksOf(v.GetSpec())
 	}
 	networks, err := g.attached(wanted)

@@ -37,13 +37,13 @@ func SameTemplate(a, b *api.ServiceSpec) bool {
 	}
 	t := taskOf(a)
 	t.NodeId, t.Status = "any", &api.TaskStatus{State: api.TaskState_RUNNING}
-	d := differs(b.GetTask(), a.GetTask()) // unlike Dirty, this sees new values of secrets that restart no task
+	d := differs(model.TemplateOf(b), t.GetSpec()) // unlike Dirty, this sees new values of secrets that restart no task
 	return !d.other && !d.placement && !Dirty(&api.Service{Spec: b}, t, nil) &&
 		a.GetAnnotations().GetLabels()[model.NoRestartLabel] == b.GetAnnotations().GetLabels()[model.NoRestartLabel]
 }
 
 func taskOf(spec *api.ServiceSpec) *api.Task {
-	return &api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()}}
+	return &api.Task{Spec: model.TemplateOf(spec), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()}}
 }
 
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
@@ -51,7 +51,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		s.GetSpecVersion().GetIndex() == t.GetSpecVersion().GetIndex() {
 		return false
 	}
-	want, spec := s.GetSpec().GetTask(), withRotatedSecrets(s, t)
+	want, spec := model.TemplateOf(s.GetSpec()), withRotatedSecrets(s, t)
 	if specdiff.OtherImageOrSecrets(want, spec) || want.GetForceUpdate() != spec.GetForceUpdate() {
 		return true
 	}

@@ -73,7 +73,7 @@ func (w *work) expendable(i *item) bool {
 
 // inherit gives a new task the revision of an earlier one.
 func inherit(t *api.Task, i *item) {
-	t.Spec, t.SpecVersion, t.LogDriver = i.GetSpec(), i.GetSpecVersion(), i.GetLogDriver()
+	t.Spec, t.SpecVersion, t.LogDriver = model.SpecOf(i.Task), i.GetSpecVersion(), i.GetLogDriver()
 	t.Endpoint = &api.Endpoint{Spec: i.GetEndpoint().GetSpec()}
 	// These labels affect placement, and can change without replacing tasks.
 	labels := map[string]string{}

@@ -7,7 +7,7 @@ import (
 
 // withRotatedSecrets returns a task's spec with the new secret IDs substituted for rotations that do not restart the task.
 func withRotatedSecrets(s *api.Service, t *api.Task) *api.TaskSpec {
-	spec := t.GetSpec()
+	spec := model.SpecOf(t)
 	for i, have := range spec.GetContainer().GetSecrets() {
 		for _, want := range s.GetSpec().GetTask().GetContainer().GetSecrets() {
 			if want.GetSecretName() != have.GetSecretName() || want.GetSecretId() == have.GetSecretId() || !model.Spared(s.GetSpec(), t, want) {

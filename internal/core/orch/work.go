@@ -200,7 +200,7 @@ func NewTask(s *api.Service, c *api.Cluster, slot uint64, nodeID string, desired
 		Id:                 id,
 		Meta:               &api.Meta{CreatedAt: stamp, UpdatedAt: stamp},
 		ServiceAnnotations: s.GetSpec().GetAnnotations(),
-		Spec:               s.GetSpec().GetTask(),
+		Spec:               model.TemplateOf(s.GetSpec()),
 		SpecVersion:        s.GetSpecVersion(),
 		ServiceId:          s.GetId(),
 		Slot:               slot,

@@ -240,7 +240,7 @@ func (s Set) check(r Rule, old, spec *api.ServiceSpec) []Finding {
 // sameTasks reports whether an update leaves a service's tasks unchanged. New tasks would need consent again.
 func sameTasks(old, spec *api.ServiceSpec) bool {
 	return containeropt.SameOptions(old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()) &&
-		proto.Equal(old.GetTask(), spec.GetTask())
+		proto.Equal(model.TemplateOf(old), model.TemplateOf(spec))
 }
 
 // ValuesOf returns the values of one of the rule's settings, or its defaults.

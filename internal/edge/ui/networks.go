@@ -22,7 +22,7 @@ type failedProbe struct {
 func networksPage(v *view) []section {
 	services, nodes := map[string][]string{}, map[string][]string{}
 	for s := range v.s.Services() {
-		for _, a := range s.GetSpec().GetTask().GetNetworks() {
+		for _, a := range model.NetworksOf(s.GetSpec()) {
 			services[a.GetTarget()] = append(services[a.GetTarget()], model.NameOf(s))
 		}
 		for _, vip := range s.GetEndpoint().GetVirtualIps() { // which include the ingress network
