@@ -28,7 +28,7 @@ func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupS
 	primary = slot.GetSlot() != 0 && b.GetPrimarySlot() == slot.GetSlot() && (b.GetForeign() || known == 0)
 	newest := map[string]*skepv1.VolumeBackup{b.GetSwarm(): b}
 	if (b == nil || b.GetForeign()) && (implied || primary) && slot.GetSlot() != 0 {
-		if err := c.addOtherSlots(ctx, l, sel, newest); err != nil && implied {
+		if err := c.addAllSlots(ctx, l, sel, newest); err != nil && implied {
 			return nil, false, cmp.Or(refusal,
 				model.Errorf(model.Precondition, "%w. To do without them, name the slot, as %s", err, volumes.SlotName(slot)))
 		}
@@ -42,20 +42,19 @@ func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupS
 	return b, primary && newest[b.GetSwarm()].GetPrimarySlot() == slot.GetSlot(), refusal
 }
 
-// addOtherSlots updates the newest backup of each swarm from the other slots of a service. The backups of a slot end when
+// addAllSlots updates the newest backup of each swarm from all slots of a service. The backups of a slot end when
 // its node is lost, so they may not know of a later primary slot.
-func (c *Controller) addOtherSlots(
+func (c *Controller) addAllSlots(
 	ctx context.Context, l *listing, sel *skepv1.BackupSelector, newest map[string]*skepv1.VolumeBackup,
 ) error {
 	for number, last := uint64(1), uint64(1); number <= last+maxGap; number++ {
-		if number == l.GetSlot().GetSlot() {
-			last = number
-			continue
-		}
-		name := volumes.SlotName(&skepv1.Slot{Service: l.GetSlot().GetService(), Slot: number})
-		other, err := c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.named)
-		if err != nil {
-			return err
+		other := l
+		if number != l.GetSlot().GetSlot() {
+			name := volumes.SlotName(&skepv1.Slot{Service: l.GetSlot().GetService(), Slot: number})
+			var err error
+			if other, err = c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.named); err != nil {
+				return err
+			}
 		}
 		for _, b := range other.GetBackups() {
 			at := b.GetTime().AsTime()
@@ -65,14 +64,4 @@ func (c *Controller) addOtherSlots(
 		}
 	}
 	return nil
-}
-
-// checkReplica refuses to restore the primary slot of a service that runs without that slot.
-func (l *listing) checkReplica() error {
-	slot := l.GetSlot()
-	if !volumes.Surplus(l.state, slot) {
-		return nil
-	}
-	return model.Errorf(model.Precondition, "service %s has no replica in slot %d: remove the service, restore %s, and deploy it again",
-		slot.GetService(), slot.GetSlot(), volumes.SlotName(slot))
 }

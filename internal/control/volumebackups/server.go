@@ -79,8 +79,8 @@ func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
 		}
 		n := s.Node(record.GetCurrent().GetNodeId())
 		if n == nil {
-			return none, model.Errorf(model.Precondition, "the data of %s is on node %s, which is not in the swarm", volumes.SlotName(record),
-				record.GetCurrent().GetHostname())
+			return none, model.Errorf(model.Precondition, "the data of %s is on node %s, which %s", volumes.SlotName(record),
+				record.GetCurrent().GetHostname(), volumes.Absence(s, record.GetCurrent()))
 		}
 		return slot, model.Wrap(model.Precondition, cmp.Or(slot.Err, transfers.CheckNode(n)), "back up "+volumes.SlotName(record))
 	}
@@ -160,8 +160,9 @@ func (l *listing) restoration(
 			b.GetSnapshot(), slot, name)
 	}
 	t := &skepv1.VolumeTransfer{Kind: skepv1.VolumeTransfer_RESTORE}
-	if err := l.checkReplica(); err != nil && primary && req.GetAs() == "" {
-		return nil, err
+	if primary && req.GetAs() == "" && volumes.Surplus(l.state, l.GetSlot()) {
+		return nil, model.Errorf(model.Precondition, "service %s has no replica in slot %d: remove the service, restore %s, and deploy it again",
+			l.GetSlot().GetService(), l.GetSlot().GetSlot(), slot)
 	}
 	if req.GetAs() == "" {
 		if t, err = transfers.New(l.state, skepv1.VolumeTransfer_RESTORE, l.GetSlot()); err != nil {

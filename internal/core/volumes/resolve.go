@@ -36,8 +36,8 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	users := matching(func(r *skepv1.SlotVolumes) bool { return Has(r.GetCurrent(), name) })
 	switch {
 	case len(slots) > 0:
-		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
-			name, len(slots), SlotName(Replicas(s, slots[0].GetService())[0]))
+		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one as %[1]s.SLOT, and repeat the command "+
+			"for the others, which have their own data. `skep volume ls %[1]s` lists them", name, len(slots))
 	case len(users) == 0:
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
 			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)

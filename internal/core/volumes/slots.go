@@ -215,3 +215,11 @@ func down(n *api.Node) bool { return n == nil || n.GetStatus().GetState() == api
 func unavailable(n *api.Node) bool {
 	return down(n) || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 }
+
+// Absence says that the node of a copy is not in the swarm, and whether a new node has its name.
+func Absence(s *store.Snapshot, c *skepv1.VolumeCopy) string {
+	if len(slices.Collect(s.NodesByHostname(c.GetHostname()))) > 0 {
+		return "is not in the swarm (another node has its name)"
+	}
+	return "is not in the swarm"
+}

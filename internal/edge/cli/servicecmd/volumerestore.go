@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -59,6 +60,8 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 				volumes.SlotName(status.GetSlot()))
 		}
 	}
+	b := t.GetBackup()
+	warnOfOtherSwarm(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
 	if len(t.GetSlots()) > 0 {
 		warnOfNewerCopy(ctx, a, t)
 		return
@@ -68,6 +71,23 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 		if c := record.GetCurrent(); slices.ContainsFunc(transfers.Names(t), func(name string) bool { return volumes.Has(c, name) }) {
 			a.Infof("warning: %s keeps its copy on node %s: switch to the restored one with `skep volume assign %[1]s %[3]s`",
 				volumes.SlotName(record), c.GetHostname(), t.GetTo())
+		}
+	}
+}
+
+// warnOfOtherSwarm points to the last backup of another swarm if one of this swarm is selected. That lacks the data of
+// a service that was deployed before it was restored.
+func warnOfOtherSwarm(ctx context.Context, a *cmdutil.App, selector *skepv1.BackupSelector) {
+	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector))
+	selected, err := backups.Select(list.GetBackups(), selector, time.Now())
+	if err != nil || selected.GetForeign() || selected.GetSwarm() == "" {
+		return
+	}
+	for _, b := range slices.Backward(list.GetBackups()) {
+		if b.GetForeign() {
+			a.Infof("warning: this backup is from this swarm. Another swarm backed up %s until %s: if its data was never restored here, "+
+				"use --backup %.8s", volumes.SlotName(list.GetSlot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetSnapshot())
+			return
 		}
 	}
 }
@@ -120,6 +140,7 @@ it to the application's own tool. The command fails if the dump could not be rea
 		if err != nil {
 			return fmt.Errorf("the dump of %s is incomplete: %w", given[0], err)
 		}
+		warnOfOtherSwarm(c.Context(), a, of)
 		return nil
 	}
 	return c
