@@ -192,16 +192,27 @@ func (m *Mover) ListNodeVolumes(ctx context.Context, _ *skepv1.ListNodeVolumesRe
 		})
 	}
 	_ = group.Wait() // errors have become warnings
-	for _, r := range volumes.List(s, "") {
-		if c := r.GetCurrent(); c != nil && s.Node(c.GetNodeId()) == nil && !hidden(r.GetService()) {
-			resp.Warnings = append(resp.Warnings, "node "+c.GetHostname()+", which has the data of "+volumes.SlotName(r)+", is not in the swarm")
-		}
-	}
+	resp.Warnings = append(resp.Warnings, absentNodes(s, hidden)...)
 	slices.Sort(resp.GetWarnings())
 	slices.SortFunc(resp.GetVolumes(), func(a, b *skepv1.NodeVolume) int {
 		return cmp.Or(cmp.Compare(a.GetName(), b.GetName()), cmp.Compare(a.GetHostname(), b.GetHostname()))
 	})
 	return resp, nil
+}
+
+// absentNodes returns one warning for each node that has the data of slots, and is not in the swarm.
+func absentNodes(s *store.Snapshot, hidden func(service string) bool) (warnings []string) {
+	slots := map[string][]string{}
+	for _, r := range volumes.List(s, "") {
+		if c := r.GetCurrent(); c != nil && s.Node(c.GetNodeId()) == nil && !hidden(r.GetService()) {
+			text := "node " + c.GetHostname() + " " + volumes.Absence(s, c)
+			slots[text] = append(slots[text], volumes.SlotName(r))
+		}
+	}
+	for text, names := range slots {
+		warnings = append(warnings, text+", and has the data of "+strings.Join(names, ", "))
+	}
+	return warnings
 }
 
 func (m *Mover) volumesOf(ctx context.Context, n *api.Node) ([]*skepv1.NodeVolume, error) {

@@ -53,8 +53,8 @@ func findingProblem(f volumes.Finding) *skepv1.Problem {
 			"of %s on node %s: replicas share a local volume only on one node, so use one replica or shared storage",
 			slot, f.Volume, f.Node, other, f.OtherNode)
 	case volumes.Unused:
-		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s uses volume %s on node %s, and node %s has other data under that name: "+
-			"switch to that with `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode)
+		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s uses volume %s on node %s, and node %s has another copy: "+
+			"if that has the right data, switch to it with `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode)
 	case volumes.Unmounted:
 		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: "+
 			"mount it again, or delete it there", slot, f.Volume, f.Node)

@@ -204,8 +204,8 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 	}
 	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Needed(s, record) &&
 		volumes.Undecided(s, record) == "" {
-		add(nodeMissing, current, "the data of %s is on node %s, which is not in the swarm: let that host join again. %s",
-			slot, current.GetHostname(), ifLost(s, record, ""))
+		add(nodeMissing, current, "the data of %s is on node %s, which %s: let that host join again. %s",
+			slot, current.GetHostname(), volumes.Absence(s, current), ifLost(s, record, ""))
 	}
 	for _, c := range record.GetOthers() {
 		switch {
@@ -219,10 +219,10 @@ func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1
 			if revert != "" {
 				revert += ", or "
 			}
-			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which is not in the swarm: "+
+			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which %[6]s: "+
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revert)
+				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revert, volumes.Absence(s, c))
 		default:
 			add("volume-left-behind", c,
 				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+

@@ -111,7 +111,7 @@ func (b *book) unused(r *record) []Finding {
 		return nil // status asks for a choice between the copies
 	} else if writer != nil {
 		c := first(r.GetCopies(), func(c *nodeCopy) bool {
-			return c.GetFound() && hasData(c) && len(usersOn(r, c.GetNodeId())) == 0 && len(b.tasksOn(c)) == 0
+			return c.GetFound() && b.assignable(c) && len(usersOn(r, c.GetNodeId())) == 0 && len(b.tasksOn(c)) == 0
 		})
 		if c == nil {
 			return b.scaledAway(r, writer, users)
@@ -127,11 +127,14 @@ func (b *book) unused(r *record) []Finding {
 	return []Finding{finding(Unmounted, r, u, nil)}
 }
 
+// assignable reports whether a copy may have data, and is on a node of the swarm.
+func (b *book) assignable(c *nodeCopy) bool { return hasData(c) && b.s.Node(c.GetNodeId()) != nil }
+
 // scaledAway returns a finding if a slot that scaling has removed has written to a copy that no active user has.
 func (b *book) scaledAway(r *record, writer *user, active []*user) []Finding {
 	for _, u := range r.GetUsers() {
 		c := copyOn(r, u.GetNodeId())
-		if b.independent(u) && !u.GetAccepted() && hasData(c) &&
+		if b.independent(u) && !u.GetAccepted() && b.assignable(c) &&
 			!slices.ContainsFunc(active, func(o *user) bool { return o.GetNodeId() == c.GetNodeId() }) {
 			return []Finding{finding(Unused, r, writer, c)}
 		}

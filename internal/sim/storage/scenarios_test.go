@@ -286,7 +286,7 @@ func TestSharing(t *testing.T) {
 		u.wantStatus("db.2 has its own copy of volume data on node n2")
 		u.deploy(serviceSpec("db", 1, nil, "data"))
 		u.wantOn("db", "n1")
-		u.wantStatus("node n2 has other data under that name")
+		u.wantStatus("node n2 has another copy")
 	})
 	scenario(t, "a volume that is no longer mounted", func(u *user) {
 		u.deploy(serviceSpec("db", 1, nil, "logs"))
@@ -503,6 +503,16 @@ func (u *user) loseNode(name string) {
 }
 
 func TestLostNode(t *testing.T) {
+	scenario(t, "status does not offer a copy on it", func(u *user) {
+		u.deploy(serviceSpec("db", 2, nil, "data"))
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantStatus("skep volume assign db.1 n2")
+		tx := store.Begin(u.state.View(), 1, time.Now()) // a restore with --alone removes nodes, and keeps their copies
+		u.must(tx.Remove(model.Nodes, u.host("n2").id))
+		if got := volumes.Findings(tx.Snapshot()); len(got) > 0 {
+			u.Errorf("the findings are %v", got)
+		}
+	})
 	scenario(t, "the copy of a removed replica is not used", func(u *user) {
 		u.deploy(serviceSpec("db", 2, nil, "data"))
 		u.wantOn("db", "n1", "n2")
