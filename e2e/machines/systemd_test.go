@@ -166,7 +166,8 @@ func (m *debian) reboot(t *testing.T) {
 		t.Errorf("after the boot:\n%s", got)
 	}
 	m.back(t)
-	got := m.run(t, `sort /diary/log`)
+	// A container logs its start only after it has checked its network.
+	got := m.run(t, `for i in $(seq 30); do [ "$(grep -c started /diary/log)" -lt 3 ] || break; sleep 1; done; sort /diary/log`)
 	want := `always started online
 always stopped online
 always stopping online
