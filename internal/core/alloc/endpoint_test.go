@@ -23,6 +23,7 @@ func TestOldRevisionKeepsItsTargetPort(t *testing.T) {
 	}
 }
 
+//nolint:staticcheck // the deprecated field is under test
 func TestOldRevisionStaysOutOfDeprecatedNetworks(t *testing.T) {
 	w := newWorld(t.Fatalf, "10.0.0.0/8", 24)
 	shared, _ := w.network(&api.NetworkSpec{})

@@ -43,7 +43,9 @@ func SameTemplate(a, b *api.ServiceSpec) bool {
 }
 
 func taskOf(spec *api.ServiceSpec) *api.Task {
-	return &api.Task{Spec: model.TemplateOf(spec), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()}}
+	return &api.Task{
+		Spec: model.TemplateOf(spec), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()},
+	}
 }
 
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {

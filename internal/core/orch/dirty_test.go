@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
+//nolint:staticcheck // the deprecated field is under test
 func TestDeprecatedNetworks(t *testing.T) {
 	on := func(id string) []*api.NetworkAttachmentConfig {
 		return []*api.NetworkAttachmentConfig{{Target: id, Aliases: []string{"web"}}}
