@@ -76,6 +76,7 @@ func dockerSuite(t *testing.T, name string) {
 		"-test.v=test2json", "-test.timeout", "20m", "-test.skip", hubTests(t, suite))
 	cmd.Dir = filepath.Join(source, "integration", name)
 	cmd.Env = append(os.Environ(), "SKEP_BIN="+bin, "PATH="+engine+":"+os.Getenv("PATH"), "DOCKER_INTEGRATION_DAEMON_DEST="+dir, "DEST="+dir)
+	cmd.Env = append(cmd.Env, "TMPDIR="+dir) // some tests leave mounts in their temporary directories
 	// The tests build their plugins into GOPATH/bin, which would otherwise be in the module's source.
 	cmd.Env = append(cmd.Env, "GOPATH="+dir, "GOMODCACHE="+strings.TrimSpace(harness.Run(t, "go", "env", "GOMODCACHE")))
 	out, err := cmd.CombinedOutput()
