@@ -371,13 +371,30 @@ func (q *query) adopt(r *record, m mount) choice {
 	}
 }
 
-// rivals says why a found copy may have the data instead of a current one, or returns "".
+// rivals says why a found or a protected copy may have the data instead of a current one, or returns "".
 func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
 	list := slices.DeleteFunc(q.candidates(r), func(c *nodeCopy) bool { return c == current || q.ofFurtherReplicas(c) })
-	if len(list) == 0 || q.onEveryNode(m) {
+	if len(list) > 0 && q.onEveryNode(m) {
+		list = nil
+	}
+	if !m.readOnly && !q.hasProtectedData(r, m, current) { // a reader chooses again at each start
+		for _, c := range r.GetCopies() {
+			if q.hasProtectedData(r, m, c) && q.eligible(c) {
+				list = append(list, c)
+			}
+		}
+	}
+	if len(list) == 0 {
 		return q.awaitReports(r)
 	}
 	return q.askToChoose(m, append(list, current)...)
+}
+
+// hasProtectedData reports whether a copy has the data of the first replica of a protected service, even a removed one.
+func (q *query) hasProtectedData(r *record, m mount, c *nodeCopy) bool {
+	return hasData(c) && slices.ContainsFunc(usersOn(r, c.GetNodeId()), func(u *user) bool {
+		return writes(u) && u.GetProtected() && q.precedence(u, m) >= formerSource
+	})
 }
 
 func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {

@@ -57,6 +57,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 202612760031, 192, map[string]int{})
 	// A reader followed another service to a third node during its move, which then switched that node's users too.
 	playSequence(t, 1798701905, 24899, map[string]int{})
+	// A protected service followed an unprotected one to an empty copy, instead of taking over a removed service's data.
+	playSequence(t, 1798732243, 9738, map[string]int{})
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

@@ -30,6 +30,8 @@ type oracle struct {
 	wrote map[slotUse]int
 	// latest holds, by volume, the last write of a protected service, which all that share the volume must see.
 	latest map[string]write
+	// disposable holds, by write, the service that made it, for as long as that has skep.stay=false.
+	disposable map[int]string
 	// split are the volumes of which a user has asked for more than one copy, and accepted those that were dismissed.
 	split, accepted map[string]bool
 	// unknown are the volumes whose records may be missing or outdated, since the state was restored.
@@ -54,7 +56,7 @@ func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
 		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{}, replaced: map[string]bool{},
-		only: map[string]uint64{},
+		only: map[string]uint64{}, disposable: map[int]string{},
 	}
 }
 
@@ -108,7 +110,8 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			o.split[u.name] = true // a user has let it leave its own data, or has deleted that. It may only read now
 		}
 		latest := o.latest[u.name].number
-		if !further && !apart && stayLabel(spec) != "false" && !o.split[u.name] && latest != 0 && !slices.Contains(d.writes, latest) {
+		excused := o.split[u.name] && (!protected(spec) || u.readOnly || !o.joinsDisposable(k, d.writes))
+		if !further && !apart && stayLabel(spec) != "false" && !excused && latest != 0 && !slices.Contains(d.writes, latest) {
 			o.fail("%s starts without the write %d to the protected volume %s", slot, latest, u.name)
 		}
 		if !u.readOnly {
@@ -124,6 +127,12 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 			}
 		}
 	}
+}
+
+// joinsDisposable reports whether a new writer gets a copy with only disposable writes, although the protected data exists.
+func (o *oracle) joinsDisposable(k slotUse, writes []int) bool {
+	return !o.asked && o.wrote[k] == 0 && len(writes) > 0 && o.exists(k.volume, o.latest[k.volume].number) &&
+		!slices.ContainsFunc(writes, func(w int) bool { return o.disposable[w] == "" })
 }
 
 // keepsSlot reports whether a replicated service would be protected with one replica.
@@ -167,6 +176,9 @@ func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string
 	}
 	if d.writes = append(d.writes, o.next()); len(d.writes) == 1 {
 		h.changed()
+	}
+	if stayLabel(spec) == "false" {
+		o.disposable[o.serial] = spec.GetAnnotations().GetName()
 	}
 	if o.last[name] == nil {
 		o.last[name] = map[string]int{}
@@ -228,6 +240,10 @@ func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 func (o *oracle) specChanged() {
 	s := o.state.View()
 	maps.DeleteFunc(o.unsaved, func(k slotUse, _ unsavedWrite) bool { return !k.scheduled(s) })
+	maps.DeleteFunc(o.disposable, func(_ int, name string) bool {
+		service := s.Service(s.IDByName(model.Services, name))
+		return service != nil && stayLabel(service.GetSpec()) != "false"
+	})
 	for name := range o.only {
 		if service := s.Service(s.IDByName(model.Services, name)); service != nil && !keepsSlot(service.GetSpec()) {
 			delete(o.only, name)

@@ -1,0 +1,34 @@
+package storage
+
+import (
+	"testing"
+
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// TestSuccessorOfProtectedWriter replaces db after an unprotected writer of its volume has started on an empty copy.
+func TestSuccessorOfProtectedWriter(t *testing.T) {
+	split := func(u *user) {
+		u.deploy(serviceSpec("web", 1, map[string]string{model.StayLabel: "false"}, "data"))
+		u.change("n1", cut)
+		u.change("n1", reconnect)
+		u.wantOn("db", "n1")
+		u.wantOn("web", "n2")
+		u.must(u.remove(u.service("db")))
+	}
+	scenario(t, "a protected writer waits for a choice", func(u *user) {
+		split(u)
+		u.deploy(serviceSpec("app", 1, nil, "data"))
+		u.unlocked(func() { u.stop(); u.lead() })
+		u.settle()
+		u.wantOn("app")
+		u.wantStatus("volume data has data on node n1 and on node n2: choose with `skep volume assign app.1 NODE`")
+		u.assignTo("app", "n1")
+		u.wantOn("app", "n1")
+	})
+	scenario(t, "a reader follows the writer that runs", func(u *user) {
+		split(u)
+		u.deploy(serviceSpec("app", 1, nil, "data:ro", "logs"))
+		u.wantOn("app", "n2")
+	})
+}
