@@ -110,3 +110,29 @@ func TestPruneWithFailedDependency(t *testing.T) {
 	other := s.NewProject(t, "shop", `services: {idle: {image: IMAGE, entrypoint: [sleep, "9999"], deploy: {update_config: {monitor: 1s}}}}`)
 	other.Must(t, "", harness.DeployAndWait+" --prune", "removed service shop_site", "created service shop_idle")
 }
+
+// TestRenamedBesideUnprotectedWriter replaces a service after another writer of its volume has started on an empty copy.
+func TestRenamedBesideUnprotectedWriter(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 1, 1)
+	s.LoadImages(t)
+	create := func(name string, flags ...string) {
+		s.CreateService(t, "m1", name, append(flags, "--detach", "--mount", "src=data,dst=/data"), "pause")
+	}
+	create("db", "--constraint", "node.hostname==w1")
+	s.WantRunning(t, "m1", "db", 1, time.Minute)
+	s.ExecInTask(t, "m1", "db", "sh", "-c", "echo kept >/data/file")
+	create("web", "--constraint", "node.hostname==m1", "--label", "skep.stay=false")
+	s.WantRunning(t, "m1", "web", 1, time.Minute)
+
+	s.Docker(t, "m1", "service", "rm", "db")
+	create("pg")
+	s.WantProblem(t, "m1", time.Minute, "volume data has data on node w1", "`skep volume assign pg.1 NODE`")
+	if _, err := s.Skep(t, "m1", "volume", "assign", "pg.1", "w1"); err != nil {
+		t.Fatal(err)
+	}
+	s.WantRunning(t, "m1", "pg", 1, time.Minute)
+	if got := s.ExecInTask(t, "m1", "pg", "cat", "/data/file"); got != "kept" {
+		t.Errorf("the task reads %q", got)
+	}
+}
