@@ -50,6 +50,7 @@ type oracle struct {
 type write struct {
 	number  int
 	service string
+	job     bool
 }
 
 func newOracle(s *swarm) *oracle {
@@ -129,9 +130,11 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 	}
 }
 
-// joinsDisposable reports whether a new writer gets a copy with only disposable writes, although the protected data exists.
+// joinsDisposable reports whether a new writer gets only disposable writes, although the protected data exists.
+// The data of a job does not count, because jobs only follow services.
 func (o *oracle) joinsDisposable(k slotUse, writes []int) bool {
-	return !o.asked && o.wrote[k] == 0 && len(writes) > 0 && o.exists(k.volume, o.latest[k.volume].number) &&
+	latest := o.latest[k.volume]
+	return !o.asked && o.wrote[k] == 0 && len(writes) > 0 && !latest.job && o.exists(k.volume, latest.number) &&
 		!slices.ContainsFunc(writes, func(w int) bool { return o.disposable[w] == "" })
 }
 
@@ -185,7 +188,7 @@ func (o *oracle) writes(spec *api.ServiceSpec, slot string, h *host, name string
 	}
 	if delete(o.last[name], slot); protected(spec) {
 		if o.last[name][slot] = o.serial; !further {
-			o.latest[name], o.unknown[name] = write{o.serial, spec.GetAnnotations().GetName()}, false
+			o.latest[name], o.unknown[name] = write{o.serial, spec.GetAnnotations().GetName(), model.IsJob(spec)}, false
 		}
 	}
 }
@@ -232,7 +235,7 @@ func (o *oracle) restored(t *skepv1.VolumeTransfer, name string, writes []int) {
 	slot := t.GetSlots()[0]
 	primary := slot.GetSlot() == max(1, volumes.Primary(o.state.View(), slot.GetService()))
 	if o.forget(name); len(writes) > 0 && primary && protected(volumes.Service(o.state.View(), slot).GetSpec()) {
-		o.latest[name] = write{writes[len(writes)-1], slot.GetService()}
+		o.latest[name] = write{number: writes[len(writes)-1], service: slot.GetService()}
 	}
 }
 
