@@ -22,7 +22,7 @@ const (
 	KeptApart
 	// Replicated is a volume of which the replicas of a service use different copies.
 	Replicated
-	// Unused is a copy with data that no service has used, beside a current one.
+	// Unused is a copy with data that no service uses, beside a current one.
 	Unused
 	// Unmounted is a volume that a service has stopped mounting, and that no other uses.
 	Unmounted
@@ -69,6 +69,11 @@ func (b *book) active(r *record) []*user {
 	})
 }
 
+// owner returns the writer whose copy the others should use, or nil. An unprotected one may have started empty.
+func (b *book) owner(users []*user) *user {
+	return cmp.Or(first(users, func(u *user) bool { return b.owns(u) && u.GetProtected() }), first(users, b.owns), first(users, writes))
+}
+
 func finding(kind FindingKind, r *record, u *user, other *nodeCopy) Finding {
 	own := copyOn(r, u.GetNodeId())
 	return Finding{Kind: kind, Volume: r.GetName(), Slot: SlotOf(u), Node: own.GetHostname(), OtherNode: other.GetHostname()}
@@ -80,7 +85,7 @@ func (b *book) splits(r *record) (list []Finding) {
 		return nil
 	}
 	users := b.active(r)
-	owner := cmp.Or(first(users, b.owns), first(users, writes))
+	owner := b.owner(users)
 	if owner == nil {
 		return nil
 	}
@@ -107,14 +112,14 @@ func (b *book) splits(r *record) (list []Finding) {
 // unused returns the findings about data that no task will see.
 func (b *book) unused(r *record) []Finding {
 	users := b.active(r)
-	if writer := cmp.Or(first(users, b.owns), first(users, writes)); writer.GetUnconfirmed() {
+	if writer := b.owner(users); writer.GetUnconfirmed() {
 		return nil // status asks for a choice between the copies
 	} else if writer != nil {
 		c := first(r.GetCopies(), func(c *nodeCopy) bool {
 			return c.GetFound() && b.assignable(c) && len(usersOn(r, c.GetNodeId())) == 0 && len(b.tasksOn(c)) == 0
 		})
 		if c == nil {
-			return b.scaledAway(r, writer, users)
+			return b.abandoned(r, writer, users)
 		}
 		return []Finding{finding(Unused, r, writer, c)}
 	}
@@ -130,11 +135,12 @@ func (b *book) unused(r *record) []Finding {
 // assignable reports whether a copy may have data, and is on a node of the swarm.
 func (b *book) assignable(c *nodeCopy) bool { return hasData(c) && b.s.Node(c.GetNodeId()) != nil }
 
-// scaledAway returns a finding if a slot that scaling has removed has written to a copy that no active user has.
-func (b *book) scaledAway(r *record, writer *user, active []*user) []Finding {
+// abandoned returns a finding if a slot that scaling has removed, or a protected service that no longer uses the volume,
+// has written to a copy that no active user has.
+func (b *book) abandoned(r *record, writer *user, active []*user) []Finding {
 	for _, u := range r.GetUsers() {
 		c := copyOn(r, u.GetNodeId())
-		if b.independent(u) && !u.GetAccepted() && b.assignable(c) &&
+		if (b.independent(u) || b.protectedWriter(u)) && !u.GetAccepted() && b.assignable(c) &&
 			!slices.ContainsFunc(active, func(o *user) bool { return o.GetNodeId() == c.GetNodeId() }) {
 			return []Finding{finding(Unused, r, writer, c)}
 		}

@@ -219,7 +219,8 @@ const (
 	jobSource
 	formerSource // its service was removed, or no longer mounts the volume
 	serviceSource
-	commandSource // the task is one of its one-off commands
+	protectedSource // a service that cannot have started empty
+	commandSource   // the task is one of its one-off commands
 )
 
 // precedence returns the kind of source that a writer is for the task.
@@ -234,10 +235,12 @@ func (q *query) precedence(u *user, m mount) int {
 		return furtherSource
 	case strings.EqualFold(u.GetService(), model.OneOffOf(q.spec.GetAnnotations())):
 		return commandSource
-	case u.GetSlot() == 0 || model.IsJob(Service(q.s, u).GetSpec()):
+	case q.jobUser(u):
 		return jobSource
 	case former:
 		return formerSource
+	case u.GetProtected() && q.eligible(&nodeCopy{NodeId: u.GetNodeId()}):
+		return protectedSource
 	default:
 		return serviceSource
 	}
@@ -248,6 +251,16 @@ func (b *book) furtherUser(u *user) bool {
 	spec := Service(b.s, u).GetSpec()
 	return b.position(u) > 1 && !(mount{source: u.GetSource()}).perSlot() && !model.IsJob(spec) &&
 		(several(spec) || len(Wanted(b.s, u)) == 0)
+}
+
+// jobUser reports whether a user is a job, even a removed one.
+func (b *book) jobUser(u *user) bool {
+	return u.GetSlot() == 0 || model.IsJob(Service(b.s, u).GetSpec())
+}
+
+// protectedWriter reports whether a user has written as the first replica of a protected service, even a removed one.
+func (b *book) protectedWriter(u *user) bool {
+	return writes(u) && u.GetProtected() && !b.jobUser(u) && !b.furtherUser(u)
 }
 
 // removedSlot reports whether a user is a further replica that scaling has removed.
@@ -377,9 +390,9 @@ func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
 	if len(list) > 0 && q.onEveryNode(m) {
 		list = nil
 	}
-	if !m.readOnly && !q.hasProtectedData(r, m, current) { // a reader chooses again at each start
+	if !m.readOnly && !q.hasProtectedData(r, current) { // a reader chooses again at each start
 		for _, c := range r.GetCopies() {
-			if q.hasProtectedData(r, m, c) && q.eligible(c) {
+			if q.hasProtectedData(r, c) && q.eligible(c) {
 				list = append(list, c)
 			}
 		}
@@ -390,11 +403,9 @@ func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
 	return q.askToChoose(m, append(list, current)...)
 }
 
-// hasProtectedData reports whether a copy has the data of the first replica of a protected service, even a removed one.
-func (q *query) hasProtectedData(r *record, m mount, c *nodeCopy) bool {
-	return hasData(c) && slices.ContainsFunc(usersOn(r, c.GetNodeId()), func(u *user) bool {
-		return writes(u) && u.GetProtected() && q.precedence(u, m) >= formerSource
-	})
+// hasProtectedData reports whether a copy has the data of a protected writer.
+func (b *book) hasProtectedData(r *record, c *nodeCopy) bool {
+	return hasData(c) && slices.ContainsFunc(usersOn(r, c.GetNodeId()), b.protectedWriter)
 }
 
 func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -25,6 +26,30 @@ func TestSuccessorOfProtectedWriter(t *testing.T) {
 		u.wantStatus("volume data has data on node n1 and on node n2: choose with `skep volume assign app.1 NODE`")
 		u.assignTo("app", "n1")
 		u.wantOn("app", "n1")
+	})
+	scenario(t, "status asks the unprotected writer to switch", func(u *user) {
+		split(u)
+		u.deploy(serviceSpec("app", 1, nil, "data"))
+		u.assignTo("app", "n1")
+		u.wantStatus("`skep volume assign web.1 n1`")
+		if got := u.oracle.status(); strings.Contains(got, "assign app.1") {
+			u.Errorf("status says:\n%s", got)
+		}
+	})
+	scenario(t, "a reader follows the protected writer", func(u *user) {
+		split(u)
+		u.deploy(serviceSpec("app", 1, nil, "data"))
+		u.assignTo("app", "n1")
+		u.deploy(serviceSpec("export", 1, nil, "data:ro"))
+		u.wantOn("export", "n1")
+	})
+	scenario(t, "status names the protected copy until it is dismissed", func(u *user) {
+		split(u)
+		u.deploy(serviceSpec("app", 1, nil, "data"))
+		u.assignTo("app", "n2")
+		u.wantStatus("`skep volume assign app.1 n1`")
+		u.must(u.dismiss(u.slot("app")))
+		u.wantStatus()
 	})
 	scenario(t, "a reader follows the writer that runs", func(u *user) {
 		split(u)
