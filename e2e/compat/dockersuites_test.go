@@ -42,7 +42,7 @@ func dockerSuite(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		endSuiteDaemons(t)
+		endSuiteDaemons(dir)
 		if err := process.UnmountBelow(dir); err != nil {
 			t.Error(err)
 			return
@@ -93,19 +93,14 @@ func dockerSuite(t *testing.T, name string) {
 }
 
 // endSuiteDaemons kills the containers that outlive the daemons killed by Docker Engine's tests.
-func endSuiteDaemons(t *testing.T) {
-	t.Helper()
-	const state = "/tmp/dxr" // where these tests have the daemons' exec roots
-	for _, shim := range harness.ShimsOf(state + "/") {
+// Their exec roots are below dir, the suite's temporary directory.
+func endSuiteDaemons(dir string) {
+	for _, shim := range harness.ShimsOf(dir + "/") {
 		for _, child := range childrenOf(shim) {
 			_ = syscall.Kill(child, syscall.SIGKILL) // it may have exited
 		}
 		_ = syscall.Kill(shim, syscall.SIGKILL)
 	}
-	if err := process.UnmountBelow(state); err != nil {
-		t.Error(err)
-	}
-	_ = os.RemoveAll(state)
 }
 
 // childrenOf returns the processes whose parent is pid.
