@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"unicode"
 )
 
 // removeHopHeaders removes the headers that apply to one connection only (RFC 9110, section 7.6.1).
@@ -37,14 +38,24 @@ func hasToken(values []string, token string) bool {
 	return false
 }
 
-// isForwardingHeader reports whether a canonical header name describes the client or its original request. Underscores
-// count as hyphens, because CGI and its successors do not distinguish them.
+// isForwardingHeader reports whether a canonical header name describes the client or its original request, in any spelling.
 func isForwardingHeader(name string) bool {
 	if !strings.HasPrefix(name, "X") {
 		return name == "Forwarded"
 	}
-	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
+	name = hyphenated(strings.ToLower(name))
 	return name == "x-real-ip" || strings.HasPrefix(name, "x-forwarded-")
+}
+
+// hyphenated replaces all punctuation in a header name by hyphens. CGI and its successors turn a name into that of a
+// variable, and then do not distinguish X.Real.IP or X_Real_IP from X-Real-IP.
+func hyphenated(name string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return r
+		}
+		return '-'
+	}, name)
 }
 
 // forwardedClient returns the last address in X-Forwarded-For that is not a trusted proxy; the client could have forged
@@ -80,7 +91,7 @@ func (x *exchange) removeForgeable() {
 	for name := range h {
 		switch {
 		case !isForwardingHeader(name):
-		case !x.trusted || strings.Contains(name, "_"):
+		case !x.trusted || name != hyphenated(name):
 			delete(h, name)
 		case slices.Contains(trusted, strings.ToLower(name)):
 		case len(trusted) > 0, name == "X-Real-Ip" && chain != nil:

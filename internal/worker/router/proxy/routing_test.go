@@ -144,6 +144,11 @@ func TestForwardingHeaders(t *testing.T) {
 		"X-Forwarded-For", "192.0.2.1, 198.51.100.7", "X-Forwarded-For", "10.9.0.2", "X-Forwarded-Host", "cdn.test", "X-Forwarded-Proto", "https",
 		"X_forwarded_for", "192.0.2.1", "X-Forwarded-Prefix", "/forged", "Proxy", "evil", "User-Agent", "",
 	}
+	for _, separator := range "!#$%&'*+.^_`|~" { // all that a header name may have
+		for _, name := range []string{"X?Forwarded?For", "x-forwarded?host", "X?Forwarded-Proto", "X?Real?IP", "X-Forwarded-Client?Cert"} {
+			forged = append(forged, strings.ReplaceAll(name, "?", string(separator)), "192.0.2.66")
+		}
+	}
 	run(t, func(t *testing.T, r *rig) {
 		tasks := []Task{r.task("web", 1, echo)}
 		r.route("web", Service{Tasks: tasks}, "shop.test")
