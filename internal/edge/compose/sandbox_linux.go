@@ -141,6 +141,9 @@ func ServeSandbox(ctx context.Context, name string, out io.Writer) error {
 	}
 	var a result
 	stack, err := Load(ctx, Options{Files: []string{"-"}, Name: name})
+	if err == nil {
+		err = stack.refuseRelativeBinds()
+	}
 	if err != nil {
 		a.Error = err.Error()
 	} else {

@@ -77,6 +77,19 @@ configs: {c: {file: ./conf/c}}
 	if left, err := filepath.Glob(filepath.Join(os.TempDir(), "skep-compose-*")); err != nil || len(left) > 0 {
 		t.Errorf("files stay behind: %v %v", left, err)
 	}
+	// The sandbox's directory is /, which must not make ./etc the node's /etc.
+	for _, mounts := range []string{
+		"./etc:/a", ".:/a", "../etc:/a", "~/etc:/a", `"${PWD}/etc:/a"`, "{type: bind, source: etc, target: /a}", "/etc:/b, ./etc:/a",
+	} {
+		_, err := sandbox.Load(t.Context(), "services: {web: {image: a, volumes: ["+mounts+"]}}", "shop", nil)
+		if err == nil || !strings.Contains(err.Error(), "the source of /a is a relative path") {
+			t.Errorf("%s: %v", mounts, err)
+		}
+	}
+	const absolute = "services: {web: {image: a, volumes: [/etc/:/a, {type: bind, source: /srv//x/, target: /b}]}}"
+	if _, err := sandbox.Load(t.Context(), absolute, "shop", nil); err != nil {
+		t.Errorf("absolute sources: %v", err)
+	}
 	// Files that are there, and that root can read.
 	for what, text := range map[string]string{
 		"env_file": "services: {web: {image: a, env_file: /etc/passwd}}",

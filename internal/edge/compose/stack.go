@@ -53,6 +53,8 @@ type Stack struct {
 	Configs  []Config
 	// Volumes are the cluster volumes to create. Each node creates the other volumes.
 	Volumes []volume.CreateRequest `json:",omitempty"`
+	// Binds are the bind mounts of the services.
+	Binds []Bind `json:"-"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
@@ -71,6 +73,8 @@ type Service struct {
 	// Key is the service's name in the file; Spec.Name is its name in the swarm.
 	Key  string
 	Spec swarm.ServiceSpec
+	// ContainerName is the value of the key container_name.
+	ContainerName string `json:",omitempty"`
 	// After are the keys of the services that must run, or for jobs be complete, before
 	// this one is created.
 	After []string
@@ -117,7 +121,7 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	if err := refuse(found); err != nil {
 		return nil, err
 	}
-	s, err := stackOf(project)
+	s, err := stackOf(project, src.spellings)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +132,7 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
 		s.FormerName = former
 		if project, _, err := src.project(ctx, o, former); err == nil {
-			s.Former, _ = stackOf(project) // documented
+			s.Former, _ = stackOf(project, src.spellings) // documented
 		}
 	}
 	return s, nil
@@ -138,9 +142,10 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 type source struct {
 	*location
 
-	dir      string
-	details  *types.ConfigDetails
-	included *includes
+	dir       string
+	details   *types.ConfigDetails
+	included  *includes
+	spellings spellings
 }
 
 // read finds and reads the files, and calls see for each.
@@ -184,7 +189,7 @@ func read(ctx context.Context, o Options, included *includes, see func(text []by
 		}
 		details.ConfigFiles[i].Content = text
 	}
-	return &source{location: l, dir: dir, details: details, included: included}, nil
+	return &source{location: l, dir: dir, details: details, included: included, spellings: newSpellings()}, nil
 }
 
 // project parses the files under the given name; "" uses the name from the files or their directory. found lists
@@ -200,6 +205,7 @@ func (s *source) project(ctx context.Context, o Options, name string) (project *
 	settings := func(l *loader.Options) {
 		l.SetProjectName(name, given)
 		l.Profiles = activeProfiles(o, s.Environment)
+		s.spellings.observe(l.Interpolate)
 	}
 	model, err := loader.LoadModelWithContext(ctx, details, settings)
 	if err != nil {
@@ -241,9 +247,10 @@ func driven(secrets any) {
 	}
 }
 
-func stackOf(p *types.Project) (*Stack, error) {
+func stackOf(p *types.Project, written spellings) (*Stack, error) {
 	s := &Stack{Name: p.Name, Dir: p.WorkingDir}
 	s.skipInactive(p)
+	s.Binds = written.binds(p)
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
 		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
