@@ -50,9 +50,11 @@ const (
 	LevelPipelines Level = 14
 	// LevelPrimarySlots adds the record of which slot has the data of a service.
 	LevelPrimarySlots Level = 15
+	// LevelProjects adds the volumes and host directories that a deployment creates for the bind mounts of a compose project.
+	LevelProjects Level = 16
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelPrimarySlots
+	LevelNewest = LevelProjects
 )
 
 // LevelSpec lists what a level introduces.
@@ -130,6 +132,7 @@ func Levels() []LevelSpec {
 			"skep.v1.AddUserRequest.self_renew", "skep.v1.ChangeUserRequest.self_renew", "skep.v1.RenewOwnCertificateRequest.csr",
 		}},
 		{Level: LevelPrimarySlots, Since: "0.24.0", Kinds: []string{model.PrimarySlotKind}},
+		{Level: LevelProjects, Since: "0.26.0"},
 	}
 }
 
