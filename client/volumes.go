@@ -35,3 +35,8 @@ func (c *Client) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 func (c *Client) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
 	return call[skepv1.SlotVolumesResponse](ctx, c, post("/volumes/dismiss", nil, req))
 }
+
+// FindHostPaths asks the nodes which of some paths they have. The user must be allowed to bind-mount them.
+func (c *Client) FindHostPaths(ctx context.Context, req *skepv1.FindHostPathsRequest) (*skepv1.FindHostPathsResponse, error) {
+	return call[skepv1.FindHostPathsResponse](ctx, c, post("/host-paths/find", nil, req))
+}

@@ -414,7 +414,8 @@ type DeploymentService struct {
 	Position uint32 `protobuf:"varint,8,opt,name=position,proto3" json:"position,omitempty"`
 	// Its images, which the swarm keeps until it is deployed.
 	Images []string `protobuf:"bytes,9,rep,name=images,proto3" json:"images,omitempty"`
-	// The local volumes of its first task, and its constraints. They guide the placement of the services before it.
+	// The local volumes and host directories of its first task, and its constraints. They guide the placement of the
+	// services before it.
 	Volumes       []string `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	Constraints   []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields

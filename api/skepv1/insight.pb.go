@@ -164,8 +164,10 @@ type NodeReport struct {
 	AnonymousVolumes []*AnonymousVolume `protobuf:"bytes,10,rep,name=anonymous_volumes,json=anonymousVolumes,proto3" json:"anonymous_volumes,omitempty"`
 	// The IDs of the services for which the node's router has recently responded with a status 5xx, sorted.
 	FailingServices []string `protobuf:"bytes,11,rep,name=failing_services,json=failingServices,proto3" json:"failing_services,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The sources of its tasks' bind mounts that may hold data and are not on a network file system, sorted.
+	LocalPaths    []string `protobuf:"bytes,12,rep,name=local_paths,json=localPaths,proto3" json:"local_paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -271,6 +273,13 @@ func (x *NodeReport) GetAnonymousVolumes() []*AnonymousVolume {
 func (x *NodeReport) GetFailingServices() []string {
 	if x != nil {
 		return x.FailingServices
+	}
+	return nil
+}
+
+func (x *NodeReport) GetLocalPaths() []string {
+	if x != nil {
+		return x.LocalPaths
 	}
 	return nil
 }
@@ -1988,7 +1997,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\x9d\x05\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xbe\x05\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -2002,7 +2011,9 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\rvolume_errors\x18\t \x03(\v2%.skep.v1.NodeReport.VolumeErrorsEntryR\fvolumeErrors\x12E\n" +
 	"\x11anonymous_volumes\x18\n" +
 	" \x03(\v2\x18.skep.v1.AnonymousVolumeR\x10anonymousVolumes\x12)\n" +
-	"\x10failing_services\x18\v \x03(\tR\x0ffailingServices\x1a?\n" +
+	"\x10failing_services\x18\v \x03(\tR\x0ffailingServices\x12\x1f\n" +
+	"\vlocal_paths\x18\f \x03(\tR\n" +
+	"localPaths\x1a?\n" +
 	"\x11VolumeErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +

@@ -47,6 +47,8 @@ const (
 	StatusReason_CODE_NOT_READY StatusReason_Code = 21
 	// It runs as root, although a rule warns of that.
 	StatusReason_CODE_RUNS_AS_ROOT StatusReason_Code = 22
+	// It waits for a directory that the swarm has created once.
+	StatusReason_CODE_DIRECTORY_MISSING StatusReason_Code = 25
 	// It has ended because its node restarted, was shut down or lost its lease.
 	StatusReason_CODE_NODE_FAULT StatusReason_Code = 40
 	StatusReason_CODE_UNHEALTHY  StatusReason_Code = 41
@@ -74,6 +76,7 @@ var (
 		20: "CODE_IMAGE_UNAVAILABLE",
 		21: "CODE_NOT_READY",
 		22: "CODE_RUNS_AS_ROOT",
+		25: "CODE_DIRECTORY_MISSING",
 		40: "CODE_NODE_FAULT",
 		41: "CODE_UNHEALTHY",
 		42: "CODE_FORMER_MOUNT",
@@ -94,6 +97,7 @@ var (
 		"CODE_IMAGE_UNAVAILABLE":      20,
 		"CODE_NOT_READY":              21,
 		"CODE_RUNS_AS_ROOT":           22,
+		"CODE_DIRECTORY_MISSING":      25,
 		"CODE_NODE_FAULT":             40,
 		"CODE_UNHEALTHY":              41,
 		"CODE_FORMER_MOUNT":           42,
@@ -198,11 +202,11 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xb5\x04\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xd1\x04\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xbc\x03\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xd8\x03\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -215,7 +219,8 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x15CODE_VOLUME_UNDECIDED\x10\b\x12\x1a\n" +
 	"\x16CODE_IMAGE_UNAVAILABLE\x10\x14\x12\x12\n" +
 	"\x0eCODE_NOT_READY\x10\x15\x12\x15\n" +
-	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x13\n" +
+	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x1a\n" +
+	"\x16CODE_DIRECTORY_MISSING\x10\x19\x12\x13\n" +
 	"\x0fCODE_NODE_FAULT\x10(\x12\x12\n" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
 	"\x11CODE_FORMER_MOUNT\x10*\x12\x14\n" +

@@ -66,6 +66,8 @@ const (
 	VolumeCall_AWAIT VolumeCall_Action = 18
 	// Like SEND, but directly to peer. The first reply says that it is connected. Each further VolumeCall asks for a round.
 	VolumeCall_PUSH VolumeCall_Action = 19
+	// Says which of the absolute paths in names exist on the node.
+	VolumeCall_FIND_PATHS VolumeCall_Action = 20
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -91,6 +93,7 @@ var (
 		17: "MEASURE_ANONYMOUS",
 		18: "AWAIT",
 		19: "PUSH",
+		20: "FIND_PATHS",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -113,6 +116,7 @@ var (
 		"MEASURE_ANONYMOUS":  17,
 		"AWAIT":              18,
 		"PUSH":               19,
+		"FIND_PATHS":         20,
 	}
 )
 
@@ -467,8 +471,10 @@ type VolumeReply struct {
 	// For BACKUP: true if the repository was checked and repaired, as BackupOrder.repair asks.
 	Repaired bool `protobuf:"varint,12,opt,name=repaired,proto3" json:"repaired,omitempty"`
 	// In a round of PUSH: the bytes of file data since the last reply, and whether the round is on the receiver's disk.
-	Copied        uint64 `protobuf:"varint,13,opt,name=copied,proto3" json:"copied,omitempty"`
-	RoundEnded    bool   `protobuf:"varint,14,opt,name=round_ended,json=roundEnded,proto3" json:"round_ended,omitempty"`
+	Copied     uint64 `protobuf:"varint,13,opt,name=copied,proto3" json:"copied,omitempty"`
+	RoundEnded bool   `protobuf:"varint,14,opt,name=round_ended,json=roundEnded,proto3" json:"round_ended,omitempty"`
+	// For FIND_PATHS.
+	Paths         []string `protobuf:"bytes,15,rep,name=paths,proto3" json:"paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -599,6 +605,13 @@ func (x *VolumeReply) GetRoundEnded() bool {
 		return x.RoundEnded
 	}
 	return false
+}
+
+func (x *VolumeReply) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
 }
 
 // BackupRepository is what a node needs to open a restic repository.
@@ -1088,7 +1101,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\x93\x05\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xa3\x05\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1104,7 +1117,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12'\n" +
 	"\x04peer\x18\n" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
-	"\x04rate\x18\v \x01(\x04R\x04rate\"\x81\x02\n" +
+	"\x04rate\x18\v \x01(\x04R\x04rate\"\x91\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1129,7 +1142,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05CHECK\x10\x10\x12\x15\n" +
 	"\x11MEASURE_ANONYMOUS\x10\x11\x12\t\n" +
 	"\x05AWAIT\x10\x12\x12\b\n" +
-	"\x04PUSH\x10\x13\"\xcf\x03\n" +
+	"\x04PUSH\x10\x13\x12\x0e\n" +
+	"\n" +
+	"FIND_PATHS\x10\x14\"\xe5\x03\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1147,7 +1162,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\brepaired\x18\f \x01(\bR\brepaired\x12\x16\n" +
 	"\x06copied\x18\r \x01(\x04R\x06copied\x12\x1f\n" +
 	"\vround_ended\x18\x0e \x01(\bR\n" +
-	"roundEnded\"\xcc\x01\n" +
+	"roundEnded\x12\x14\n" +
+	"\x05paths\x18\x0f \x03(\tR\x05paths\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +

@@ -394,6 +394,8 @@ type SlotVolumesResponse struct {
 	Slots []*SlotVolumes `protobuf:"bytes,1,rep,name=slots,proto3" json:"slots,omitempty"`
 	// After DismissVolumes: the paths of the anonymous volumes that status no longer notes.
 	DismissedPaths []string `protobuf:"bytes,10,rep,name=dismissed_paths,json=dismissedPaths,proto3" json:"dismissed_paths,omitempty"`
+	// After DismissVolumes: the sources of the bind mounts that status no longer reports.
+	DismissedBinds []string `protobuf:"bytes,11,rep,name=dismissed_binds,json=dismissedBinds,proto3" json:"dismissed_binds,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -438,6 +440,13 @@ func (x *SlotVolumesResponse) GetSlots() []*SlotVolumes {
 func (x *SlotVolumesResponse) GetDismissedPaths() []string {
 	if x != nil {
 		return x.DismissedPaths
+	}
+	return nil
+}
+
+func (x *SlotVolumesResponse) GetDismissedBinds() []string {
+	if x != nil {
+		return x.DismissedBinds
 	}
 	return nil
 }
@@ -884,7 +893,7 @@ var File_skep_v1_volumes_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xaf\x03\n" +
+	"\x15skep/v1/volumes.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/hostpaths.proto\"\xaf\x03\n" +
 	"\vSlotVolumes\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12-\n" +
@@ -915,11 +924,12 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
 	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
-	"\aservice\x18\x01 \x01(\tR\aservice\"j\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\"\x93\x01\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12'\n" +
 	"\x0fdismissed_paths\x18\n" +
-	" \x03(\tR\x0edismissedPaths\"J\n" +
+	" \x03(\tR\x0edismissedPaths\x12'\n" +
+	"\x0fdismissed_binds\x18\v \x03(\tR\x0edismissedBinds\"J\n" +
 	"\fSlotSelector\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
 	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01B\a\n" +
@@ -955,9 +965,12 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x13GetVolumeProtection\x12#.skep.v1.GetVolumeProtectionRequest\x1a\x19.skep.v1.VolumeProtection\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12n\n" +
 	"\x13SetVolumeProtection\x12#.skep.v1.SetVolumeProtectionRequest\x1a\x19.skep.v1.VolumeProtection\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x032\xf4\x01\n" +
+	"\rswarm-manager\x18\x032\xf2\x02\n" +
 	"\vNodeVolumes\x12p\n" +
 	"\fClaimVolumes\x12\x1c.skep.v1.ClaimVolumesRequest\x1a\x1d.skep.v1.ClaimVolumesResponse\"#ʮ\xee\x98\x02\x1d\n" +
+	"\fswarm-worker\n" +
+	"\rswarm-manager\x12|\n" +
+	"\x10ClaimDirectories\x12 .skep.v1.ClaimDirectoriesRequest\x1a!.skep.v1.ClaimDirectoriesResponse\"#ʮ\xee\x98\x02\x1d\n" +
 	"\fswarm-worker\n" +
 	"\rswarm-manager\x12s\n" +
 	"\rReportVolumes\x12\x1d.skep.v1.ReportVolumesRequest\x1a\x1e.skep.v1.ReportVolumesResponse\"#ʮ\xee\x98\x02\x1d\n" +
@@ -993,6 +1006,8 @@ var file_skep_v1_volumes_proto_goTypes = []any{
 	(*SetVolumeProtectionRequest)(nil), // 12: skep.v1.SetVolumeProtectionRequest
 	(*VolumeProtection)(nil),           // 13: skep.v1.VolumeProtection
 	(*timestamppb.Timestamp)(nil),      // 14: google.protobuf.Timestamp
+	(*ClaimDirectoriesRequest)(nil),    // 15: skep.v1.ClaimDirectoriesRequest
+	(*ClaimDirectoriesResponse)(nil),   // 16: skep.v1.ClaimDirectoriesResponse
 }
 var file_skep_v1_volumes_proto_depIdxs = []int32{
 	1,  // 0: skep.v1.SlotVolumes.current:type_name -> skep.v1.VolumeCopy
@@ -1012,17 +1027,19 @@ var file_skep_v1_volumes_proto_depIdxs = []int32{
 	11, // 14: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
 	12, // 15: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
 	7,  // 16: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
-	9,  // 17: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
-	4,  // 18: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 19: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 20: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 21: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
-	13, // 22: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	13, // 23: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	8,  // 24: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
-	10, // 25: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
-	18, // [18:26] is the sub-list for method output_type
-	10, // [10:18] is the sub-list for method input_type
+	15, // 17: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
+	9,  // 18: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
+	4,  // 19: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 20: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 21: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
+	4,  // 22: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
+	13, // 23: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	13, // 24: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	8,  // 25: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
+	16, // 26: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
+	10, // 27: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
+	19, // [19:28] is the sub-list for method output_type
+	10, // [10:19] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1034,6 +1051,7 @@ func file_skep_v1_volumes_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_hostpaths_proto_init()
 	file_skep_v1_volumes_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

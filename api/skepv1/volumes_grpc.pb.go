@@ -330,8 +330,9 @@ var Volumes_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	NodeVolumes_ClaimVolumes_FullMethodName  = "/skep.v1.NodeVolumes/ClaimVolumes"
-	NodeVolumes_ReportVolumes_FullMethodName = "/skep.v1.NodeVolumes/ReportVolumes"
+	NodeVolumes_ClaimVolumes_FullMethodName     = "/skep.v1.NodeVolumes/ClaimVolumes"
+	NodeVolumes_ClaimDirectories_FullMethodName = "/skep.v1.NodeVolumes/ClaimDirectories"
+	NodeVolumes_ReportVolumes_FullMethodName    = "/skep.v1.NodeVolumes/ReportVolumes"
 )
 
 // NodeVolumesClient is the client API for NodeVolumes service.
@@ -343,6 +344,9 @@ type NodeVolumesClient interface {
 	// ClaimVolumes records the volumes that a task of the calling node is about to start on. The
 	// node starts the task only if the call succeeds and the response has no reason to wait.
 	ClaimVolumes(ctx context.Context, in *ClaimVolumesRequest, opts ...grpc.CallOption) (*ClaimVolumesResponse, error)
+	// ClaimDirectories asks whether the calling node may create or use the directories in the label
+	// skep.host-dirs of one of its tasks.
+	ClaimDirectories(ctx context.Context, in *ClaimDirectoriesRequest, opts ...grpc.CallOption) (*ClaimDirectoriesResponse, error)
 	// ReportVolumes lists the calling node's local volumes, so that tasks find volumes that have no
 	// record, and records follow a node that has joined again under a new ID.
 	ReportVolumes(ctx context.Context, in *ReportVolumesRequest, opts ...grpc.CallOption) (*ReportVolumesResponse, error)
@@ -360,6 +364,16 @@ func (c *nodeVolumesClient) ClaimVolumes(ctx context.Context, in *ClaimVolumesRe
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ClaimVolumesResponse)
 	err := c.cc.Invoke(ctx, NodeVolumes_ClaimVolumes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeVolumesClient) ClaimDirectories(ctx context.Context, in *ClaimDirectoriesRequest, opts ...grpc.CallOption) (*ClaimDirectoriesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClaimDirectoriesResponse)
+	err := c.cc.Invoke(ctx, NodeVolumes_ClaimDirectories_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -385,6 +399,9 @@ type NodeVolumesServer interface {
 	// ClaimVolumes records the volumes that a task of the calling node is about to start on. The
 	// node starts the task only if the call succeeds and the response has no reason to wait.
 	ClaimVolumes(context.Context, *ClaimVolumesRequest) (*ClaimVolumesResponse, error)
+	// ClaimDirectories asks whether the calling node may create or use the directories in the label
+	// skep.host-dirs of one of its tasks.
+	ClaimDirectories(context.Context, *ClaimDirectoriesRequest) (*ClaimDirectoriesResponse, error)
 	// ReportVolumes lists the calling node's local volumes, so that tasks find volumes that have no
 	// record, and records follow a node that has joined again under a new ID.
 	ReportVolumes(context.Context, *ReportVolumesRequest) (*ReportVolumesResponse, error)
@@ -400,6 +417,9 @@ type UnimplementedNodeVolumesServer struct{}
 
 func (UnimplementedNodeVolumesServer) ClaimVolumes(context.Context, *ClaimVolumesRequest) (*ClaimVolumesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ClaimVolumes not implemented")
+}
+func (UnimplementedNodeVolumesServer) ClaimDirectories(context.Context, *ClaimDirectoriesRequest) (*ClaimDirectoriesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClaimDirectories not implemented")
 }
 func (UnimplementedNodeVolumesServer) ReportVolumes(context.Context, *ReportVolumesRequest) (*ReportVolumesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportVolumes not implemented")
@@ -443,6 +463,24 @@ func _NodeVolumes_ClaimVolumes_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeVolumes_ClaimDirectories_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimDirectoriesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeVolumesServer).ClaimDirectories(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeVolumes_ClaimDirectories_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeVolumesServer).ClaimDirectories(ctx, req.(*ClaimDirectoriesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _NodeVolumes_ReportVolumes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReportVolumesRequest)
 	if err := dec(in); err != nil {
@@ -471,6 +509,10 @@ var NodeVolumes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ClaimVolumes",
 			Handler:    _NodeVolumes_ClaimVolumes_Handler,
+		},
+		{
+			MethodName: "ClaimDirectories",
+			Handler:    _NodeVolumes_ClaimDirectories_Handler,
 		},
 		{
 			MethodName: "ReportVolumes",

@@ -206,6 +206,7 @@ func (r *managerRole) register(m *member) {
 		api.RegisterLogsServer(s, broker)
 		features.Register(s, operations, features.Nodes{
 			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
+			Call: r.volumeDialer(tunnels).Call,
 		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
+	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
@@ -34,6 +35,7 @@ type Nodes struct {
 	Network          wire.Network
 	UnlockVolumes    slotvolumes.Unlocker
 	MeasureAnonymous releases.Measurer
+	Call             hostpaths.Caller
 }
 
 // Register adds the services to a gRPC server.
@@ -51,6 +53,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)
+	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))
 	skepv1.RegisterHTTPSServer(s, https)
 	skepv1.RegisterJobsServer(s, jobs.New(state, rand.Reader))
 	skepv1.RegisterLimitsServer(s, quotas.New(state, rand.Reader))

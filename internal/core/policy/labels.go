@@ -81,6 +81,12 @@ func labelRefusal(patterns []string, key, value string) string {
 	return ""
 }
 
+// CheckBinds is Check for a new service and the rule on bind mounts alone.
+func (s Set) CheckBinds(spec *api.ServiceSpec) []Finding {
+	r, _ := ByName(noBindMounts) // it exists
+	return s.check(r, nil, spec)
+}
+
 // CheckSecret returns the violations of a secret that a driver provides. The driver selects the value by its labels.
 func (s Set) CheckSecret(a *api.Annotations) []Finding {
 	s.kind = "secret"

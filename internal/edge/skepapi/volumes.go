@@ -46,6 +46,13 @@ func (a *API) volumeEndpoints() []Endpoint {
 		}, skepv1.NewVolumesClient, skepv1.VolumesClient.SetVolumeProtection, func(r *http.Request, req *skepv1.SetVolumeProtectionRequest) {
 			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/host-paths/find", Role: users.Admin, MaxBody: largeBody,
+			Summary: "looked for paths on the nodes",
+			Doc:     "Says which nodes have the sources of some bind mounts. The admission rules must allow these mounts.",
+		}, skepv1.NewHostPathsClient, skepv1.HostPathsClient.FindHostPaths, func(r *http.Request, _ *skepv1.FindHostPathsRequest) {
+			authz.SetDryRun(r, true)
+		}),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/volumepeer"
 )
 
@@ -44,6 +45,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		}
 	case skepv1.VolumeCall_MEASURE_ANONYMOUS:
 		reply.Anonymous = a.worker.measureAnonymous(ctx, call.GetNames())
+	case skepv1.VolumeCall_FIND_PATHS:
+		reply.Paths, err = hostfs.Find(ctx, call.GetNames())
 	case skepv1.VolumeCall_PULL:
 		_, err = a.pullFor(ctx, call)
 	case skepv1.VolumeCall_LOCK:

@@ -1,0 +1,86 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path"
+	"slices"
+
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+)
+
+// pathsPerRequest is the limit of the endpoint that finds paths.
+const pathsPerRequest = 256
+
+// hostPaths says which nodes have the sources of bind mounts.
+type hostPaths struct {
+	// nodes are the names of the nodes that have each path.
+	nodes map[string][]string
+	// unanswered are the names of the nodes that could not answer.
+	unanswered []string
+	// denied is set if the user may not mount one of the paths. Nothing else is known then.
+	denied bool
+	// createdOn names the node on which the swarm has created each path.
+	createdOn map[string]string
+	// used are the paths that the swarm has created, or on which a task of the stack has run. They are never created.
+	used []string
+}
+
+// findHostPaths asks the nodes which of some paths they have. None has a path that is not absolute on Linux.
+func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPaths, error) {
+	found := hostPaths{nodes: map[string][]string{}, createdOn: map[string]string{}}
+	var services []string
+	for _, s := range p.stack.Services {
+		services = append(services, s.Spec.Name)
+	}
+	paths = slices.DeleteFunc(slices.Sorted(slices.Values(paths)), func(source string) bool { return !path.IsAbs(source) })
+	for part := range slices.Chunk(slices.Compact(paths), pathsPerRequest) {
+		resp, err := p.skep.FindHostPaths(ctx, &skepv1.FindHostPathsRequest{Paths: part, Services: services})
+		switch {
+		case hasStatus(err, http.StatusForbidden):
+			return hostPaths{denied: true}, nil
+		case errors.Is(err, skepclient.ErrNotSupported), hasStatus(err, http.StatusNotImplemented):
+			return p.noHostPaths(ctx)
+		case err != nil:
+			return hostPaths{}, fmt.Errorf("find the sources of bind mounts: %w", err)
+		}
+		found.add(resp)
+	}
+	return found, nil
+}
+
+func (h *hostPaths) add(resp *skepv1.FindHostPathsResponse) {
+	h.unanswered = slices.Compact(slices.Sorted(slices.Values(append(h.unanswered, resp.GetUnanswered()...))))
+	for _, one := range resp.GetPaths() {
+		h.createdOn[one.GetPath()] = one.GetCreatedOn()
+		if len(one.GetNodes()) > 0 {
+			h.nodes[one.GetPath()] = one.GetNodes()
+		}
+		if one.GetUsed() {
+			h.used = append(h.used, one.GetPath())
+		}
+	}
+}
+
+// noHostPaths returns the result for a manager that cannot ask the nodes.
+func (p *Deployment) noHostPaths(ctx context.Context) (found hostPaths, _ error) {
+	nodes, err := p.docker.NodeList(ctx, client.NodeListOptions{})
+	if err != nil {
+		return found, fmt.Errorf("list the nodes: %w", err)
+	}
+	for _, n := range nodes.Items {
+		found.unanswered = append(found.unanswered, n.Description.Hostname)
+	}
+	slices.Sort(found.unanswered)
+	return found, nil
+}
+
+func hasStatus(err error, code int) bool {
+	failure, ok := errors.AsType[*skepclient.Error](err)
+	return ok && failure.StatusCode == code
+}

@@ -1,0 +1,42 @@
+// Package hostfs examines and creates the sources of bind mounts on this node. It keeps no state. Functions with a context
+// return when it ends, even if a file system does not respond.
+package hostfs
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// Find returns those of some paths that exist.
+func Find(ctx context.Context, paths []string) ([]string, error) {
+	return interruptibly(ctx, func() ([]string, error) { return slices.DeleteFunc(slices.Clone(paths), missing), nil })
+}
+
+// missing reports whether a path certainly does not exist. One that cannot be examined may hold data.
+func missing(path string) bool {
+	_, err := os.Stat(filepath.Clean(path))
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// interruptibly returns the result of f, or the error of ctx. A system call on a network file system cannot be canceled,
+// so f then continues until the server responds.
+func interruptibly[T any](ctx context.Context, f func() (T, error)) (none T, _ error) {
+	var value T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = f()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}
