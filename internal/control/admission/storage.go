@@ -24,6 +24,9 @@ func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Serv
 func storageFault(s *store.Snapshot, service *api.Service) string {
 	spec := service.GetSpec()
 	labels := spec.GetAnnotations().GetLabels()
+	if stays := model.Stays(spec.GetAnnotations()) && volumes.Tracked(spec); labels[model.HostDirsLabel] != "" && !stays {
+		return "label " + model.HostDirsLabel + " needs the label " + model.StayLabel + "=true and a service that is not global: remove it"
+	}
 	backup, label := backups.Labels(labels), model.BackupLabel
 	if len(backup) == 0 {
 		if label = model.MoveDataLabel; labels[label] != "true" {

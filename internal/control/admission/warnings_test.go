@@ -37,8 +37,13 @@ func TestBindWarning(t *testing.T) {
 	bind := fixture.WithContainer(func(c *api.ContainerSpec) {
 		c.Mounts = []*api.Mount{{Type: api.Mount_BIND, Source: "/srv", Target: "/d"}}
 	})
+	constrained := func(text string) func(*api.ServiceSpec) {
+		return func(s *api.ServiceSpec) { s.Task.Placement = &api.Placement{Constraints: []string{text}} }
+	}
 	for spec, warns := range map[*api.ServiceSpec]bool{
-		fixture.Spec("plain", bind): true,
+		fixture.Spec("plain", bind):                                               true,
+		fixture.Spec("two nodes", bind, constrained("node.id!=n3")):               true,
+		fixture.Spec("one node", bind, constrained("node.id==n1")):                false,
 		fixture.Spec("stays", bind, fixture.WithLabel(model.StayLabel, "true")):   false,
 		fixture.Spec("shared", bind, fixture.WithLabel(model.StayLabel, "false")): false,
 	} {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -24,27 +25,39 @@ type nodeVolumes struct {
 
 // ClaimVolumes implements skepv1.NodeVolumesServer.
 func (v *nodeVolumes) ClaimVolumes(ctx context.Context, req *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error) {
+	wait, err := v.claim(ctx, req.GetTaskId(), func(tx *store.Tx, task *api.Task) (string, error) {
+		return volumes.Claim(tx, rand.Reader, task, req.GetVolumes())
+	})
+	return &skepv1.ClaimVolumesResponse{Wait: wait}, err
+}
+
+// ClaimDirectories implements skepv1.NodeVolumesServer.
+func (v *nodeVolumes) ClaimDirectories(ctx context.Context, req *skepv1.ClaimDirectoriesRequest) (*skepv1.ClaimDirectoriesResponse, error) {
+	wait, err := v.claim(ctx, req.GetTaskId(), func(tx *store.Tx, task *api.Task) (string, error) {
+		return volumes.ClaimDirectories(tx, rand.Reader, task, req.GetExisting())
+	})
+	return &skepv1.ClaimDirectoriesResponse{Wait: wait}, err
+}
+
+// claim calls decide for a task of the calling node, and returns why the task must wait.
+func (v *nodeVolumes) claim(ctx context.Context, taskID string, decide func(*store.Tx, *api.Task) (string, error)) (wait string, _ error) {
 	nodeID, _, err := v.cfg.Caller(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	// Most claims write nothing, and a deposed leader must not grant those either.
 	if _, err := v.cfg.State.Read(ctx); err != nil {
-		return nil, wire.ToStatus(err)
+		return "", wire.ToStatus(err)
 	}
-	resp := new(skepv1.ClaimVolumesResponse)
 	_, err = v.cfg.State.Update(ctx, func(tx *store.Tx) (err error) {
-		task := tx.Snapshot().Task(req.GetTaskId())
+		task := tx.Snapshot().Task(taskID)
 		if task.GetNodeId() != nodeID {
-			return model.Errorf(model.Precondition, "task %s is not assigned to this node", req.GetTaskId())
+			return model.Errorf(model.Precondition, "task %s is not assigned to this node", taskID)
 		}
-		resp.Wait, err = volumes.Claim(tx, rand.Reader, task, req.GetVolumes())
+		wait, err = decide(tx, task)
 		return err
 	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return resp, nil
+	return wait, wire.ToStatus(err)
 }
 
 // ReportVolumes implements skepv1.NodeVolumesServer.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -32,6 +33,9 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 			for _, id := range slices.Sorted(maps.Keys(dirty)) {
 				if err := m.observeVolumes(ctx, id); err != nil {
 					return fmt.Errorf("record the volumes of service %s: %w", id, err)
+				}
+				if err := m.observeBinds(ctx, id); err != nil {
+					return fmt.Errorf("record the bind mounts of service %s: %w", id, err)
 				}
 			}
 			all = false
@@ -104,4 +108,15 @@ func (m *Manager) observeVolumes(ctx context.Context, serviceID string) error {
 		}
 	}
 	return nil
+}
+
+// observeBinds records where a service uses its bind mounts, if that has changed.
+func (m *Manager) observeBinds(ctx context.Context, serviceID string) error {
+	if s := m.state.View(); hostdirs.Observe(s, s.Service(serviceID), m.clock()) == nil {
+		return nil
+	}
+	_, err := m.state.Update(ctx, func(tx *store.Tx) error {
+		return hostdirs.Save(tx, m.random, hostdirs.Observe(tx.Snapshot(), tx.Snapshot().Service(serviceID), tx.Now()))
+	})
+	return err
 }

@@ -14,6 +14,8 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
+	case key == model.HostDirsLabel:
+		return LevelProjects
 	case slices.Contains([]string{containeropt.OptionLabel(containeropt.ReadyHostOption), "skep.https.on-errors"}, key),
 		strings.HasPrefix(key, "skep.https.allow."), strings.HasPrefix(key, "skep.https.users."):
 		return LevelRoutes

@@ -132,7 +132,7 @@ func Levels() []LevelSpec {
 			"skep.v1.AddUserRequest.self_renew", "skep.v1.ChangeUserRequest.self_renew", "skep.v1.RenewOwnCertificateRequest.csr",
 		}},
 		{Level: LevelPrimarySlots, Since: "0.24.0", Kinds: []string{model.PrimarySlotKind}},
-		{Level: LevelProjects, Since: "0.26.0"},
+		{Level: LevelProjects, Since: "0.26.0", Kinds: []string{model.HostDirKind, model.BindUsesKind}},
 	}
 }
 

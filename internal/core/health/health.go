@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -52,7 +53,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
 		portModeProblems, moveProblems, stackRollbackProblems,
-		volumeProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
+		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
 		deploymentProblems, claimProblems,
@@ -62,7 +63,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 // noteSources returns the functions that find conditions which may be intended.
 func noteSources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
-		deploymentNotes, volumeFindingNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
+		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 	}
 }
 
@@ -74,6 +75,7 @@ type evaluation struct {
 	validUntil time.Time
 	services   []*service // by name
 	findings   []volumes.Finding
+	binds      []hostdirs.Finding
 
 	unreadyNodes []*api.Node // see unready
 
@@ -88,7 +90,7 @@ func newEvaluation(in Input, now time.Time) *evaluation {
 // Evaluate reports the health of a swarm at a time.
 func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	e := newEvaluation(in, now)
-	e.findings = volumes.Findings(in.State)
+	e.findings, e.binds = volumes.Findings(in.State), e.bindFindings()
 	for v := range in.State.Services() {
 		e.services = append(e.services, e.service(v))
 	}
@@ -130,7 +132,7 @@ func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := newEvaluation(in, now)
 	s := e.service(v)
 	return slices.Concat(s.notes(), e.failingNotes(v, ""), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
-		transferNotes(in.State, s.GetName()), e.backupNotes(v), e.clusterVolumeNotes(v))
+		e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

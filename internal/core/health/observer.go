@@ -17,6 +17,8 @@ const (
 	MaxFaults = 100
 	// maxAnonymous bounds the anonymous volumes in it.
 	maxAnonymous = 2000
+	// maxLocalPaths bounds the sources of bind mounts in it.
+	maxLocalPaths = 2000
 	// stopMemory is how long the time when a task stopped serving is kept. After that, its status time is close enough.
 	stopMemory = 10 * time.Minute
 )
@@ -63,7 +65,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 
 // Report replaces the report of a node. It takes ownership of r, and converts its times to the leader's clock.
 func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
-	entries := len(r.GetPaths()) + len(r.GetTasks()) + len(r.GetVolumeErrors()) + len(r.GetAnonymousVolumes())
+	entries := len(r.GetPaths()) + len(r.GetTasks()) + len(r.GetVolumeErrors()) + len(r.GetAnonymousVolumes()) + len(r.GetLocalPaths())
 	if entries == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
 		delete(o.reports, nodeID)
 		return
@@ -73,6 +75,7 @@ func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 	}
 	r.Paths, r.Tasks = r.GetPaths()[:min(len(r.GetPaths()), MaxFaults)], r.GetTasks()[:min(len(r.GetTasks()), MaxFaults)]
 	r.AnonymousVolumes = r.GetAnonymousVolumes()[:min(len(r.GetAnonymousVolumes()), maxAnonymous)]
+	r.LocalPaths = r.GetLocalPaths()[:min(len(r.GetLocalPaths()), maxLocalPaths)]
 	for _, f := range r.GetPaths() {
 		f.Since = convert(f.GetSince())
 	}

@@ -24,10 +24,14 @@ func LooksLikeFile(p string) bool {
 	return regexp.MustCompile(`^\.[a-z][a-z0-9]{0,9}$`).MatchString(extension)
 }
 
+// SystemDirs returns the directories below which Skep creates nothing.
+func SystemDirs() []string {
+	return []string{"/etc", "/run", "/var/run", "/dev", "/proc", "/sys", "/var/lib/docker"}
+}
+
 // Creatable reports whether Skep may create a missing directory of a host.
 func Creatable(p string) bool {
-	system := []string{"/etc", "/run", "/var/run", "/dev", "/proc", "/sys", "/var/lib/docker"}
-	return path.IsAbs(p) && !LooksLikeFile(p) && !slices.ContainsFunc(system, func(dir string) bool { return Within(dir, p) })
+	return path.IsAbs(p) && !LooksLikeFile(p) && !slices.ContainsFunc(SystemDirs(), func(dir string) bool { return Within(dir, p) })
 }
 
 // Within reports whether p is the directory dir, or is below it.

@@ -58,6 +58,7 @@ func All() []Label {
 	service, network, swarm := []Object{Service}, []Object{Network}, []Object{Swarm}
 	return slices.Concat([]Label{
 		{model.StayLabel, service, "`true`, `false`", checkBool},
+		{model.HostDirsLabel, service, "list of absolute paths", checkHostDirs},
 		{model.MoveDataLabel, service, "`true`, `false`", checkBool},
 		{model.BackupLabel, service, "cron expression, such as `0 3 * * *`", checkBackup},
 		{backups.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkBackup},

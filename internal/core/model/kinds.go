@@ -30,6 +30,10 @@ const (
 	VolumeIndexKind = "skep.volume-index"
 	// PrimarySlotKind is the kind of the resources that name the slot with the data of a service.
 	PrimarySlotKind = "skep.primary-slot"
+	// HostDirKind is the kind of the resources that name the node on which the swarm has created a directory.
+	HostDirKind = "skep.host-dir"
+	// BindUsesKind is the kind of the resources that name the nodes on which a service has used its bind mounts.
+	BindUsesKind = "skep.bind-uses"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.

@@ -144,7 +144,7 @@ func labelClasses() classes {
 		Counted: `scale cpu-period cpu-quota`,
 		AdminOnly: `
 			shared privileged post-start pre-stop device device-cgroup-rule gpus pid ipc uts cgroupns cgroup-parent csi userns
-			security-opt annotation oom-kill-disable oom-score-adj cpu-rt-period cpu-rt-runtime`,
+			security-opt annotation oom-kill-disable oom-score-adj cpu-rt-period cpu-rt-runtime host-dirs`,
 	}.parse("skep.")
 }
 

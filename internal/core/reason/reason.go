@@ -28,6 +28,7 @@ const (
 	ImageUnavailable      = skepv1.StatusReason_CODE_IMAGE_UNAVAILABLE
 	NotReady              = skepv1.StatusReason_CODE_NOT_READY
 	RunsAsRoot            = skepv1.StatusReason_CODE_RUNS_AS_ROOT
+	DirectoryMissing      = skepv1.StatusReason_CODE_DIRECTORY_MISSING
 	NodeFault             = skepv1.StatusReason_CODE_NODE_FAULT
 	Unhealthy             = skepv1.StatusReason_CODE_UNHEALTHY
 	FormerMount           = skepv1.StatusReason_CODE_FORMER_MOUNT

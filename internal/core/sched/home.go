@@ -141,12 +141,12 @@ func (h *home) avoidance() filter {
 	}
 }
 
-// noteMounts indexes a task that holds resources by the volumes that it may share, or removes it from the index.
+// noteMounts indexes a task that holds resources by the data that it may share, or removes it from the index.
 func (s *State) noteMounts(t *api.Task, present bool) {
-	if !model.HasNodeVolume(t.GetSpec()) || t.GetSlot() == 0 && t.GetJobIteration() == nil {
+	if !model.HasNodeVolume(t.GetSpec()) && !model.Stays(t.GetServiceAnnotations()) || t.GetSlot() == 0 && t.GetJobIteration() == nil {
 		return
 	}
-	for _, name := range volumes.Shared(t) {
+	for _, name := range append(volumes.Shared(t), volumes.Directories(t)...) {
 		if present {
 			add(s.mounting, name, t)
 		} else {
@@ -176,7 +176,7 @@ func (s *State) forNewVolumes(t *api.Task, h *home, pipe pipeline, own *node, no
 // the first tasks of services that are deployed together share a volume, although none has claimed it yet.
 func (s *State) beside(t *api.Task, names []string, pipe pipeline) *node {
 	var best *api.Task
-	for _, name := range names {
+	for _, name := range s.sharing(names) {
 		for _, other := range s.mounting[name] {
 			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) &&
 				(other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&
@@ -187,6 +187,20 @@ func (s *State) beside(t *api.Task, names []string, pipe pipeline) *node {
 		}
 	}
 	return s.nodes[best.GetNodeId()]
+}
+
+// sharing returns the names under which tasks are indexed that share some volumes or directories.
+func (s *State) sharing(names []string) (list []string) {
+	if !slices.ContainsFunc(names, volumes.IsDirectory) {
+		return names
+	}
+	for name := range s.mounting {
+		if volumes.SameData(name, names) {
+			list = append(list, name)
+		}
+	}
+	slices.Sort(list)
+	return list
 }
 
 // awaited reports whether a task that is not protected should keep waiting for its unreachable home node.

@@ -46,7 +46,7 @@ type State struct {
 	homes map[slot]*api.Task
 	// locate says where a task has its data; nil if the swarm has no records of that.
 	locate func(*api.Task) volumes.Location
-	// mounting holds the tasks that hold resources, by the local volumes that they mount.
+	// mounting holds the tasks that hold resources, by the local volumes and directories that they mount.
 	mounting map[string]map[string]*api.Task
 	// reserved holds the IDs of the stand-ins of Reserve.
 	reserved []string

@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"path"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -78,6 +79,9 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 		switch {
 		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay():
 			return model.Errorf(model.Precondition, "%s writes to the directory %s of node %s, and bind mounts cannot move: use a volume",
+				slot, m.GetSource(), t.GetFrom())
+		case m.GetType() == api.Mount_BIND && slices.Contains(model.HostDirs(spec.GetAnnotations().GetLabels()), path.Clean(m.GetSource())):
+			return model.Errorf(model.Precondition, "%s reads the directory %s of node %s, and bind mounts cannot move: use a volume",
 				slot, m.GetSource(), t.GetFrom())
 		case !model.IsNodeVolume(m):
 		case t.GetToNodeId() != "" && i < len(there) && there[i].GetSource() != m.GetSource():

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -52,7 +53,8 @@ func Concerns(e model.Event) bool {
 		return Tracked(service.GetSpec())
 	}
 	r, _ := e.New.(*api.Resource)
-	return records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e) || r.GetKind() == model.VolumeSettingsKind
+	return records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e) || r.GetKind() == model.VolumeSettingsKind ||
+		hostdirs.Concerns(e)
 }
 
 // NamesIn returns the names of the volume and of the services in the resource of a record, and nil for other resources.

@@ -67,7 +67,7 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) error {
 	b := open(tx.Snapshot())
 	uses, running := b.mountedUses(slot), runningOn(b.s, slot)
 	known := slices.ContainsFunc(uses, func(u use) bool { return hasData(copyOn(u.record, node.GetId())) || u.hasLeft(node) })
-	if running != nil && running.GetId() != node.GetId() && !known {
+	if running != nil && running.GetId() != node.GetId() && !known && !hasDirectories(b.s, slot, node.GetId()) {
 		return model.Errorf(model.Precondition,
 			"%s runs on node %s, and no copy of its data is known on node %s: stop it with `skep scale %s=0`, copy its volumes there, "+
 				"and assign it again", SlotName(slot), model.NodeName(running), model.NodeName(node), slot.GetService())

@@ -30,7 +30,7 @@ type Location struct {
 	Required bool
 	// Avoid are the IDs of the nodes that have other data under the name of one of the task's volumes.
 	Avoid []string
-	// Shared are the volumes that the task should have in common with the tasks of other services.
+	// Shared are the volumes and directories that the task should have in common with the tasks of other services.
 	Shared []string
 	// Known is set if the swarm has a record of one of the task's volumes.
 	Known bool
@@ -98,7 +98,7 @@ func (b *book) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	}
 	at.NodeID, at.Hostname, at.Volume = best.copy.GetNodeId(), best.copy.GetHostname(), best.copy.GetName()
 	at.Required, at.Known = best.required || best.copy == nil && q.protected, at.Known || best.copy != nil
-	if best.copy == nil && len(at.Shared) > 0 {
+	if at.Shared = append(at.Shared, q.directories()...); best.copy == nil && len(at.Shared) > 0 {
 		at.Peers = func() Peers { return q.peers(at.Shared) }
 	}
 	return at
@@ -166,7 +166,9 @@ func (q *query) choose(r *record, m mount) choice {
 		return choice{}
 	case own != nil && (writes(u) || u.GetAssigned() || q.further(m)):
 		return q.take(r, m, u)
-	case m.perNode() || isPin(m.name):
+	case isPin(m.name):
+		return q.choosePin(m, released)
+	case m.perNode():
 		return choice{}
 	}
 	if restoring := first(r.GetUsers(), func(o *user) bool { return o.GetNodeId() == "" && o.GetHold() != nil }); restoring != nil {

@@ -41,7 +41,7 @@ func (m mount) perSlot() bool { return isPin(m.name) || strings.Contains(m.sourc
 // mountsOf returns the volumes of a task.
 func mountsOf(t *api.Task) []mount {
 	var list []mount
-	binds := false
+	binds := len(model.HostDirs(t.GetServiceAnnotations().GetLabels())) > 0
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
 		if binds = binds || m.GetType() == api.Mount_BIND && model.PersistsWrites(m); !model.IsNodeVolume(m) {
 			continue

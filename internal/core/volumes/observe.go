@@ -28,7 +28,7 @@ func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 	}
 	slots := map[uint64][]*api.Task{}
 	for t := range s.TasksByService(service.GetId()) {
-		if model.Started(t) && s.Node(t.GetNodeId()) != nil {
+		if model.Started(t) && !neverRan(t) && s.Node(t.GetNodeId()) != nil {
 			slots[t.GetSlot()] = append(slots[t.GetSlot()], t)
 		}
 	}

@@ -1,7 +1,9 @@
 package volumes
 
 import (
+	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -29,8 +31,23 @@ type Peers struct {
 // Announce fills in what placement must know of a service that a deployment has yet to write.
 func Announce(to *skepv1.DeploymentService, spec *api.ServiceSpec) {
 	if Tracked(spec) {
-		to.Volumes = Shared(standIn(&api.Service{Spec: spec}, lowestSlot(spec)))
+		t := standIn(&api.Service{Spec: spec}, lowestSlot(spec))
+		to.Volumes = append(Shared(t), Directories(t)...)
 		to.Constraints = spec.GetTask().GetPlacement().GetConstraints()
+	}
+}
+
+// stackServices returns the services of a task's stack. Those without a stack count as one.
+func (q *query) stackServices() iter.Seq[*api.Service] {
+	if stack := stackname.FromLabel(q.spec.GetAnnotations()); stack != "" {
+		return q.s.ServicesOfStack(stack)
+	}
+	return func(yield func(*api.Service) bool) {
+		for service := range q.s.Services() {
+			if stackname.FromLabel(service.GetSpec().GetAnnotations()) == "" && !yield(service) {
+				return
+			}
+		}
 	}
 }
 
@@ -44,12 +61,8 @@ func (q *query) stackMates() (list []*skepv1.DeploymentService) {
 			}
 		}
 	}
-	services := q.s.ServicesOfStack(stack)
-	if stack == "" {
-		services = q.s.Services()
-	}
-	for service := range services {
-		if spec := service.GetSpec(); Tracked(spec) && stackname.FromLabel(spec.GetAnnotations()) == stack && !seen[model.NameOf(service)] {
+	for service := range q.stackServices() {
+		if spec := service.GetSpec(); Tracked(spec) && !seen[model.NameOf(service)] {
 			list = append(list, new(skepv1.DeploymentService))
 			Announce(list[len(list)-1], spec)
 		}
@@ -62,7 +75,7 @@ func (q *query) peers(own []string) (p Peers) {
 	names, rest := slices.Clone(own), q.stackMates()
 	for i := 0; i < len(names); i++ {
 		rest = slices.DeleteFunc(rest, func(s *skepv1.DeploymentService) bool {
-			if !slices.Contains(s.GetVolumes(), names[i]) {
+			if !SameData(names[i], s.GetVolumes()) {
 				return false
 			}
 			constraints, _ := constraint.ParseConstraints(s.GetConstraints()) // the service is refused for invalid ones
@@ -76,6 +89,8 @@ func (q *query) peers(own []string) (p Peers) {
 		})
 	}
 	p.Volumes = names[len(own):]
+	dirs := slices.DeleteFunc(slices.Clone(p.Volumes), func(name string) bool { return !IsDirectory(name) })
+	p.NodeID = cmp.Or(q.createdOn(dirs), q.sharedOn(dirs)).GetNodeId()
 	for _, name := range p.Volumes {
 		if u := first(q.get(name).GetUsers(), q.owns); p.NodeID == "" {
 			p.NodeID = u.GetNodeId()

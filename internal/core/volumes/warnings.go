@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -40,12 +41,11 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 // BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
 func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	_, decided := spec.GetAnnotations().GetLabels()[model.StayLabel]
-	if decided || spec.GetReplicated() == nil || several(spec) || Protects(s, spec) ||
-		len(spec.GetTask().GetPlacement().GetConstraints()) > 0 {
+	if decided || spec.GetReplicated() == nil || several(spec) || Protects(s, spec) {
 		return nil
 	}
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		if m.GetType() == api.Mount_BIND && model.PersistsWrites(m) && !strings.HasSuffix(m.GetSource(), ".sock") && s.Len(model.Nodes) > 1 {
+		if m.GetType() == api.Mount_BIND && model.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource()) && nodesFor(s.Whole(), spec) > 1 {
 			return []string{fmt.Sprintf("service %s writes to %s on its node, and would start without those files on another: "+
 				"add the label %s=true to keep it with them, or %[3]s=false if all nodes share them",
 				spec.GetAnnotations().GetName(), m.GetSource(), model.StayLabel)}

@@ -191,6 +191,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	a.worker = newWorker(ctx, &a.cfg, db)
 	a.worker.detach, a.worker.claim, a.worker.dialAPI = a.detach, a.claim, a.dialAPI
+	a.worker.claimDirectories = a.claimDirectories
 	a.worker.pulls.swarm, a.worker.puller = a.TakeImage, sharingPuller{a.cfg.Engine, a}
 	defer func() {
 		cancel()

@@ -125,6 +125,7 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		}
 		report := a.faults.report(routerErr)
 		report.VolumeErrors = a.worker.csi.Failures()
+		report.LocalPaths = a.worker.localPaths()
 		report.AnonymousVolumes = a.worker.anonymous.list(func(string) bool { return true })
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()

@@ -32,10 +32,12 @@ func retries() *backoff.Backoff {
 // managed is one task of this node. Its loop, run, steps it; others may only update or
 // remove it.
 type managed struct {
-	w    *worker
-	id   string
-	log  *slog.Logger
-	wake chan struct{} // signaled when task or removed changes
+	w     *worker
+	id    string
+	log   *slog.Logger
+	wake  chan struct{} // signaled when task or removed changes
+	local localPaths
+
 	// retry, like the next ten fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// stored is set once the task is in the database.
@@ -348,6 +350,9 @@ func (m *managed) pullAndCreate(ctx context.Context, task *api.Task) (string, er
 		if err := m.pull(ctx, one); err != nil {
 			return "", reason.Wrap(err, reason.New(reason.ImageUnavailable))
 		}
+	}
+	if err := m.awaitDirectories(ctx, task, opts.Within); err != nil {
+		return "", err
 	}
 	if model.HasClusterMount(task.GetSpec()) {
 		return "", nil

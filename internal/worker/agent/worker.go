@@ -51,6 +51,8 @@ type worker struct {
 	detach func(context.Context, *api.Task) error
 	// claim sends a claim of volumes to the leader.
 	claim func(context.Context, *skepv1.ClaimVolumesRequest) (*skepv1.ClaimVolumesResponse, error)
+	// claimDirectories sends a claim of directories to the leader, and returns why the task must wait.
+	claimDirectories func(context.Context, *skepv1.ClaimDirectoriesRequest) error
 	// dialAPI connects to the leader's API on behalf of a task.
 	dialAPI func(ctx context.Context, taskID string) (net.Conn, error)
 	// slots are held while a task that must run alone in its slot starts.

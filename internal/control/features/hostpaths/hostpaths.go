@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -54,9 +55,13 @@ func (o *Server) FindHostPaths(ctx context.Context, req *skepv1.FindHostPathsReq
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	resp := new(skepv1.FindHostPathsResponse)
+	resp, used := new(skepv1.FindHostPathsResponse), hostdirs.Used(s, req.GetServices())
 	for _, p := range req.GetPaths() {
-		resp.Paths = append(resp.Paths, &skepv1.HostPath{Path: p})
+		one := &skepv1.HostPath{Path: p, Used: used[path.Clean(p)]}
+		if d := hostdirs.Directory(s, path.Clean(p)); d.GetCreated() {
+			one.CreatedOn, one.Used = d.GetHostname(), true
+		}
+		resp.Paths = append(resp.Paths, one)
 	}
 	nodes := slices.SortedFunc(s.Nodes(), func(a, b *api.Node) int { return cmp.Compare(model.NodeName(a), model.NodeName(b)) })
 	for i, reply := range o.ask(ctx, nodes, req.GetPaths()) {

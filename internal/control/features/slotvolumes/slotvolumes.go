@@ -82,11 +82,13 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 		if err := transfers.CheckAssignment(tx.Snapshot(), list[0], node); err != nil {
 			return err
 		}
-		err = volumes.Assign(tx, o.random, list[0], node)
+		if err := volumes.Assign(tx, o.random, list[0], node); err != nil {
+			return err
+		}
 		for _, v := range transfers.Record(tx.Snapshot(), list[0]).GetCurrent().GetVolumes() {
 			names = append(names, v.GetName())
 		}
-		return err
+		return o.assignBinds(tx, list[0].GetService(), node)
 	})
 	if err == nil && o.unlock != nil {
 		err = wire.ToStatus(o.unlock(ctx, node, names))
@@ -96,7 +98,7 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 
 // ReleaseVolumes implements skepv1.VolumesServer.
 func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
-	return o.change(ctx, req, o.each(func(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+	release := o.each(func(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
 		if err := transfers.CheckRelease(tx.Snapshot(), record); err != nil {
 			return err
 		}
@@ -105,7 +107,13 @@ func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 			return err
 		}
 		return volumes.Release(tx, random, record)
-	}))
+	})
+	return o.change(ctx, req, func(tx *store.Tx, list []*skepv1.SlotVolumes) error {
+		if err := release(tx, list); err != nil {
+			return err
+		}
+		return o.releaseBinds(tx, list[0])
+	})
 }
 
 // DismissVolumes implements skepv1.VolumesServer.
@@ -116,6 +124,7 @@ func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 		}
 		return volumes.Dismiss(tx, random, record)
 	}))
+	resp, err = o.dismissBinds(ctx, req, resp, err)
 	return o.dismissAnonymous(ctx, req, resp, err)
 }
 

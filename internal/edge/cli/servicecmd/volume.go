@@ -128,6 +128,9 @@ func slotsCommand(a *cmdutil.App, change slotsMethod, c *cobra.Command, report f
 			for _, record := range before.GetSlots() {
 				report(record)
 			}
+			for _, path := range before.GetDismissedBinds() {
+				a.Infof("%s: dismissed the data of %s on other nodes.", selector.GetService(), path)
+			}
 			for _, path := range before.GetDismissedPaths() {
 				a.Infof("%s: dismissed the anonymous volume at %s.", selector.GetService(), path)
 			}

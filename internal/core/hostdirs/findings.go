@@ -1,0 +1,139 @@
+package hostdirs
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file finds the bind mounts whose data is not where a user may expect it.
+
+// FindingKind is the type of a Finding.
+type FindingKind int
+
+// The kinds of findings.
+const (
+	// LeftBehind is data that a service has written on another node.
+	LeftBehind FindingKind = iota
+	// Split is a directory that two services of a stack have on different nodes.
+	Split
+	// Separate is like Split, but may be intended: the services are in different stacks, or constraints keep them apart.
+	Separate
+)
+
+// Finding is a condition that lasts until a user corrects or dismisses it.
+type Finding struct {
+	Kind FindingKind
+	// Task is the one that should move, and Path the source of its mount.
+	Task *api.Task
+	Path string
+	// Data is where the other data is, and Other the name of the service that uses it, if any.
+	Data  *skepv1.BindUse
+	Other string
+	// Allowed is set if the constraints of the task allow that node.
+	Allowed bool
+}
+
+// mounter is one bind mount of a running task.
+type mounter struct {
+	Bind
+
+	service *api.Service
+	task    *api.Task
+	single  bool
+	// uses are those of the service for this path.
+	uses []*skepv1.BindUse
+}
+
+// mountersOf returns the local bind mounts of running tasks, those of the oldest service first.
+func mountersOf(s *store.Snapshot, local func(nodeID, path string) bool) (list []mounter) {
+	if !s.Allows(feature.LevelProjects) { // findings could not be dismissed
+		return nil
+	}
+	for service := range s.Services() {
+		tasks := running(s, service)
+		if len(tasks) == 0 || model.OptsOutOfStay(service.GetSpec().GetAnnotations()) {
+			continue
+		}
+		one, byPath := single(service.GetSpec()), map[string][]*skepv1.BindUse{}
+		if one {
+			tasks = tasks[:1]
+		}
+		for _, u := range usesOf(s, model.NameOf(service)).GetUses() {
+			byPath[u.GetPath()] = append(byPath[u.GetPath()], u)
+		}
+		for _, t := range tasks {
+			for _, b := range Binds(t.GetSpec()) {
+				if local(t.GetNodeId(), b.Path) {
+					list = append(list, mounter{b, service, t, one, byPath[b.Path]})
+				}
+			}
+		}
+	}
+	slices.SortStableFunc(list, func(a, b mounter) int { return byAge(a.service, b.service) })
+	return list
+}
+
+func (m mounter) apartFrom(o mounter) bool {
+	return m.service != o.service && m.task.GetNodeId() != o.task.GetNodeId() && m.Shares(o.Bind)
+}
+
+// Findings returns the findings about the services within a snapshot's scope. local reports whether a path is on a node's
+// own disk.
+func Findings(s *store.Snapshot, local func(nodeID, path string) bool) (list []Finding) {
+	all := mountersOf(s, local)
+	left := map[*api.Service]bool{}
+	for _, m := range all {
+		for _, u := range m.uses {
+			if u.GetLeftAt() != nil && u.GetNodeId() != m.task.GetNodeId() && !left[m.service] {
+				left[m.service] = true
+				list = append(list, Finding{Kind: LeftBehind, Task: m.task, Path: m.Path, Data: u, Allowed: allows(s, m.service.GetSpec(), u.GetNodeId())})
+			}
+		}
+	}
+	return append(list, splits(s, slices.DeleteFunc(all, func(m mounter) bool {
+		return left[m.service] || slices.ContainsFunc(m.uses, (*skepv1.BindUse).GetAccepted)
+	}))...)
+}
+
+// splits returns at most one finding for each service that is not on the node of the oldest writer of its directory.
+func splits(s *store.Snapshot, all []mounter) (list []Finding) {
+	var candidates []Finding
+	for _, writer := range all {
+		if writer.ReadOnly || !writer.single {
+			continue
+		}
+		for _, m := range all {
+			if m.apartFrom(writer) {
+				candidates = append(candidates, split(s, m, writer))
+			}
+		}
+	}
+	// No service is told to join one that is told to move.
+	moves, stays := map[string]bool{}, map[string]bool{}
+	for _, kind := range []FindingKind{Split, Separate} {
+		for _, f := range candidates {
+			if name := f.Task.GetServiceAnnotations().GetName(); f.Kind == kind && !moves[name] && !stays[name] && !moves[f.Other] {
+				list, moves[name], stays[f.Other] = append(list, f), true, true
+			}
+		}
+	}
+	return list
+}
+
+func split(s *store.Snapshot, m, writer mounter) Finding {
+	spec, node := m.service.GetSpec(), s.Node(writer.task.GetNodeId())
+	f := Finding{
+		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(writer.service), Allowed: allows(s, spec, node.GetId()),
+		Data: &skepv1.BindUse{Path: writer.Path, NodeId: node.GetId(), Hostname: model.NodeName(node)},
+	}
+	if f.Allowed && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(writer.service.GetSpec().GetAnnotations()) {
+		f.Kind = Split
+	}
+	return f
+}

@@ -1,0 +1,17 @@
+package labels
+
+import (
+	"fmt"
+
+	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func checkHostDirs(key, value, _ string) error {
+	for _, dir := range model.HostDirs(map[string]string{key: value}) {
+		if !hostpath.Listable(dir) {
+			return fmt.Errorf("label %s: %q must be a clean absolute path outside the system's directories, and not be named like a file", key, dir)
+		}
+	}
+	return nil
+}
