@@ -118,6 +118,7 @@ func TestBindDataLeftBehind(t *testing.T) {
 			id := w.createOn(home, binding("db", dir))
 			w.createOn(home, shared)
 			w.createOn(home, binding("system", "/proc"))
+			w.createOn(home, binding("remote", dir+"-remote")) // which no node reports as local, like a path on NFS
 			home.powerOff()
 			w.await("status reports it", 3*time.Minute, w.names("service db uses "+dir, "earlier data on node m2", "bring that node back"))
 			home.start()
@@ -153,7 +154,7 @@ func TestBindSharersAreSplit(t *testing.T) {
 					w.check(w.update(ids[i], func(s *swarm.ServiceSpec) { s.Labels = map[string]string{model.StayLabel: "true"} }))
 				}
 				w.stays("no task moves", 20*time.Second, w.onlyOn("worker", w.machines[1]))
-				w.check(w.names("service worker uses "+dir, "service web writes", advice)())
+				w.check(w.names("service worker uses "+dir, "service web uses", advice)())
 				assign := func() { w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("worker", home), nil)) }
 				switch way {
 				case "constraint":
@@ -174,6 +175,27 @@ func TestBindSharersAreSplit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A service that has joined one sharer is not sent back to another.
+func TestBindAdviceConverges(t *testing.T) {
+	a, b := t.TempDir(), t.TempDir()
+	inWorld(t, 167, 2, func(w *world) {
+		w.initSwarm(1)
+		both := binding("both", a)
+		c := both.TaskTemplate.ContainerSpec
+		c.Mounts = append(c.Mounts, mount.Mount{Type: mount.TypeBind, Source: b, Target: "/b", ReadOnly: true})
+		w.createOn(w.machines[0], binding("first", a))
+		for _, id := range []string{w.createOn(w.machines[1], binding("second", b)), w.createOn(w.machines[1], both)} {
+			w.check(w.update(id, func(s *swarm.ServiceSpec) { s.Labels = map[string]string{model.StayLabel: "true"} }))
+		}
+		for _, name := range []string{"both", "second"} {
+			w.await("status advises a move", time.Minute, w.names("`skep volume assign "+name+".1 m1`"))
+			w.check(w.any("POST", "/skep/v1/volumes/assign", assignment(name, w.machines[0]), nil))
+		}
+		w.together(3, "first", "second", "both")
+		w.staysClear()
+	})
 }
 
 func TestBindDirectoryIsCreatedOnce(t *testing.T) {

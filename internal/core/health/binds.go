@@ -76,7 +76,7 @@ func (e *evaluation) bindFindings() []hostdirs.Finding {
 // bindProblem describes a finding, without a severity.
 func (e *evaluation) bindProblem(f hostdirs.Finding) *skepv1.Problem {
 	name, node := f.Task.GetServiceAnnotations().GetName(), model.NodeName(e.State.Node(f.Task.GetNodeId()))
-	code, other := "directory-split", "does not see what service "+f.Other+" writes to "+f.Data.GetPath()
+	code, other := "directory-split", "service "+f.Other+" uses "+f.Data.GetPath()
 	switch f.Kind {
 	case hostdirs.LeftBehind:
 		code, other = "directory-left-behind", "has left its earlier data"

@@ -104,12 +104,18 @@ func Findings(s *store.Snapshot, local func(nodeID, path string) bool) (list []F
 // splits returns at most one finding for each service that is not on the node of the oldest writer of its directory.
 func splits(s *store.Snapshot, all []mounter) (list []Finding) {
 	var candidates []Finding
+	settled := map[*api.Task]bool{} // those that are beside an older writer
 	for _, writer := range all {
 		if writer.ReadOnly || !writer.single {
 			continue
 		}
 		for _, m := range all {
-			if m.apartFrom(writer) {
+			switch {
+			case !m.apartFrom(writer):
+				settled[m.task] = settled[m.task] || m.service != writer.service && m.Shares(writer.Bind)
+			case settled[m.task] && !settled[writer.task] && m.single:
+				candidates = append(candidates, split(s, writer, m))
+			default:
 				candidates = append(candidates, split(s, m, writer))
 			}
 		}
@@ -126,13 +132,14 @@ func splits(s *store.Snapshot, all []mounter) (list []Finding) {
 	return list
 }
 
-func split(s *store.Snapshot, m, writer mounter) Finding {
-	spec, node := m.service.GetSpec(), s.Node(writer.task.GetNodeId())
+// split returns the finding that m should join another.
+func split(s *store.Snapshot, m, other mounter) Finding {
+	spec, node := m.service.GetSpec(), s.Node(other.task.GetNodeId())
 	f := Finding{
-		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(writer.service), Allowed: allows(s, spec, node.GetId()),
-		Data: &skepv1.BindUse{Path: writer.Path, NodeId: node.GetId(), Hostname: model.NodeName(node)},
+		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(other.service), Allowed: allows(s, spec, node.GetId()),
+		Data: &skepv1.BindUse{Path: other.Path, NodeId: node.GetId(), Hostname: model.NodeName(node)},
 	}
-	if f.Allowed && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(writer.service.GetSpec().GetAnnotations()) {
+	if f.Allowed && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(other.service.GetSpec().GetAnnotations()) {
 		f.Kind = Split
 	}
 	return f

@@ -1,4 +1,5 @@
-// Package hostpath classifies the sources of bind mounts by their names. It has no state.
+// Package hostpath classifies the sources of bind mounts by their names. It has no state, and never looks at a file
+// system: worker/hostfs does that on the nodes, and resolves symbolic links.
 package hostpath
 
 import (
