@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"strings"
 	"time"
 
 	"github.com/distribution/reference"
@@ -17,6 +18,8 @@ const (
 	minNanoCPUs = 1_000_000
 	minMemory   = 4 << 20
 	minHealth   = time.Millisecond
+	// maxVariable is the length of the longest NAME=VALUE that Linux passes to a process, with pages of 4 KiB.
+	maxVariable = 128<<10 - 1
 )
 
 // ValidateService checks a spec in isolation. checkService checks it against the state, and checkLabels checks labels.
@@ -116,6 +119,17 @@ func validateContainer(c *api.ContainerSpec) error {
 	}
 	if err := lifecycle.CheckTemplates(c); err != nil {
 		return model.Invalidf("%v", err)
+	}
+	return validateEnv(c.GetEnv())
+}
+
+func validateEnv(env []string) error {
+	for _, variable := range env {
+		if len(variable) > maxVariable {
+			name, _, _ := strings.Cut(variable, "=")
+			return model.Invalidf("ContainerSpec: environment variable %.100s has %d bytes, but a process accepts at most %d: "+
+				"pass the value in a config or a secret", name, len(variable), maxVariable)
+		}
 	}
 	return nil
 }
