@@ -76,7 +76,9 @@ func (c claimant) check(claim claims.Claim) error {
 			return c.deny(claim, "take a subnet as large as "+claim.Name, "choose at most a /16 or, for IPv6, a /48, or leave it out")
 		}
 	case claims.DNSName:
-		if !c.Scope.Holds(network) && !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
+		// The stable host name belongs to no stack, so package netmap does not advertise it in the networks of others.
+		stable := claim.Name == model.StableHostname(name)
+		if !stable && !c.Scope.Holds(network) && !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
 			return c.OutsideError(holder(claim)+": hostname", claim.Name+" on network "+network)
 		}
 	case claims.Image:

@@ -254,8 +254,15 @@ func TestNamesOnSharedNetworks(t *testing.T) {
 	_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", "blog_web")})
 	fixture.WantStatus(t, err, codes.PermissionDenied,
 		"service shop_x: hostname blog_web on network proxy: the scope of user anna refuses the name…")
-	_, err = o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", "shop_{{.Task.Slot}}")})
-	fixture.WantStatus(t, err, codes.OK, "")
+	_, err = o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", "blog-web-{{.Task.Slot}}")})
+	fixture.WantStatus(t, err, codes.PermissionDenied, "service shop_x: hostname blog-web-…")
+	for _, host := range []string{"shop_{{.Task.Slot}}", "shop-x-{{.Task.Slot}}"} {
+		made, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: on("w3", host)})
+		fixture.WantStatus(t, err, codes.OK, "")
+		if _, err := o.RemoveService(ctx, &api.RemoveServiceRequest{ServiceId: made.GetService().GetId()}); err != nil {
+			t.Error(err)
+		}
+	}
 }
 
 func TestUsersAreHeldToTheirRPCs(t *testing.T) {

@@ -157,6 +157,11 @@ func Protectable(spec *api.ServiceSpec) bool {
 
 // Protects reports whether the tasks of a service wait for their data, because of its labels or the swarm's default.
 func Protects(s *store.Snapshot, spec *api.ServiceSpec) bool {
+	return ProtectedByLabels(spec) || Protectable(spec) && Settings(s).GetProtect()
+}
+
+// ProtectedByLabels reports whether the tasks of a service wait for their data, whatever the swarm's default is.
+func ProtectedByLabels(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
-	return model.Stays(a) || model.GuardsData(a) && !model.OptsOutOfStay(a) || Protectable(spec) && Settings(s).GetProtect()
+	return model.Stays(a) || model.GuardsData(a) && !model.OptsOutOfStay(a)
 }

@@ -37,12 +37,11 @@ func (t table) below(at, key string) string {
 // finding is a key in a file that must be reported to the user.
 type finding struct {
 	path string // with the file's names and indexes
-	key  string
 	rule
 	said string // overrides the rule's message
 }
 
-// find returns the keys that have a value and are rejected or need a note, sorted by path.
+// find returns the keys that have a value and are rejected, sorted by path.
 func (t table) find(model map[string]any) []finding {
 	var found []finding
 	t.walk(&found, "", "", model)
@@ -59,9 +58,9 @@ func (t table) walk(found *[]finding, at, path string, value any) {
 			switch {
 			case strings.HasPrefix(key, "x-"): // an extension key
 			case t[at] != nil && !known && !isZero(below):
-				*found = append(*found, finding{path: here, key: key, rule: rule{skep: refused, why: "Skep does not support this key"}})
-			case known && (r.skep == refused || r.skep == noted) && !isZero(below):
-				*found = append(*found, finding{path: here, key: key, rule: r})
+				*found = append(*found, finding{path: here, rule: rule{skep: refused, why: "Skep does not support this key"}})
+			case known && r.skep == refused && !isZero(below):
+				*found = append(*found, finding{path: here, rule: r})
 			default:
 				t.walk(found, t.below(at, key), here, below)
 			}
@@ -94,24 +93,13 @@ func refuse(found []finding) error {
 	return errors.Join(errs...)
 }
 
-// notes returns one note per key, with its locations and the reason why it has no effect.
+// notes returns the messages of the findings that have their own.
 func notes(found []finding) []string {
-	paths, why := map[string][]string{}, map[string]string{}
-	var order, out []string
+	var out []string
 	for _, f := range found {
 		if f.said != "" {
 			out = append(out, f.path+": "+f.said)
 		}
-		if f.skep != noted {
-			continue
-		}
-		if paths[f.key] == nil {
-			order = append(order, f.key)
-		}
-		paths[f.key], why[f.key] = append(paths[f.key], f.path), f.why
-	}
-	for _, key := range order {
-		out = append(out, some(paths[key])+": no effect: "+why[key])
 	}
 	return out
 }

@@ -10,8 +10,6 @@ const (
 	fixed effect = "only the default"
 	// idle keys have no effect in a swarm and need no warning.
 	idle effect = "no effect"
-	// noted keys have no effect either; the user gets one note with the reason.
-	noted effect = "no effect, with a note"
 	// refused keys would change a service's behaviour, but are not supported.
 	refused effect = "refused"
 )
@@ -30,7 +28,8 @@ type rule struct {
 const (
 	tasksMove = "tasks of two services may run on different nodes: share a network, or a volume with a driver that all nodes reach, " +
 		"or put both programs into one image"
-	ownAddress  = "the swarm gives each task its own addresses, as a service may have many tasks: use the service's name"
+	ownAddress = "the swarm gives each task its own addresses, as a service may have many tasks: " +
+		"remove the key, and have other services connect to the service's name"
 	onlyWindows = "it applies only to Windows"
 	noInit      = "make it a service of its own, and have this one wait: `depends_on: {NAME: {condition: service_completed_successfully}}`"
 	noModels    = "a swarm runs no models: run one as a service"
@@ -73,10 +72,7 @@ func rules() []rule {
 			"nodes always pull missing images, and `--resolve-image` selects when the registry is checked for a newer one", "`--resolve-image`",
 		},
 		{service, "build", used, "if the service names no image, or with `--build`", ""},
-		{
-			service, "container_name", noted, "the swarm names containers after their service. Others reach it by the name of the service, " +
-				"or by an alias", "`networks.NAME.aliases`",
-		},
+		{service, "container_name", used, "as an [alias](#names-of-new-services) of a new service", "`networks.NAME.aliases`"},
 		{service, "expose", idle, "members of a network reach all ports of each other", ""},
 		{service, "attach develop", idle, "they are for `docker compose up`", ""},
 		{service, "external_links", refused, "put both services into one external network, where they reach each other by name", ""},

@@ -281,7 +281,7 @@ func TestKeys(t *testing.T) {
 				}
 			}
 		case with.said != bare.said:
-			got = noted
+			got = "no effect, with a note"
 		}
 		if got != u.skep && (got != idle || u.skep != fixed) {
 			t.Errorf("%s: the rule says %q, but it is %q", path, u.skep, got)

@@ -78,6 +78,10 @@ func (p *Deployment) prepare(ctx context.Context) error {
 				one.spec = markRunOnce(one.spec)
 			}
 		}
+		p.addAlias(s, one)
+		if err := p.addHostname(ctx, one); err != nil {
+			return err
+		}
 		unknown = append(unknown, p.pin(ctx, one))
 	}
 	if err := errors.Join(unknown...); err != nil {

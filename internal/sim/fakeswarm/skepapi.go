@@ -63,6 +63,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 		_, _ = w.Write([]byte(`{}`))
 	case path == "/skep/v1/overview" && f.Overview != "":
 		_, _ = w.Write([]byte(f.Overview))
+	case path == "/skep/v1/volumes/protection" && f.ProtectsVolumes:
+		_, _ = w.Write([]byte(`{"on":true}`))
 	case path == "/skep/v1/events":
 		f.serveEvents(w, r)
 	case path == "/skep/v1/load" && r.URL.Query().Get("service") == "nothing":

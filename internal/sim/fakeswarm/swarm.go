@@ -45,6 +45,8 @@ type Swarm struct {
 
 	// The JSON responses of three endpoints. An endpoint without one does not exist.
 	Overview, Plan, Distribution string
+	// ProtectsVolumes is the swarm's default for the protection of volumes.
+	ProtectsVolumes bool
 	// RegistryStatus is the HTTP status with which the registry rejects a request for an image's digest.
 	RegistryStatus int
 	// Conflicts is the number of service updates that still fail with a version conflict.
