@@ -47,6 +47,10 @@ const (
 	StatusReason_CODE_NOT_READY StatusReason_Code = 21
 	// It runs as root, although a rule warns of that.
 	StatusReason_CODE_RUNS_AS_ROOT StatusReason_Code = 22
+	// It runs, and listens at only one of its addresses. The next code can accompany this one.
+	StatusReason_CODE_ONE_ADDRESS StatusReason_Code = 23
+	// Its published port leads to another address.
+	StatusReason_CODE_PORT_UNREACHABLE StatusReason_Code = 24
 	// It waits for a directory that the swarm has created once.
 	StatusReason_CODE_DIRECTORY_MISSING StatusReason_Code = 25
 	// It has ended because its node restarted, was shut down or lost its lease.
@@ -54,6 +58,8 @@ const (
 	StatusReason_CODE_UNHEALTHY  StatusReason_Code = 41
 	// It was stopped because it wrote to a path from which a volume has moved.
 	StatusReason_CODE_FORMER_MOUNT StatusReason_Code = 42
+	// Its health check never succeeded. This code accompanies CODE_UNHEALTHY.
+	StatusReason_CODE_NEVER_HEALTHY StatusReason_Code = 43
 	// A node stopped responding together with most others.
 	StatusReason_CODE_MASS_OUTAGE StatusReason_Code = 60
 	StatusReason_CODE_SHUT_DOWN   StatusReason_Code = 61
@@ -76,10 +82,13 @@ var (
 		20: "CODE_IMAGE_UNAVAILABLE",
 		21: "CODE_NOT_READY",
 		22: "CODE_RUNS_AS_ROOT",
+		23: "CODE_ONE_ADDRESS",
+		24: "CODE_PORT_UNREACHABLE",
 		25: "CODE_DIRECTORY_MISSING",
 		40: "CODE_NODE_FAULT",
 		41: "CODE_UNHEALTHY",
 		42: "CODE_FORMER_MOUNT",
+		43: "CODE_NEVER_HEALTHY",
 		60: "CODE_MASS_OUTAGE",
 		61: "CODE_SHUT_DOWN",
 		62: "CODE_LEASES_EXPIRED",
@@ -97,10 +106,13 @@ var (
 		"CODE_IMAGE_UNAVAILABLE":      20,
 		"CODE_NOT_READY":              21,
 		"CODE_RUNS_AS_ROOT":           22,
+		"CODE_ONE_ADDRESS":            23,
+		"CODE_PORT_UNREACHABLE":       24,
 		"CODE_DIRECTORY_MISSING":      25,
 		"CODE_NODE_FAULT":             40,
 		"CODE_UNHEALTHY":              41,
 		"CODE_FORMER_MOUNT":           42,
+		"CODE_NEVER_HEALTHY":          43,
 		"CODE_MASS_OUTAGE":            60,
 		"CODE_SHUT_DOWN":              61,
 		"CODE_LEASES_EXPIRED":         62,
@@ -138,7 +150,7 @@ func (StatusReason_Code) EnumDescriptor() ([]byte, []int) {
 type StatusReason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Codes []StatusReason_Code    `protobuf:"varint,1,rep,packed,name=codes,proto3,enum=skep.v1.StatusReason_Code" json:"codes,omitempty"`
-	// The name of the network, for CODE_NO_FREE_ADDRESS.
+	// The name of the network, for CODE_NO_FREE_ADDRESS; the address and port, for CODE_ONE_ADDRESS.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The CRC-32 of the error of a task, or of the message of a node. Earlier versions preserve a reason when they change
 	// those texts, and it then no longer applies.
@@ -202,11 +214,11 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xd1\x04\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\x9a\x05\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xd8\x03\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xa1\x04\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -219,11 +231,14 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x15CODE_VOLUME_UNDECIDED\x10\b\x12\x1a\n" +
 	"\x16CODE_IMAGE_UNAVAILABLE\x10\x14\x12\x12\n" +
 	"\x0eCODE_NOT_READY\x10\x15\x12\x15\n" +
-	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x1a\n" +
+	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x14\n" +
+	"\x10CODE_ONE_ADDRESS\x10\x17\x12\x19\n" +
+	"\x15CODE_PORT_UNREACHABLE\x10\x18\x12\x1a\n" +
 	"\x16CODE_DIRECTORY_MISSING\x10\x19\x12\x13\n" +
 	"\x0fCODE_NODE_FAULT\x10(\x12\x12\n" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
-	"\x11CODE_FORMER_MOUNT\x10*\x12\x14\n" +
+	"\x11CODE_FORMER_MOUNT\x10*\x12\x16\n" +
+	"\x12CODE_NEVER_HEALTHY\x10+\x12\x14\n" +
 	"\x10CODE_MASS_OUTAGE\x10<\x12\x12\n" +
 	"\x0eCODE_SHUT_DOWN\x10=\x12\x17\n" +
 	"\x13CODE_LEASES_EXPIRED\x10>B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

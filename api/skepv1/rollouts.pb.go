@@ -1005,6 +1005,12 @@ type RolloutProgress struct {
 	Failures []*TaskFailure `protobuf:"bytes,14,rep,name=failures,proto3" json:"failures,omitempty"`
 	// A failed task that is not replaced.
 	GaveUp *TaskFailure `protobuf:"bytes,15,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	// The tasks of the current spec that exited with code 0 and are restarted at once, oldest first.
+	Restarted []*TaskFailure `protobuf:"bytes,22,rep,name=restarted,proto3" json:"restarted,omitempty"`
+	// The slots whose task has been started, and is not healthy or ready yet.
+	Starting uint32 `protobuf:"varint,23,opt,name=starting,proto3" json:"starting,omitempty"`
+	// What is wrong with the tasks, but does not fail the rollout.
+	Warnings []string `protobuf:"bytes,24,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1159,6 +1165,27 @@ func (x *RolloutProgress) GetGaveUp() *TaskFailure {
 	return nil
 }
 
+func (x *RolloutProgress) GetRestarted() []*TaskFailure {
+	if x != nil {
+		return x.Restarted
+	}
+	return nil
+}
+
+func (x *RolloutProgress) GetStarting() uint32 {
+	if x != nil {
+		return x.Starting
+	}
+	return 0
+}
+
+func (x *RolloutProgress) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 func (x *RolloutProgress) GetJob() bool {
 	if x != nil {
 		return x.Job
@@ -1200,7 +1227,9 @@ type TaskFailure struct {
 	// Its state and error.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// True if another attempt would fail in the same way, as with a wrong mount path.
-	Permanent     bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	Permanent bool `protobuf:"varint,3,opt,name=permanent,proto3" json:"permanent,omitempty"`
+	// True if it was stopped before its health check ever succeeded.
+	NeverHealthy  bool `protobuf:"varint,4,opt,name=never_healthy,json=neverHealthy,proto3" json:"never_healthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1252,6 +1281,13 @@ func (x *TaskFailure) GetText() string {
 func (x *TaskFailure) GetPermanent() bool {
 	if x != nil {
 		return x.Permanent
+	}
+	return false
+}
+
+func (x *TaskFailure) GetNeverHealthy() bool {
+	if x != nil {
+		return x.NeverHealthy
 	}
 	return false
 }
@@ -1359,7 +1395,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\x91\x06\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xfd\x06\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1377,16 +1413,20 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x16insufficient_resources\x18\x15 \x01(\bR\x15insufficientResources\x12+\n" +
 	"\x11unresponsive_node\x18\r \x01(\tR\x10unresponsiveNode\x120\n" +
 	"\bfailures\x18\x0e \x03(\v2\x14.skep.v1.TaskFailureR\bfailures\x12-\n" +
-	"\agave_up\x18\x0f \x01(\v2\x14.skep.v1.TaskFailureR\x06gaveUp\x12\x10\n" +
+	"\agave_up\x18\x0f \x01(\v2\x14.skep.v1.TaskFailureR\x06gaveUp\x122\n" +
+	"\trestarted\x18\x16 \x03(\v2\x14.skep.v1.TaskFailureR\trestarted\x12\x1a\n" +
+	"\bstarting\x18\x17 \x01(\rR\bstarting\x12\x1a\n" +
+	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +
 	"\amonitor\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\amonitor\x12>\n" +
-	"\rpromote_after\x18\x14 \x01(\v2\x19.google.protobuf.DurationR\fpromoteAfter\"X\n" +
+	"\rpromote_after\x18\x14 \x01(\v2\x19.google.protobuf.DurationR\fpromoteAfter\"}\n" +
 	"\vTaskFailure\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1c\n" +
-	"\tpermanent\x18\x03 \x01(\bR\tpermanentB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\tpermanent\x18\x03 \x01(\bR\tpermanent\x12#\n" +
+	"\rnever_healthy\x18\x04 \x01(\bR\fneverHealthyB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_rollouts_proto_rawDescOnce sync.Once
@@ -1442,13 +1482,14 @@ var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	7,  // 18: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
 	13, // 19: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
 	13, // 20: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
-	15, // 21: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
-	15, // 22: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	13, // 21: skep.v1.RolloutProgress.restarted:type_name -> skep.v1.TaskFailure
+	15, // 22: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
+	15, // 23: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_rollouts_proto_init() }

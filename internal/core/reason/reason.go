@@ -29,8 +29,11 @@ const (
 	NotReady              = skepv1.StatusReason_CODE_NOT_READY
 	RunsAsRoot            = skepv1.StatusReason_CODE_RUNS_AS_ROOT
 	DirectoryMissing      = skepv1.StatusReason_CODE_DIRECTORY_MISSING
+	OneAddress            = skepv1.StatusReason_CODE_ONE_ADDRESS
+	PortUnreachable       = skepv1.StatusReason_CODE_PORT_UNREACHABLE
 	NodeFault             = skepv1.StatusReason_CODE_NODE_FAULT
 	Unhealthy             = skepv1.StatusReason_CODE_UNHEALTHY
+	NeverHealthy          = skepv1.StatusReason_CODE_NEVER_HEALTHY
 	FormerMount           = skepv1.StatusReason_CODE_FORMER_MOUNT
 )
 
@@ -45,7 +48,7 @@ const (
 type Reason struct {
 	// Codes are sorted, and must not be modified.
 	Codes []Code
-	// Subject is the name of the network, for NoFreeAddress.
+	// Subject is the name of the network, for NoFreeAddress; the address and port, for OneAddress.
 	Subject string
 }
 
