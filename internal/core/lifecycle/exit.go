@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/skep-dev/skep/api"
@@ -49,6 +50,9 @@ type Exit struct {
 	// Unhealthy is set if the container failed its health check; HealthOutput is that of the last failed probe.
 	Unhealthy    bool
 	HealthOutput string
+	// NeverHealthyIn is the time that the health check allowed an unhealthy container for its start. It is zero if the
+	// container has been healthy.
+	NeverHealthyIn time.Duration
 	// OOMKilled is set if the kernel killed any process of the container for lack of memory.
 	OOMKilled   bool
 	MemoryLimit int64 // in bytes, zero for none
@@ -72,6 +76,9 @@ func (x Exit) Status() (api.TaskState, string) {
 	case x.Error != "" && !x.Unhealthy:
 		return state, "starting container failed: " + x.Error
 	}
+	if x.NeverHealthyIn > 0 {
+		text += neverHealthy(x.NeverHealthyIn)
+	}
 	if x.Unhealthy {
 		if output := Quote(x.HealthOutput, x.Secrets); output != "" {
 			text += healthMark + output
@@ -89,12 +96,21 @@ func (x Exit) Status() (api.TaskState, string) {
 	return state, text
 }
 
+// neverHealthy advises a start period that is well above the time that a container had. Docker Compose stops no
+// unhealthy container, so many compose files have none.
+func neverHealthy(allowed time.Duration) string {
+	return fmt.Sprintf(": never healthy in %s; if it needs longer to start, set `start_period: %dm` in its healthcheck",
+		allowed, max(5, 3*int(allowed.Minutes())))
+}
+
 // Reason returns the reason for the Status of the task.
 func (x Exit) Reason() (r reason.Reason) {
 	switch state, _ := x.Status(); {
 	case state == api.TaskState_COMPLETE:
 	case slices.Contains([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, x.Error):
 		r = r.With(reason.NodeFault)
+	case x.NeverHealthyIn > 0:
+		r = r.With(reason.Unhealthy, reason.NeverHealthy)
 	case x.Unhealthy:
 		r = r.With(reason.Unhealthy)
 	}

@@ -57,6 +57,9 @@ func (m *managed) exitOf(ctx context.Context, task *api.Task, c *container.Inspe
 		x.Error = lifecycle.LeaseExpired
 		return x
 	}
+	if x.Unhealthy && !m.wasHealthy && task.GetStatus().GetState() < api.TaskState_RUNNING {
+		x.NeverHealthyIn = startAllowance(c)
+	}
 	if c.HostConfig != nil {
 		x.MemoryLimit = c.HostConfig.Memory
 	}
@@ -83,6 +86,16 @@ func failedHealthCheck(c *container.InspectResponse) bool {
 	}
 	check, ok := docker.HealthCheck(c.Config.Healthcheck)
 	return ok && c.State.Health.FailingStreak >= check.Retries
+}
+
+// startAllowance returns the time that a container's health check gives it to become healthy, without the duration of
+// the probes. Unlike the measured time it is the same for all tasks, whose errors therefore stay comparable.
+func startAllowance(c *container.InspectResponse) time.Duration {
+	if c.Config == nil {
+		return 0
+	}
+	check, _ := docker.HealthCheck(c.Config.Healthcheck) // zero without one
+	return check.StartPeriod + time.Duration(check.Retries)*check.Interval
 }
 
 // lastFailedProbe returns the newest failed probe of a container's health check, or nil.

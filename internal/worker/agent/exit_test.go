@@ -13,7 +13,9 @@ func TestFailureCarriesItsCause(t *testing.T) {
 	for script, want := range map[string]string{
 		"print starting; error cannot log in with hunter2; exit 78": "task: non-zero exit (78); " +
 			"last log lines: starting | cannot log in with [secret]",
-		"unhealthy; code 0": "task: stopped with exit code 0: dockerexec: unhealthy container: last health check: scripted failure",
+		"unhealthy; code 0": "task: stopped with exit code 0: dockerexec: unhealthy container: never healthy in 2s; " +
+			"if it needs longer to start, set `start_period: 5m` in its healthcheck: last health check: scripted failure",
+		"unhealthy after 4s; code 0": "task: stopped with exit code 0: dockerexec: unhealthy container: last health check: scripted failure",
 		// The runtime marks every container that has ended as unhealthy.
 		"exit 3 after 3s": "task: non-zero exit (3)",
 		"exit 0 after 3s": "",

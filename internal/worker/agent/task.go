@@ -38,7 +38,7 @@ type managed struct {
 	wake  chan struct{} // signaled when task or removed changes
 	local localPaths
 
-	// retry, like the next ten fields, is owned by run's goroutine.
+	// retry, like the next eleven fields, is owned by run's goroutine.
 	retry *backoff.Backoff
 	// stored is set once the task is in the database.
 	stored bool
@@ -50,6 +50,8 @@ type managed struct {
 	stopBy time.Time
 	// unhealthy is set if the container is being stopped because it failed its health check.
 	unhealthy bool
+	// wasHealthy is set once the container has passed its health check during the start of the task.
+	wasHealthy bool
 	// socket is the task's API socket; nil if it has none or has ended.
 	socket *apisocket.Socket
 	// mounted is set if this process has created the container with its cluster volumes.
@@ -497,6 +499,7 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 		if c.State.Health != nil {
 			health = c.State.Health.Status
 		}
+		m.wasHealthy = m.wasHealthy || health == container.Healthy
 		switch {
 		case !c.State.Running:
 			return c, nil
@@ -568,6 +571,7 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 	if len(m.formerMounts) > 0 {
 		checkMounts = time.Tick(formerMountsInterval)
 	}
+	addresses := m.newAddressCheck(task, c)
 	ready, stop := m.startProbes(ctx, task, c)
 	defer stop()
 	for {
@@ -580,6 +584,8 @@ func (m *managed) watch(ctx context.Context, task *api.Task, c *container.Inspec
 			if ready.observe(task, failure) {
 				return m.w.cfg.Engine.Inspect(ctx, c.ID)
 			}
+		case <-addresses.due:
+			addresses.run()
 		case <-checkMounts:
 			if err := m.checkFormerMounts(ctx, task, c.ID); err != nil {
 				return nil, err
