@@ -29,12 +29,13 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		Job: model.IsJob(spec), Scheduled: model.Scheduled(spec), PromoteAfter: durationpb.New(canary.Promote),
 		Monitor:         durationpb.New(cmp.Or(spec.GetUpdate().GetMonitor().AsDuration(), model.DefaultUpdateMonitor)),
 		IgnoresFailures: spec.GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE,
+		Warnings:        v.addressWarnings(),
 	}
-	var failures []*api.Task
+	var exits []*api.Task
 	var slowest *api.Task
 	var slowestSlot *slot
 	for _, s := range slices.Concat(v.slots, v.surplus) {
-		failures = append(failures, e.countTasks(record, s, r)...)
+		exits = append(exits, e.countTasks(record, s, r)...)
 		if n := state.Node(s.task.GetNodeId()); s.state == serving {
 			if r.Serving++; n.GetStatus().GetState() != api.NodeStatus_READY {
 				r.UnresponsiveNode = model.NodeName(n)
@@ -50,6 +51,9 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 			r.GaveUp = failureOf(s.task)
 		case wanted(next) && next.GetStatus().GetState() < api.TaskState_RUNNING && e.current(record, next):
 			status := next.GetStatus()
+			if status.GetState() == api.TaskState_STARTING {
+				r.Starting++
+			}
 			if status.GetState() == api.TaskState_PENDING && status.GetErr() != "" {
 				r.Unschedulable, r.InsufficientResources = status.GetErr(), reason.OfTask(next).Has(reason.InsufficientResources)
 			}
@@ -76,24 +80,37 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 			r.Stopping++
 		}
 	}
-	slices.SortStableFunc(failures, func(a, b *api.Task) int { return created(a).Compare(created(b)) })
-	for _, t := range failures[max(0, len(failures)-maxFailures):] {
-		r.Failures = append(r.Failures, failureOf(t))
-	}
+	slices.SortStableFunc(exits, func(a, b *api.Task) int { return created(a).Compare(created(b)) })
+	r.Failures, r.Restarted = lastFailures(exits, hasFailed), lastFailures(exits, succeeded)
 	return r
 }
 
+// lastFailures describes the last maxFailures tasks that match.
+func lastFailures(tasks []*api.Task, match func(*api.Task) bool) (list []*skepv1.TaskFailure) {
+	for _, t := range slices.Backward(tasks) {
+		if match(t) && len(list) < maxFailures {
+			list = append(list, failureOf(t))
+		}
+	}
+	slices.Reverse(list)
+	return list
+}
+
 func failureOf(t *api.Task) *skepv1.TaskFailure {
+	if succeeded(t) {
+		return &skepv1.TaskFailure{TaskId: t.GetId(), Text: model.EndOf(t)}
+	}
 	status := t.GetStatus()
 	return &skepv1.TaskFailure{
-		TaskId: t.GetId(), Permanent: model.UsedFormerMount(t),
+		TaskId: t.GetId(), Permanent: model.UsedFormerMount(t), NeverHealthy: reason.OfTask(t).Has(reason.NeverHealthy),
 		Text: "task " + model.StateName(status.GetState()) + ": " + cmp.Or(status.GetErr(), status.GetMessage()),
 	}
 }
 
-// countTasks adds the outcomes of a slot's tasks to r, and returns those that failed. A task that ended before another
-// spec took its slot belongs to an earlier release, even if the service has returned to the same spec.
-func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgress) (failures []*api.Task) {
+// countTasks adds the outcomes of a slot's tasks to r, and returns those that failed or should have kept running. A task
+// that ended before another spec took its slot belongs to an earlier release, even if the service has returned to the
+// same spec.
+func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgress) (exits []*api.Task) {
 	earlier, success := false, false
 	for _, t := range slices.Backward(s.tasks) {
 		current := e.current(v, t)
@@ -102,7 +119,9 @@ func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgre
 			r.Old++
 		case earlier:
 		case hasFailed(t):
-			failures = append(failures, t)
+			exits = append(exits, t)
+		case model.RestartsAfterSuccess(t):
+			exits, success = append(exits, t), true
 		case succeeded(t):
 			success = true
 		}
@@ -110,5 +129,5 @@ func (e *evaluation) countTasks(v *api.Service, s *slot, r *skepv1.RolloutProgre
 	if success {
 		r.Succeeded++
 	}
-	return failures
+	return exits
 }

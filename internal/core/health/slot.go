@@ -296,8 +296,7 @@ func (s *slot) crashedBefore(t *api.Task) bool {
 // crashed reports whether a task's own program ended when it should have kept running.
 func crashed(t *api.Task) bool {
 	if succeeded(t) {
-		return model.RestartCondition(t.GetSpec()) == api.RestartPolicy_ANY &&
-			t.GetSpec().GetRestart().GetDelay().AsDuration() < model.PeriodicDelay
+		return model.RestartsAfterSuccess(t)
 	}
 	return t.GetStatus().GetState() == api.TaskState_FAILED && !reason.OfTask(t).Has(reason.NodeFault)
 }

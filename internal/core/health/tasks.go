@@ -91,7 +91,7 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 
 // taskNotes describes the faults of a service's serving tasks.
 func (e *evaluation) taskNotes(v *service) []string {
-	var list []string
+	list := v.addressWarnings()
 	for t, f := range e.taskFaults() {
 		if t.GetServiceId() == v.GetId() && len(list) < MaxNamed {
 			list = append(list, fmt.Sprintf("task %s on %s: %s",

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // Terminal reports whether a task in this state will never run again.
@@ -26,13 +27,32 @@ func Finished(t *api.Task) bool {
 // PeriodicDelay is the minimum restart delay at which a task that exits with 0 is considered periodic.
 const PeriodicDelay = time.Minute
 
+// RestartsAfterSuccess reports whether a task has completed, and is replaced at once, as if it had crashed.
+func RestartsAfterSuccess(t *api.Task) bool {
+	periodic := t.GetSpec().GetRestart().GetDelay().AsDuration() >= PeriodicDelay
+	return t.GetStatus().GetState() == api.TaskState_COMPLETE && t.GetJobIteration() == nil && !Finished(t) && !periodic
+}
+
+// runOnceAdvice names the line of a compose file that keeps a completed task from being restarted. Docker Compose needs
+// no such line.
+func runOnceAdvice(t *api.Task) string {
+	if !RestartsAfterSuccess(t) || stackname.FromLabel(t.GetServiceAnnotations()) == "" {
+		return ""
+	}
+	line := `restart: "no"`
+	if t.GetSpec().GetRestart() != nil { // the file may have this key, which overrides the other
+		line = "deploy: {restart_policy: {condition: none}}"
+	}
+	return " and is restarted: if it should run only once, add `" + line + "` to its service"
+}
+
 // EndOf describes how a task ended.
 func EndOf(t *api.Task) string {
 	switch state := t.GetStatus().GetState(); {
 	case t.GetStatus().GetErr() != "":
 		return t.GetStatus().GetErr()
 	case state == api.TaskState_COMPLETE:
-		return "the task exited with code 0"
+		return "the task exited with code 0" + runOnceAdvice(t)
 	case state == api.TaskState_FAILED, state == api.TaskState_REJECTED:
 		return "the task failed"
 	default:
