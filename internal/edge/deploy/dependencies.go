@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,9 +19,7 @@ import (
 func (p *Deployment) services(ctx context.Context) error {
 	left := slices.DeleteFunc(slices.Clone(p.stack.Services), func(s compose.Service) bool { return p.ids[s.Key] != "" })
 	for len(left) > 0 {
-		i := slices.IndexFunc(left, func(s compose.Service) bool {
-			return !slices.ContainsFunc(s.After, func(key string) bool { return p.ids[key] == "" && p.has(key) })
-		})
+		i := p.next(left)
 		if i < 0 {
 			return fmt.Errorf("services.%s.depends_on: the services depend on each other in a cycle", left[0].Key)
 		}
@@ -42,6 +41,22 @@ func (p *Deployment) services(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// next returns the index of the first service whose dependencies are deployed, or -1. If one of those needs another such
+// service, that one comes first.
+func (p *Deployment) next(left []compose.Service) int {
+	deployable := func(s compose.Service) bool {
+		return !slices.ContainsFunc(s.After, func(key string) bool { return p.ids[key] == "" && p.has(key) })
+	}
+	first := slices.IndexFunc(left, deployable)
+	if first < 0 {
+		return first
+	}
+	needed := slices.IndexFunc(left, func(s compose.Service) bool {
+		return deployable(s) && slices.ContainsFunc(left[first].After, func(key string) bool { return p.needs(key, s) })
+	})
+	return max(first, needed)
 }
 
 // watch follows the rollout of a service that was deployed.
@@ -75,7 +90,7 @@ func (p *Deployment) awaitDependencies(ctx context.Context, s compose.Service) e
 		if p.ids[key] == "" {
 			continue // its profile is not active
 		}
-		err := p.await(ctx, awaited{key, slices.Contains(s.AfterEnd, key)})
+		err := p.await(ctx, awaited{key, slices.Contains(s.AfterEnd, key)}, p.newStall(s, key))
 		switch {
 		case err == nil:
 		case ctx.Err() != nil || !slices.Contains(s.Optional, key):
@@ -93,24 +108,26 @@ type awaited struct {
 	ended bool
 }
 
-// await waits for a service once, however many others depend on it.
-func (p *Deployment) await(ctx context.Context, what awaited) error {
-	if err, known := p.awaited[what]; known {
+// await waits for a service once, however many others depend on it. After errStalled, only those that tolerate a stall
+// do not wait again.
+func (p *Deployment) await(ctx context.Context, what awaited, s *stall) error {
+	toleratesStall := s != nil && s.limit > 0
+	if err, known := p.awaited[what]; known && (toleratesStall || !errors.Is(err, errStalled)) {
 		return err
 	}
-	w, err := p.follow(ctx, what)
+	w, err := p.follow(ctx, what, s)
 	for err != nil && w.lacksResources && slices.ContainsFunc(p.obsolete, reserves) {
 		if err := p.makeRoom(ctx); err != nil {
 			return err
 		}
-		w, err = p.follow(ctx, what)
+		w, err = p.follow(ctx, what, s)
 	}
 	p.awaited[what] = err
 	return err
 }
 
 // follow waits for a dependency.
-func (p *Deployment) follow(ctx context.Context, what awaited) (*watch, error) {
+func (p *Deployment) follow(ctx context.Context, what awaited, s *stall) (*watch, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	g := started
@@ -118,6 +135,7 @@ func (p *Deployment) follow(ctx context.Context, what awaited) (*watch, error) {
 		g = completed
 	}
 	w := p.watch(what.key, g)
+	w.stall = s
 	return w, follow(ctx, p.docker, p.skep, []*watch{w}, p.o.NewProgress())
 }
 

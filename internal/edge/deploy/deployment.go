@@ -169,6 +169,7 @@ func (p *Deployment) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
 	p.waited = p.watches()
+	defer p.warnOfTasks()
 	return p.afterNewSecrets(follow(ctx, p.docker, p.skep, p.waited, p.o.NewProgress()))
 }
 

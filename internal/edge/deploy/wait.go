@@ -116,6 +116,15 @@ func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watc
 	}
 }
 
+// warnOfTasks reports what Wait has found wrong with the tasks of services that came up.
+func (p *Deployment) warnOfTasks() {
+	for _, w := range p.waited {
+		for _, text := range w.warnings {
+			p.warn(fmt.Sprintf("warning: service %s: %s", w.progress.name, text))
+		}
+	}
+}
+
 // changeWait times the polls of a wait.
 type changeWait struct {
 	skep *skepclient.Client

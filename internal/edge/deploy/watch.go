@@ -44,8 +44,14 @@ type watch struct {
 
 	progress progress
 	result   *skepv1.Rollout // as last seen
-	known    map[string]bool // failed tasks that were counted, or predate the wait
+	known    map[string]bool // ended tasks that were counted, or predate the wait
 	failures int
+	// starts follows the tasks that end before they serve.
+	starts failedStarts
+	// stall is nil unless services that do not exist yet wait for this one.
+	stall *stall
+	// warnings are those of the last observation.
+	warnings []string
 	// lacksResources is set if a task was last seen waiting for the resources of a node.
 	lacksResources bool
 	// unfinished is set once the rollout was seen without a verdict.
@@ -70,6 +76,7 @@ func (w *watch) startOver() { w.since, w.canariesSince, w.done = time.Time{}, ti
 func (w *watch) observe(p *skepv1.RolloutProgress, now time.Time) error {
 	r := p.GetRollout()
 	w.result, w.progress, w.lacksResources = r, progressOf(p, w.goal), p.GetInsufficientResources()
+	w.warnings = p.GetWarnings()
 	if r.GetId() != 0 && w.goal != replicas {
 		w.request.Id = r.GetId()
 	}
@@ -213,7 +220,13 @@ func (w *watch) observeCanary(p *skepv1.RolloutProgress, now time.Time) {
 
 // checkTasks reports why a service cannot get its tasks: they keep failing, are not replaced, or find no node.
 func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
-	name, r, last := p.GetServiceName(), p.GetRollout(), w.countFailures(p)
+	name, r := p.GetServiceName(), p.GetRollout()
+	failed, restarted := w.newExits(p)
+	var last *skepv1.TaskFailure
+	if w.failures += len(failed); len(failed) > 0 {
+		last = failed[len(failed)-1]
+	}
+	w.starts.observe(last, restarted, w.done, now)
 	judged := rollout.Active(r) && !p.GetIgnoresFailures() && !w.legacy && w.goal != replicas // by its failure action
 	switch gaveUp := p.GetGaveUp(); {
 	case gaveUp.GetPermanent() && !judged:
@@ -223,8 +236,15 @@ func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
 	case gaveUp != nil && !judged:
 		return fmt.Errorf("service %s: %s\nits restart policy allows no other attempt: `docker service update --force %[1]s` makes one",
 			name, gaveUp.GetText())
+	case w.goal != completed && !judged && w.starts.keepFailing(p.GetWanted(), w.deadline):
+		return fmt.Errorf("service %s: %s\nsee `skep logs %[1]s` and `skep explain %[1]s`", name, w.starts.diagnosis)
 	case last != nil:
 		w.progress.state = last.GetText()
+	case w.starts.diagnosis != "" && p.GetUnschedulable() == "":
+		w.progress.state = w.starts.diagnosis
+	}
+	if err := w.checkStall(p, now); err != nil {
+		return err
 	}
 	switch {
 	case p.GetUnschedulable() == "" || w.goal != started && w.goal != completed:
@@ -237,17 +257,20 @@ func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
 	return nil
 }
 
-// countFailures counts the failed tasks that the watch has not seen yet, and returns the newest of them or nil.
-func (w *watch) countFailures(p *skepv1.RolloutProgress) (last *skepv1.TaskFailure) {
-	earlier := w.known == nil && !w.began(p.GetRollout()) // such failures belong to another deployment
+// newExits returns the tasks that have failed since the last observation, and those that were restarted after a success.
+func (w *watch) newExits(p *skepv1.RolloutProgress) (failed, restarted []*skepv1.TaskFailure) {
+	earlier := w.known == nil && !w.began(p.GetRollout()) // such exits belong to another deployment
 	if w.known == nil {
 		w.known = map[string]bool{}
 	}
-	for _, f := range p.GetFailures() {
-		if !w.known[f.GetTaskId()] && !earlier {
-			w.failures, last = w.failures+1, f
+	unseen := func(all []*skepv1.TaskFailure) (list []*skepv1.TaskFailure) {
+		for _, f := range all {
+			if !w.known[f.GetTaskId()] && !earlier {
+				list = append(list, f)
+			}
+			w.known[f.GetTaskId()] = true
 		}
-		w.known[f.GetTaskId()] = true
+		return list
 	}
-	return last
+	return unseen(p.GetFailures()), unseen(p.GetRestarted())
 }
