@@ -11,10 +11,13 @@ import (
 
 // NeedsConfig reports whether a service, a non-terminal task, or a revision refers to a config.
 func NeedsConfig(s *store.Snapshot, id string) bool {
-	uses := func(spec *api.TaskSpec) bool {
+	return anyTemplate(s.Whole(), func(spec *api.TaskSpec) bool {
 		return slices.ContainsFunc(spec.GetContainer().GetConfigs(), func(r *api.ConfigReference) bool { return r.GetConfigId() == id })
-	}
-	s = s.Whole()
+	})
+}
+
+// anyTemplate reports whether the template of a service, a non-terminal task or a revision satisfies uses.
+func anyTemplate(s *store.Snapshot, uses func(*api.TaskSpec) bool) bool {
 	for service := range s.Services() {
 		if uses(service.GetSpec().GetTask()) || uses(service.GetPreviousSpec().GetTask()) {
 			return true

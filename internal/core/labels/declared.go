@@ -71,6 +71,7 @@ func All() []Label {
 		{model.BackupTestLabel, service, "shell command", checkBackup},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
 		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
+		{model.FilesLabel, service, "`copy`", checkFiles},
 		{containeropt.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{netspec.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{netspec.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
@@ -186,6 +187,7 @@ func internal() []Label {
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
+	add([]Object{Secret, Config}, model.FilesSourceLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service}, model.RunLabel)
 	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
@@ -245,6 +247,13 @@ func checkRelabel(_, value, _ string) error {
 func checkBool(key, value, _ string) error {
 	if value != "true" && value != "false" {
 		return fmt.Errorf("label %s=%s must be true or false", key, value)
+	}
+	return nil
+}
+
+func checkFiles(key, value, _ string) error {
+	if value != model.FilesCopy {
+		return fmt.Errorf("label %s=%s must be %s", key, value, model.FilesCopy)
 	}
 	return nil
 }

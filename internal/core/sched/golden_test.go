@@ -255,6 +255,9 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 			spec.Resources.Limits = &api.Resources{MemoryBytes: int64(number(t, value) * (1 << 30))}
 		case "log":
 			task.LogDriver = &api.Driver{Name: value}
+		case "project-volume":
+			options := &api.Mount_VolumeOptions{Labels: map[string]string{model.FilesLabel: model.FilesCopy}}
+			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value, VolumeOptions: options}}
 		case "cluster-volume":
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: value}}
 		default:

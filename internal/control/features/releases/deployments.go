@@ -1,9 +1,11 @@
 package releases
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"io"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -15,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -83,6 +86,9 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
 			return err
 		}
+		if err := history.PruneProjectFiles(tx, stack, func(id string) bool { return refersTo(record, id) }); err != nil {
+			return err
+		}
 		resp.Id, record.Started = id, timestamppb.New(tx.Now())
 		return deployments.Put(tx, d.random, record)
 	})
@@ -91,6 +97,11 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 	}
 	resp.RaftIndex = after.Index()
 	return resp, nil
+}
+
+// refersTo reports whether a service of a deployment uses the object with an ID.
+func refersTo(d *skepv1.Deployment, id string) bool {
+	return slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return bytes.Contains(s.GetDefinition(), []byte(id)) })
 }
 
 // GetDeployment implements skepv1.DeploymentsServer.

@@ -18,6 +18,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
+	specs "github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -83,9 +84,10 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err != nil {
 		return "", nil, err
 	}
+	seeds, files := volumes.TakeSeeds(opts.Files)
 	c := newRecord(saved{
 		ID: id, Name: name, Created: time.Now().UTC(), ImageID: img.ID, Config: cfg, Host: host,
-		Status: container.StateCreated, HasFiles: len(opts.Files) > 0,
+		Status: container.StateCreated, HasFiles: len(files) > 0,
 		Attachments: networks.Attachments, Links: links,
 	})
 	if cfg.Hostname == "" {
@@ -116,8 +118,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		}
 		warnings = append(warnings, err.Error()+". Storage-opt discarded.") // as with other limits that the machine lacks
 	}
+	lookupUser := func() (specs.User, error) { return ocispec.LookupUser(layers(archive.Layers(c.rootfs)), cfg.User, nil) }
 	if opts.OnRoot != nil {
-		user, err := ocispec.LookupUser(layers(archive.Layers(c.rootfs)), cfg.User, nil)
+		user, err := lookupUser()
 		if err == nil && user.UID == 0 {
 			err = opts.OnRoot()
 		}
@@ -134,7 +137,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		Image: func(ctx context.Context, ref string) (*volumes.Image, error) {
 			return e.mountedImage(ctx, id, ref, opts.Mounted[ref])
 		},
-		Relabel: opts.Relabel, Within: opts.Within,
+		Relabel: opts.Relabel, Within: opts.Within, User: lookupUser, Seeds: seeds,
 		OnlyTop: opts.OnlyTop, MountTimeout: mountTimeoutFor(&c.saved), Warn: func(text string) { warnings = append(warnings, text) },
 	}); err != nil {
 		return "", nil, err
@@ -144,7 +147,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	}
 	warnings = append(warnings, e.mountWarnings(c.Mounts)...)
 	if c.HasFiles {
-		if err := e.writeSecrets(&c.saved, opts.Files); err != nil {
+		if err := e.writeSecrets(&c.saved, files); err != nil {
 			return "", nil, err
 		}
 	}

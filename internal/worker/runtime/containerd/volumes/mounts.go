@@ -45,6 +45,10 @@ type Request struct {
 	// Rootfs says how to mount the container's root file system: new volumes get what it has in their
 	// place.
 	Rootfs []ctdmount.Mount
+	// User looks up the container's user in it.
+	User func() (specs.User, error)
+	// Seeds holds the initial files of project volumes, as TakeSeeds returns them.
+	Seeds map[string][]byte
 	// Journal is a file that lists the anonymous volumes of the request from before they exist.
 	Journal string
 	// OnlyTop leaves what is mounted below a read-only mount writable, unless the mount asks for more.
@@ -388,8 +392,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 		p.anon = append(p.anon, req.Name)
 	}
 	p.s.claim(req.Name, p.Container)
-	_, ofTask := p.Config.Labels[model.TaskLabel]
-	v, warning, err := p.s.ensure(ctx, req, ofTask, wait)
+	v, warning, err := p.ensure(ctx, req, wait)
 	if err != nil {
 		return err
 	}
@@ -398,6 +401,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	}
 	path := p.s.data(v.Name)
 	point.Type, point.Name, point.Driver, point.Source = mount.TypeVolume, v.Name, v.driver(), path
+	project := ofProject(req.Labels) && !v.external()
 	there := true // its files can be looked at
 	if v.external() {
 		if there = subpath != "" || !nocopy && inLayers(p.Rootfs, point.Destination); there {
@@ -409,7 +413,7 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 		return err
 	}
 	if there {
-		if err := p.s.fill(ctx, v, p.Rootfs, point.Destination, !nocopy && subpath == ""); err != nil {
+		if err := p.s.fill(ctx, v, p.Rootfs, point.Destination, !nocopy && !project && subpath == ""); err != nil {
 			return err
 		}
 	} else { // not mounted for this container, but another one may be filling it
@@ -418,6 +422,11 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 			return fmt.Errorf("wait until volume %s is filled: %w", v.Name, err)
 		}
 		unlock()
+	}
+	if project {
+		if err := p.prepareProject(ctx, v, point, subpath); err != nil {
+			return fmt.Errorf("prepare volume %s: %w", v.Name, err)
+		}
 	}
 	if subpath != "" {
 		if path, err = within(path, subpath, point.Destination); err != nil {
@@ -430,6 +439,19 @@ func (p *plan) volume(ctx context.Context, req volume.CreateRequest, point conta
 	}
 	opts := append(append([]string{"rbind"}, readonly...), string(mount.PropagationRPrivate))
 	return p.add(Mount{MountPoint: point, HostPath: path, Options: opts})
+}
+
+// ensure creates a volume if need be. No other container finds a project volume before it is marked as unwritten.
+func (p *plan) ensure(ctx context.Context, req volume.CreateRequest, wait time.Duration) (_ *record, warning string, _ error) {
+	if ofProject(req.Labels) {
+		unlock, err := p.s.filling.Lock(ctx, req.Name)
+		if err != nil {
+			return nil, "", fmt.Errorf("wait until volume %s is filled: %w", req.Name, err)
+		}
+		defer unlock()
+	}
+	_, ofTask := p.Config.Labels[model.TaskLabel]
+	return p.s.ensure(ctx, req, ofTask, wait)
 }
 
 // attach mounts a volume for as long as the container claims it.

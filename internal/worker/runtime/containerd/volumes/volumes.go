@@ -192,6 +192,9 @@ func (s *Store) create(req volume.CreateRequest, ofTask bool) (_ *record, warnin
 		dir = s.dir(v.Name)
 	}
 	err = os.MkdirAll(dir, 0o755)
+	if project := ofTask && ofProject(v.Labels) && !v.external(); err == nil && project {
+		err = s.markUnwritten(v.Name)
+	}
 	if err == nil {
 		kept := *v
 		if ofTask {
