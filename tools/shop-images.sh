@@ -79,7 +79,7 @@ mkdir -p postgres/usr/local/bin owned/var/{lib/postgresql/data,run/postgresql}
 chmod 0700 owned/var/lib/postgresql/data
 cat >postgres/usr/local/bin/entrypoint <<'END'
 #!/bin/sh
-# Initializes an empty data directory from POSTGRES_PASSWORD_FILE and POSTGRES_DB, and runs the command.
+# Initializes an empty data directory from POSTGRES_PASSWORD_FILE, POSTGRES_DB and /docker-entrypoint-initdb.d, and runs the command.
 set -eu
 if [ "$1" = postgres ] && [ ! -s "$PGDATA/PG_VERSION" ]; then
 	initdb --username=postgres --pwfile="$POSTGRES_PASSWORD_FILE" --auth-local=trust --auth-host=scram-sha-256 \
@@ -87,6 +87,9 @@ if [ "$1" = postgres ] && [ ! -s "$PGDATA/PG_VERSION" ]; then
 	echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
 	echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
 	echo "CREATE DATABASE \"$POSTGRES_DB\"" | postgres --single -c exit_on_error=on postgres >/dev/null
+	for file in /docker-entrypoint-initdb.d/*.sql; do
+		[ ! -e "$file" ] || postgres --single -j -c exit_on_error=on "$POSTGRES_DB" <"$file" >/dev/null
+	done
 fi
 exec "$@"
 END

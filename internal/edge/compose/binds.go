@@ -11,9 +11,12 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/format"
 	"github.com/compose-spec/compose-go/v2/interpolation"
+	"github.com/compose-spec/compose-go/v2/paths"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/tree"
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // Bind is a bind mount, with the facts that its service's spec does not hold.
@@ -22,6 +25,8 @@ type Bind struct {
 	Service, Source, Target string
 	// Relative is set if the files give the source relative to the project or to the user's home directory.
 	Relative bool
+	// Path is a relative source in the form that is the same for every checkout, such as data/db, ../data or ~/data.
+	Path string
 	// Create is set if Compose would create a missing source, as it does for the short syntax.
 	Create bool
 	// ReadOnly is set by the option ro, and Writable only by an explicit rw.
@@ -30,25 +35,32 @@ type Bind struct {
 
 // spellings records how the files write their mounts, before the loader makes every source absolute.
 type spellings struct {
-	absolute map[string]bool // by source
-	relative map[string]bool // by source as written
-	writable map[string]bool // by target
+	absolute map[string]bool   // by source
+	relative map[string]bool   // by source as written
+	writable map[string]bool   // by target
+	home     map[string]string // the sources that begin with ~ or $HOME, in the form of Bind.Path
 }
 
 func newSpellings() spellings {
-	return spellings{absolute: map[string]bool{}, relative: map[string]bool{}, writable: map[string]bool{}}
+	return spellings{absolute: map[string]bool{}, relative: map[string]bool{}, writable: map[string]bool{}, home: map[string]string{}}
 }
 
 // observe hooks into the interpolation, which also sees the included and extended files. It changes no value.
 func (s spellings) observe(o *interpolation.Options) {
 	clientDirectory := regexp.MustCompile(`^\$\{?(PWD|HOME)\b`)
-	var raw string // the value that is being interpolated
+	var raw, home string // the value that is being interpolated, and $HOME
 	substitute := o.Substitute
 	o.Substitute = func(text string, values template.Mapping) (string, error) {
 		raw = text
+		home, _ = values("HOME")
 		return substitute(text, values)
 	}
 	note := func(source string) {
+		if rest, ok := strings.CutPrefix(source, "~"); ok {
+			s.home[paths.ExpandUser(source)] = "~" + path.Join("/", filepath.ToSlash(rest))
+		} else if strings.HasSuffix(clientDirectory.FindString(raw), "HOME") {
+			s.home[source] = "~" + path.Join("/", filepath.ToSlash(strings.TrimPrefix(source, home)))
+		}
 		switch absolute := path.IsAbs(source) || isWindowsPath(source); {
 		case absolute && !clientDirectory.MatchString(raw):
 			s.absolute[source] = true
@@ -83,16 +95,43 @@ func (s spellings) isRelative(dir, source string) bool {
 	return !s.absolute[source]
 }
 
+// pathOf returns the Bind.Path of a relative source of a project in dir.
+func (s spellings) pathOf(dir, source string) string {
+	if inHome := s.home[source]; inHome != "" {
+		return path.Clean(inHome)
+	}
+	rel, err := filepath.Rel(dir, source)
+	if err != nil { // on another drive
+		rel = filepath.Join("..", source)
+	}
+	return filepath.ToSlash(rel)
+}
+
+// copiesFiles reads the extension x-skep of a project.
+func copiesFiles(p *types.Project) (bool, error) {
+	settings, _ := p.Extensions["x-skep"].(map[string]any)
+	mode, given := settings["files"]
+	if given && mode != model.FilesCopy {
+		return false, fmt.Errorf("x-skep.files: %v must be %s", mode, model.FilesCopy)
+	}
+	return given, nil
+}
+
 // binds returns the bind mounts of a project.
 func (s spellings) binds(p *types.Project) (list []Bind) {
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		for _, v := range p.Services[key].Volumes {
-			if v.Type == types.VolumeTypeBind {
-				list = append(list, Bind{
-					Service: key, Source: v.Source, Target: v.Target, Relative: s.isRelative(p.WorkingDir, v.Source),
-					Create: v.Bind != nil && bool(v.Bind.CreateHostPath), ReadOnly: v.ReadOnly, Writable: !v.ReadOnly && s.writable[v.Target],
-				})
+			if v.Type != types.VolumeTypeBind {
+				continue
 			}
+			b := Bind{
+				Service: key, Source: v.Source, Target: v.Target, Relative: s.isRelative(p.WorkingDir, v.Source),
+				Create: v.Bind != nil && bool(v.Bind.CreateHostPath), ReadOnly: v.ReadOnly, Writable: !v.ReadOnly && s.writable[v.Target],
+			}
+			if b.Relative {
+				b.Path = s.pathOf(p.WorkingDir, v.Source)
+			}
+			list = append(list, b)
 		}
 	}
 	return list

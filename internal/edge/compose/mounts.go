@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,9 +57,10 @@ func (s *Stack) mount(p *types.Project, at string, v types.ServiceVolumeConfig) 
 	case types.VolumeTypeCluster:
 		m.Source, m.ClusterOptions, err = clusterSource(p, at, v)
 	case types.VolumeTypeBind:
-		if isWindowsPath(v.Source) {
+		relative := slices.ContainsFunc(s.Binds, func(b Bind) bool { return b.Source == v.Source && b.Relative })
+		if isWindowsPath(v.Source) && !relative {
 			return m, fmt.Errorf("%s: %s is a path on Windows, but a bind mount is a directory of the Linux node: "+
-				"use a config for a file, a named volume for data, or an absolute path of the node", at, v.Source)
+				"use a relative path with --copy-files, a named volume, or an absolute path of the node", at, v.Source)
 		}
 		m.BindOptions, err = bindOptions(at, v.Bind)
 	case types.VolumeTypeVolume:
@@ -85,19 +85,6 @@ func isWindowsPath(p string) bool {
 	return strings.HasPrefix(p, `\`) || len(p) > 1 && p[1] == ':' && p[0] != '/'
 }
 
-// LocalBinds returns the sources of the bind mounts that are within the directory of the compose file.
-func (s *Stack) LocalBinds() (sources []string) {
-	for _, one := range s.Services {
-		for _, m := range one.Spec.TaskTemplate.ContainerSpec.Mounts {
-			if rel, err := filepath.Rel(s.Dir, m.Source); m.Type == mount.TypeBind && err == nil && filepath.IsLocal(rel) && s.Dir != "/" {
-				sources = append(sources, m.Source)
-			}
-		}
-	}
-	slices.Sort(sources)
-	return slices.Compact(sources)
-}
-
 // relabelled returns the entries of containeropt.RelabelLabel for a service's bind mounts.
 func relabelled(c types.ServiceConfig) []string {
 	var out []string
@@ -110,8 +97,7 @@ func relabelled(c types.ServiceConfig) []string {
 	return out
 }
 
-// bindOptions ignores create_host_path: in a swarm the directory must exist on the node, or the task is rejected
-// with an error that names the path.
+// bindOptions ignores create_host_path, with which every node would create its own directory. Bind.Create has it.
 func bindOptions(at string, b *types.ServiceVolumeBind) (*mount.BindOptions, error) {
 	if b == nil {
 		return nil, nil //nolint:nilnil // nothing was asked for
@@ -265,9 +251,7 @@ func (s *Stack) secretRefs(p *types.Project, at string, c types.ServiceConfig) (
 			SecretName: config.Name, File: &swarm.SecretReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
 		})
 	}
-	slices.SortFunc(out, func(a, b *swarm.SecretReference) int {
-		return strings.Compare(a.SecretName+a.File.Name, b.SecretName+b.File.Name)
-	})
+	slices.SortFunc(out, compareSecrets)
 	return out, nil
 }
 
@@ -284,8 +268,20 @@ func (s *Stack) configRefs(p *types.Project, at string, c types.ServiceConfig) (
 			ConfigName: config.Name, File: &swarm.ConfigReferenceFileTarget{Name: t.name, UID: t.uid, GID: t.gid, Mode: t.mode},
 		})
 	}
-	slices.SortFunc(out, func(a, b *swarm.ConfigReference) int {
-		return strings.Compare(a.ConfigName+a.File.Name, b.ConfigName+b.File.Name)
-	})
+	slices.SortFunc(out, compareConfigs)
 	return out, nil
+}
+
+// SortReferences orders the secrets and configs of a container, so that equal sets compare equal.
+func SortReferences(c *swarm.ContainerSpec) {
+	slices.SortFunc(c.Secrets, compareSecrets)
+	slices.SortFunc(c.Configs, compareConfigs)
+}
+
+func compareSecrets(a, b *swarm.SecretReference) int {
+	return strings.Compare(a.SecretName+a.File.Name, b.SecretName+b.File.Name)
+}
+
+func compareConfigs(a, b *swarm.ConfigReference) int {
+	return strings.Compare(a.ConfigName+a.File.Name, b.ConfigName+b.File.Name)
 }

@@ -32,6 +32,7 @@ const (
 // result is the result that the child process returns.
 type result struct {
 	Stack *Stack
+	Binds []Bind
 	Error string
 }
 
@@ -79,6 +80,7 @@ func (s Sandbox) Load(ctx context.Context, text, name string, files map[string][
 	if a.Error != "" {
 		return nil, errors.New(a.Error)
 	}
+	a.Stack.Binds = a.Binds
 	return a.Stack, nil
 }
 
@@ -147,7 +149,7 @@ func ServeSandbox(ctx context.Context, name string, out io.Writer) error {
 	if err != nil {
 		a.Error = err.Error()
 	} else {
-		a.Stack = stack
+		a.Stack, a.Binds = stack, stack.Binds
 	}
 	data, err := json.Marshal(a)
 	if err != nil {

@@ -55,6 +55,8 @@ type Stack struct {
 	Volumes []volume.CreateRequest `json:",omitempty"`
 	// Binds are the bind mounts of the services.
 	Binds []Bind `json:"-"`
+	// CopyFiles is set if the files ask for the conversion of their bind mounts.
+	CopyFiles bool `json:",omitempty"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
@@ -263,6 +265,8 @@ func stackOf(p *types.Project, written spellings) (*Stack, error) {
 		errs = append(errs, err)
 	}
 	var err error
+	s.CopyFiles, err = copiesFiles(p)
+	errs = append(errs, err)
 	s.Networks, err = s.networks(p)
 	errs = append(errs, err)
 	s.Volumes, err = s.clusterVolumes(p)

@@ -30,7 +30,7 @@ func TestWindowsFiles(t *testing.T) {
 			t.Errorf("%s: %v", volume, err)
 		}
 	}
-	for volume, local := range map[string][]string{"/srv/site:/site": nil, "./site:/site": {filepath.Join(dir, "site")}} {
+	for volume, local := range map[string]string{"/srv/site:/site": "", "./site:/site": "site"} {
 		s, err := load(volume)
 		if err != nil {
 			t.Fatal(err)
@@ -39,8 +39,8 @@ func TestWindowsFiles(t *testing.T) {
 		if got := strings.Join(slices.Concat([]string{c.Image}, c.Env, c.Args), "|"); got != "web:2|MODE=live|one\ntwo\n" {
 			t.Errorf("%s: %q", volume, got)
 		}
-		if got := s.LocalBinds(); !slices.Equal(got, local) {
-			t.Errorf("%s: the local bind mounts are %q", volume, got)
+		if got := s.Binds[0].Path; got != local {
+			t.Errorf("%s: the path in the project is %q", volume, got)
 		}
 	}
 }

@@ -48,6 +48,12 @@ type Options struct {
 	Build, NoBuild bool
 	// DryRun is set if the deployment is only planned. Images are then built only with Build.
 	DryRun bool
+	// CopyFiles converts the bind mounts of the project. NoCopyFiles fails if the stack does so anyway.
+	CopyFiles, NoCopyFiles bool
+	// ConfirmCopy, if not nil, is called if the stack needs CopyFiles. It gets a line for each source, and fails to decline.
+	ConfirmCopy func(conversions []string) error
+	// Waits is set if the caller will call Wait. Prepare then fails if no node has the source of a bind mount.
+	Waits bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout.
 	Timeout time.Duration
 	// Message is recorded with the revisions of the deployment, if RecordsMessage reports that the swarm can do so.
@@ -86,6 +92,10 @@ type Deployment struct {
 	pruned []string
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
+	// conversions describe the converted bind mounts.
+	conversions []string
+	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
+	unchangedFiles map[objectKey]string
 	// newSecrets are the secrets that got a new value.
 	newSecrets []string
 	// warned are the warnings that were reported. The plan and the update return many of the same.
@@ -116,8 +126,12 @@ func (p *Deployment) BuildPending() bool {
 	return len(p.built) > 0 && p.o.DryRun && !p.o.Build && !p.o.NoBuild
 }
 
-// Prepare builds images, inspects the existing services and resolves image digests. It does not change the swarm.
+// Prepare converts bind mounts, builds images, inspects the existing services and resolves image digests. It does not
+// change the swarm.
 func (p *Deployment) Prepare(ctx context.Context) error {
+	if err := p.resolveBinds(ctx); err != nil {
+		return err
+	}
 	if err := p.build(ctx); err != nil {
 		return err
 	}

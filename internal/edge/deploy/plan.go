@@ -46,6 +46,9 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	p.supersedes, p.leaderDeploys, p.recordsMessage = plan.GetSupersedes(), plan.GetLeaderDeploys(), plan.GetRecordsMessage()
 	unchanged := map[string]bool{}
 	for _, step := range plan.GetSteps() {
+		if step.GetAction() != specdiff.PlanKeep {
+			delete(p.unchangedFiles, objectKey{step.GetKind(), step.GetName()})
+		}
 		if step.GetUnchanged() {
 			unchanged[step.GetName()] = true
 		}

@@ -41,6 +41,9 @@ func (p *Deployment) files(ctx context.Context) error {
 }
 
 func (p *Deployment) secret(ctx context.Context, s compose.Secret) (string, error) {
+	if id := p.unchangedFiles[objectKey{"secret", s.Spec.Name}]; id != "" {
+		return id, nil
+	}
 	have, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
 	switch {
 	case errdefs.IsNotFound(err) && s.External:
@@ -74,6 +77,9 @@ func (p *Deployment) secret(ctx context.Context, s compose.Secret) (string, erro
 }
 
 func (p *Deployment) config(ctx context.Context, c compose.Config) (string, error) {
+	if id := p.unchangedFiles[objectKey{"config", c.Spec.Name}]; id != "" {
+		return id, nil
+	}
 	have, err := p.docker.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
 	switch {
 	case errdefs.IsNotFound(err) && c.External:

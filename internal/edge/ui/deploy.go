@@ -77,7 +77,7 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 	if err := d.Prepare(ctx); err != nil {
 		return model.Wrap(model.Invalid, err, "read the file")
 	}
-	stack, notes := d.Name(), slices.Concat(dependencyNotes(loaded), loaded.Notes, d.Warnings())
+	stack, notes := d.Name(), slices.Concat(dependencyNotes(loaded), d.Conversions(), loaded.Notes, d.Warnings())
 	answer, err := d.Plan(ctx)
 	if err != nil {
 		return err

@@ -59,13 +59,26 @@ func (a *App) Confirm(yes bool) error {
 	if yes {
 		return nil
 	}
-	_, _ = fmt.Fprint(a.Out, "\nContinue? [y/N] ") // a failed prompt cannot be reported
-	answer, err := bufio.NewReader(a.In).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the answer: %w", err)
-	}
-	if s := strings.ToLower(strings.TrimSpace(answer)); s != "y" && s != "yes" {
+	yes, err := a.Ask("\nContinue?")
+	if err == nil && !yes {
 		return errors.New("nothing was changed: answer y, or give --yes")
 	}
-	return nil
+	return err
+}
+
+// Interactive reports whether a user can see a question and answer it.
+func (a *App) Interactive() bool {
+	f, ok := a.In.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd())) && TerminalWidth(a.Out) > 0 && !a.JSON
+}
+
+// Ask asks a question whose default answer is no.
+func (a *App) Ask(question string) (yes bool, _ error) {
+	_, _ = fmt.Fprint(a.Out, question+" [y/N] ") // a failed prompt cannot be reported
+	answer, err := bufio.NewReader(a.In).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false, fmt.Errorf("read the answer: %w", err)
+	}
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes", nil
 }

@@ -27,7 +27,6 @@ type deployOptions struct {
 
 	compose compose.Options
 	load    []string
-	wait    bool
 	// planID is the id of the only plan that may be applied; empty means any.
 	planID string
 }
@@ -44,6 +43,11 @@ from the environment, and from the file .env beside the first compose file.
 The stack gets the names and labels that docker stack deploy gives it, so that either tool can update
 and remove what the other deployed. If a file has a key that a swarm does not support, the command names
 the key and changes nothing.
+
+A bind mount is a path of a node. With --copy-files, relative sources come from the project instead: files
+become read-only configs or secrets, and directories that a program may write to become volumes, which get
+their local files only once. An absolute directory that no node has is created on one node. If a source is
+missing and the flag is not given, a terminal asks, --wait fails, and any other deployment warns.
 
 A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
 the image to the nodes that need it.
@@ -74,6 +78,9 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 
+  # Deploy a project that mounts ./nginx.conf and ./data
+  skep deploy --copy-files --wait compose.yaml
+
   # Review the plan, then deploy exactly that
   skep deploy --plan compose.yaml
   skep deploy --as-planned 4f1c2a77b0c93d5e compose.yaml
@@ -87,13 +94,16 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
 		Annotations: map[string]string{cmdutil.InterruptGrace: (deploy.CancelTimeout + time.Second).String()},
 		RunE: func(c *cobra.Command, given []string) error {
 			o.compose.Files, o.compose.Env = given, a.Environ()
+			o.NoCopyFiles = c.Flags().Changed("copy-files") && !o.CopyFiles
 			return runDeploy(c.Context(), a, o)
 		},
 	}
-	c.Flags().BoolVarP(&o.wait, "wait", "w", false, "wait until all tasks run, and fail if they do not")
+	c.Flags().BoolVarP(&o.Waits, "wait", "w", false, "wait until all tasks run, and fail if they do not")
 	c.Flags().StringVar(&o.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().StringVarP(&o.Message, "message", "m", "", "line to record in the history (default: the git commit of the file's directory)")
+	c.Flags().BoolVar(&o.CopyFiles, "copy-files", false,
+		"copy the files that services mount from the project, and keep its data directories in volumes; the stack remembers this")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove services of the stack that are not in the files")
 	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
@@ -128,9 +138,8 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if err != nil {
 		return err
 	}
-	if host, binds := a.RemoteHost(), stack.LocalBinds(); host != "" && len(binds) > 0 {
-		stack.Notes = append(stack.Notes, fmt.Sprintf("bind mounts do not copy files to %s, so the node must have %s: "+
-			"use a config for a file, or a named volume for data", host, strings.Join(binds, ", ")))
+	if a.Interactive() && !o.DryRun && o.planID == "" {
+		o.ConfirmCopy = func(conversions []string) error { return confirmCopy(a, conversions) }
 	}
 	given := o.Message != ""
 	if !given && !o.DryRun {
@@ -159,6 +168,9 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if err := dep.Prepare(ctx); err != nil {
 		return err
 	}
+	if lines := dep.Conversions(); a.JSON && len(lines) > 0 {
+		_, _ = fmt.Fprintln(a.Err, strings.Join(lines, "\n")) // a write error cannot be reported
+	}
 	plan, err := dep.Plan(ctx)
 	switch {
 	case errors.Is(err, skepclient.ErrNotSupported) && !o.DryRun && o.planID == "":
@@ -176,11 +188,11 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		_, _ = fmt.Fprintln(a.Err, "warning: the message is not recorded: a manager is older than Skep 0.22.0, or the stack is too large")
 	}
 	err = dep.Run(ctx, o.planID)
-	if err == nil && o.wait {
+	if err == nil && o.Waits {
 		err = dep.Wait(ctx)
 	}
-	if a.JSON && (err == nil || o.wait) {
-		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.wait, err)))
+	if a.JSON && (err == nil || o.Waits) {
+		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.Waits, err)))
 	}
 	if err != nil {
 		return err

@@ -1,0 +1,139 @@
+package deploy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/edge/projectfiles"
+)
+
+// Conversions returns a line for each bind mount that Prepare has converted.
+func (p *Deployment) Conversions() []string { return p.conversions }
+
+// resolveBinds converts the bind mounts of a stack that copies its files, offers that to one that needs it, and reports
+// the sources that no node has.
+func (p *Deployment) resolveBinds(ctx context.Context) error {
+	deployed, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(p.stack.Name)})
+	if err != nil {
+		return fmt.Errorf("list services: %w", err)
+	}
+	state := projectfiles.State{Services: deployed.Items}
+	found, err := p.findSources(ctx, &state)
+	if err != nil {
+		return err
+	}
+	chosen := p.copiesFiles(state.Services)
+	if chosen && p.o.NoCopyFiles {
+		return fmt.Errorf("stack %s copies its files, and --copy-files=false cannot undo that: to mount a path of a node, write it as an "+
+			"absolute path", p.stack.Name)
+	}
+	if chosen {
+		return p.copyFiles(ctx, state, found, nil)
+	}
+	helped := slices.DeleteFunc(p.absentBinds(found), func(b compose.Bind) bool { return !convertible(b, state, found) })
+	if len(helped) == 0 || p.o.NoCopyFiles || len(found.unanswered) > 0 {
+		return p.reportAbsent(state, found, nil)
+	}
+	state.KeepOnNode = true
+	if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
+		return err
+	}
+	// The volumes of a removed stack show that it copied its files.
+	hasVolume := func(b compose.Bind) bool { return b.Relative && state.HasVolume(p.stack, b.Path) }
+	switch {
+	case len(state.Services) == 0 && slices.ContainsFunc(helped, hasVolume):
+		state.KeepOnNode = false
+		return p.copyFiles(ctx, state, found, nil)
+	case p.o.ConfirmCopy != nil:
+		return p.copyFiles(ctx, state, found, p.o.ConfirmCopy)
+	}
+	if _, err := projectfiles.New(p.stack, state); err != nil {
+		defer p.warn("note: with --copy-files, these must be solved first:\n" + errors.Unwrap(err).Error())
+	}
+	return p.reportAbsent(state, found, nil)
+}
+
+// copiesFiles reports whether the user has chosen to copy files, now or at an earlier deployment.
+func (p *Deployment) copiesFiles(deployed []swarm.Service) bool {
+	labeled := func(spec swarm.ServiceSpec) bool { return spec.Labels[model.FilesLabel] == model.FilesCopy }
+	return p.o.CopyFiles || p.stack.CopyFiles ||
+		slices.ContainsFunc(deployed, func(s swarm.Service) bool { return labeled(s.Spec) }) ||
+		slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return labeled(s.Spec) })
+}
+
+// copyFiles converts the bind mounts of the stack. It fails if confirm, which may be nil, does.
+func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, found hostPaths, confirm func([]string) error) error {
+	old, err := p.managerBelow(ctx, feature.LevelProjects)
+	if err != nil {
+		return err
+	} else if old != "" {
+		return fmt.Errorf("manager %s does not support --copy-files: upgrade it to Skep %s", old, feature.SinceVersion(feature.LevelProjects))
+	}
+	if err := p.readProjectState(ctx, &state); err != nil {
+		return err
+	}
+	plan, err := projectfiles.New(p.stack, state)
+	if err != nil {
+		return err
+	}
+	warnings, err := plan.Warnings(func(secrets []swarm.SecretSpec) (bool, error) { return p.hasSecrets(ctx, secrets) })
+	if err != nil {
+		return err
+	}
+	conversions := plan.Conversions()
+	plan.Apply()
+	absolute := slices.DeleteFunc(slices.Clone(p.stack.Binds), func(b compose.Bind) bool { return b.Relative })
+	created, err := p.planHostDirs(ctx, absolute, state.Services, found)
+	if err != nil {
+		return err
+	}
+	for _, dir := range created {
+		conversions = append(conversions, projectfiles.Conversion{Source: dir, Becomes: "a new, empty directory on one node, where its services stay"})
+	}
+	p.conversions = aligned(conversions)
+	if confirm != nil {
+		if err := confirm(p.conversions); err != nil {
+			return err
+		}
+	} else {
+		for _, line := range p.conversions {
+			p.report("%s", line)
+		}
+	}
+	p.warn(warnings...)
+	return p.reportAbsent(state, found, created)
+}
+
+// aligned returns conversions as two columns.
+func aligned(conversions []projectfiles.Conversion) (lines []string) {
+	width := 0
+	for _, c := range conversions {
+		width = max(width, len(c.Source))
+	}
+	for _, c := range conversions {
+		lines = append(lines, fmt.Sprintf("%-*s   %s", width, c.Source, c.Becomes))
+	}
+	return lines
+}
+
+// hasSecrets reports whether the swarm has secrets with these values. Only a plan can tell, since no value is read back.
+func (p *Deployment) hasSecrets(ctx context.Context, secrets []swarm.SecretSpec) (bool, error) {
+	plan, err := p.skep.Plan(ctx, skepclient.PlanRequest{Stack: p.stack.Name, Secrets: secrets})
+	if err != nil {
+		return false, fmt.Errorf("compare the project's files: %w", err)
+	}
+	return !slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool {
+		return s.GetKind() == "secret" && s.GetAction() != specdiff.PlanKeep
+	}), nil
+}
