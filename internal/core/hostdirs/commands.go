@@ -57,7 +57,8 @@ func Release(tx *store.Tx, random io.Reader, name, nodeID string, pinned func(se
 // needed reports whether a service that is pinned to the node of a directory has it in its label.
 func needed(s *store.Snapshot, d *skepv1.HostDirectory, pinned func(service string) bool) bool {
 	for service := range s.Services() {
-		if spec := service.GetSpec(); slices.Contains(Labeled(spec.GetAnnotations(), spec.GetTask()), d.GetPath()) && pinned(model.NameOf(service)) {
+		spec := service.GetSpec()
+		if slices.Contains(Labeled(spec.GetAnnotations(), spec.GetTask()), d.GetPath()) && pinned(model.NameOf(service)) {
 			return true
 		}
 	}

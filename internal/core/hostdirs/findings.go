@@ -92,7 +92,8 @@ func Findings(s *store.Snapshot, local func(nodeID, path string) bool) (list []F
 		for _, u := range m.uses {
 			if u.GetLeftAt() != nil && u.GetNodeId() != m.task.GetNodeId() && !left[m.service] {
 				left[m.service] = true
-				list = append(list, Finding{Kind: LeftBehind, Task: m.task, Path: m.Path, Data: u, Allowed: allows(s, m.service.GetSpec(), u.GetNodeId())})
+				allowed := allows(s, m.service.GetSpec(), u.GetNodeId())
+				list = append(list, Finding{Kind: LeftBehind, Task: m.task, Path: m.Path, Data: u, Allowed: allowed})
 			}
 		}
 	}

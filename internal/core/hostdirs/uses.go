@@ -99,7 +99,7 @@ func sameHost(s *store.Snapshot, old, current *skepv1.BindUse) bool {
 	return old.GetNodeId() == current.GetNodeId() || old.GetHostname() == current.GetHostname() && down(s.Node(old.GetNodeId()))
 }
 
-// redirected reports whether a user has sent a service to its data with a constraint, and needs no reminder of the other node.
+// redirected reports whether a user has sent a service to its data with a constraint, and so needs no reminder.
 func redirected(s *store.Snapshot, spec *api.ServiceSpec, from, to string) bool {
 	return s.Node(from) != nil && !allows(s, spec, from) && HasData(s, spec, to)
 }

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// MayHoldData reports whether a path may hold the data of a service. Sockets do not, nor does what each host has of its own.
+// MayHoldData reports whether a path may hold the data of a service. Sockets and system paths do not.
 // Some programs keep data below /etc.
 func MayHoldData(p string) bool {
 	p = path.Clean(p)

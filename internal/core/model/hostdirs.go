@@ -2,7 +2,7 @@ package model
 
 import "strings"
 
-// HostDirsLabel lists the sources of a service's bind mounts that the swarm creates once, on one node, separated by commas.
+// HostDirsLabel lists the sources of bind mounts that the swarm creates once, on one node, separated by commas.
 const HostDirsLabel = "skep.host-dirs"
 
 // HostDirs returns the directories in HostDirsLabel.

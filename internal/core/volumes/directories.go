@@ -120,7 +120,7 @@ func (q *query) sharedOn(names []string) *nodeCopy {
 	return nil
 }
 
-// ClaimDirectories is hostdirs.Claim for a task that is on the node of its data. Another is stopped, and so replaced there.
+// ClaimDirectories is hostdirs.Claim for a task on the node of its data. Another is stopped, and so replaced there.
 func ClaimDirectories(tx *store.Tx, random io.Reader, t *api.Task, existing map[string]string) (wait string, _ error) {
 	s := tx.Snapshot()
 	if s.Service(t.GetServiceId()) == nil || s.Node(t.GetNodeId()) == nil || !wanted(t) {

@@ -68,7 +68,7 @@ func (w *worker) provideDirectories(ctx context.Context, task *api.Task, within 
 	return w.claimDirectories(ctx, claim)
 }
 
-// requiredSources returns the sources of a task's bind mounts that must exist, each with the directory that it is confined to.
+// requiredSources returns the sources of a task's bind mounts that must exist, each with its entry in within.
 func requiredSources(task *api.Task, within map[string]string) map[string]string {
 	sources, labeled := map[string]string{}, model.HostDirs(task.GetServiceAnnotations().GetLabels())
 	for _, m := range task.GetSpec().GetContainer().GetMounts() {

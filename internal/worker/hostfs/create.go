@@ -41,8 +41,8 @@ func resolve(path string) string {
 	return filepath.Join(resolved, strings.TrimPrefix(path, parent))
 }
 
-// Create creates a directory and its parents. It refuses a path that is not hostpath.Creatable, and one that symbolic links
-// lead to a system directory, or out of within unless that is "".
+// Create creates a directory and its parents. It refuses a path that is not hostpath.Creatable, and one that symbolic
+// links lead to a system directory, or out of within unless that is "".
 func Create(ctx context.Context, dir, within string) error {
 	_, err := interruptibly(ctx, func() (none struct{}, _ error) { return none, create(dir, within, hostpath.SystemDirs()) })
 	if err != nil {

@@ -21,10 +21,11 @@ func Local(path string) bool {
 	return err == nil && (info.IsDir() || info.Mode().IsRegular()) && unix.Statfs(path, &fs) == nil && !networked(uint32(fs.Type))
 }
 
-// networked reports whether several hosts may share a type of file system. FUSE counts, as GlusterFS, SSHFS and virtiofs use it.
+// networked reports whether several hosts may share a type of file system. FUSE counts, as GlusterFS and SSHFS use it.
 func networked(magic uint32) bool {
 	return slices.Contains([]uint32{
 		unix.NFS_SUPER_MAGIC, unix.SMB_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.CEPH_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC,
-		unix.V9FS_MAGIC, unix.AFS_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.OCFS2_SUPER_MAGIC, unix.AUTOFS_SUPER_MAGIC, gfs2Magic, gpfsMagic, lustreMagic,
+		unix.V9FS_MAGIC, unix.AFS_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.OCFS2_SUPER_MAGIC, unix.AUTOFS_SUPER_MAGIC,
+		gfs2Magic, gpfsMagic, lustreMagic,
 	}, magic)
 }

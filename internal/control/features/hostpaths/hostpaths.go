@@ -1,4 +1,5 @@
-// Package hostpaths asks the nodes which sources of bind mounts they have. It keeps no state, and is safe for concurrent use.
+// Package hostpaths asks the nodes which sources of bind mounts they have. It keeps no state, and is safe for
+// concurrent use.
 package hostpaths
 
 import (
