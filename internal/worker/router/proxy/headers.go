@@ -38,7 +38,8 @@ func hasToken(values []string, token string) bool {
 	return false
 }
 
-// isForwardingHeader reports whether a canonical header name describes the client or its original request, in any spelling.
+// isForwardingHeader reports whether a canonical header name describes the client or its original request, with
+// any punctuation.
 func isForwardingHeader(name string) bool {
 	if !strings.HasPrefix(name, "X") {
 		return name == "Forwarded"
