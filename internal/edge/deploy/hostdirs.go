@@ -23,6 +23,15 @@ import (
 func (p *Deployment) planHostDirs(
 	ctx context.Context, binds []compose.Bind, deployed []swarm.Service, found hostPaths,
 ) (create []string, err error) {
+	if found.denied { // an admission rule may refuse only the relative sources, which are not mounted now
+		var sources []string
+		for _, b := range binds {
+			sources = append(sources, b.Source)
+		}
+		if found, err = p.findHostPaths(ctx, sources); err != nil {
+			return nil, err
+		}
+	}
 	plan := hostDirPlan{binds: binds, found: found, services: p.stack.Services}
 	if slices.ContainsFunc(binds, plan.isNew) {
 		nodes, err := p.docker.NodeList(ctx, client.NodeListOptions{})
