@@ -111,7 +111,7 @@ func rules() []rule {
 		},
 		{"services.*.volumes", "type source target read_only consistency bind volume tmpfs image", used, "", ""},
 		{"services.*.volumes.bind", "propagation recursive", used, "", ""},
-		{"services.*.volumes.bind", "create_host_path", idle, "the directory must exist on each node that may run the service", ""},
+		{"services.*.volumes.bind", "create_host_path", idle, "only `--copy-files` creates a missing directory", ""},
 		{"services.*.volumes.bind", "selinux", used, "on nodes with `selinux-enabled`", "`skep.relabel`"},
 		{"services.*.volumes.volume", "nocopy subpath labels", used, "", ""},
 		{"services.*.volumes.tmpfs", "size mode", used, "", ""},

@@ -135,7 +135,13 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.build(ctx); err != nil {
 		return err
 	}
-	return p.prepare(ctx)
+	if err := p.prepare(ctx); err != nil {
+		return err
+	}
+	if p.o.DryRun {
+		p.noteRestarts()
+	}
+	return nil
 }
 
 // Apply creates and updates the objects of the stack from this process, each service once its dependencies are ready.

@@ -105,3 +105,14 @@ func TestWorkloadLabelsNeedNewManagers(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanNamesSetupServices(t *testing.T) {
+	f, host := fakeswarm.Start(t)
+	f.Plan = "{}"
+	for others, want := range map[string]bool{"{image: x, restart: always}": true, "{image: x}": false} {
+		file := clitest.WriteCompose(t, "name: s\nservices: {setup: {image: x}, a: "+others+", b: "+others+"}\n")
+		if out := clitest.Must(t, host, "deploy", "--plan", "--resolve-image=never", file); strings.Contains(out, "services.setup: ") != want {
+			t.Errorf("beside %s:\n%s", others, out)
+		}
+	}
+}
