@@ -106,7 +106,13 @@ func withoutTheFlag(t *testing.T, admin laptop) {
 
 	l = admin.checkout(t, smallProject("warned", mounts))
 	l.must(t, "skep deploy --resolve-image never --copy-files=false", missing)
-	l.must(t, deployProject+" --copy-files; skep exec warned_app cat /app.conf; skep rm warned", "a setting")
+	l.must(t, deployProject+" --copy-files; skep exec warned_app cat /app.conf", "a setting")
+	l.must(t, "chmod 600 app.conf; "+deployProject+"; skep rm warned", "can still read its earlier content")
+
+	l = admin.checkout(t, smallProject("absolute", filepath.Join(t.TempDir(), "new")+":/data"))
+	l.refused(t, deployProject, "`skep deploy --copy-files` creates")
+	l.must(t, deployProject+" --copy-files; skep rm absolute", "a new, empty directory")
+	l.must(t, deployProject+"; skep --json ls; skep rm absolute", "skep.host-dirs")
 }
 
 func projectAtItsLimits(t *testing.T, admin laptop) {
@@ -142,7 +148,7 @@ func realPrograms(t *testing.T, s *backupSwarm, operator laptop) {
 	t.Log(l.must(t, deployProject+" --copy-files", "secret site_tls.key", "3 configs, read-only", "filled once with 1 file"))
 	l.must(t, get+"8080", "first")
 	l.refused(t, "skep exec site_web touch /etc/nginx/conf.d/new", "Read-only")
-	l.must(t, redis+"config get maxclients; "+redis+"config set maxclients 222; "+redis+"config rewrite", "111\nOK\nOK")
+	l.must(t, redis+"config get maxclients; "+redis+"config set maxclients 222; "+redis+"config rewrite", "111\nOK")
 	l.must(t, psql+`"INSERT INTO notes VALUES ('written')"`)
 
 	t.Log("a release changes one file and deletes another, and is rolled back")

@@ -41,6 +41,9 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if chosen {
 		return p.copyFiles(ctx, state, found, nil)
 	}
+	if err := p.keepHostDirs(ctx, state.Services, found); err != nil {
+		return err
+	}
 	helped := slices.DeleteFunc(p.absentBinds(found), func(b compose.Bind) bool { return !convertible(b, state, found) })
 	if len(helped) == 0 || p.o.NoCopyFiles || len(found.unanswered) > 0 {
 		return p.reportAbsent(state, found, nil)
@@ -62,6 +65,18 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 		defer p.warn("note: with --copy-files, these must be solved first:\n" + errors.Unwrap(err).Error())
 	}
 	return p.reportAbsent(state, found, nil)
+}
+
+// keepHostDirs keeps services with the directories that the swarm has created. It creates none.
+func (p *Deployment) keepHostDirs(ctx context.Context, deployed []swarm.Service, found hostPaths) error {
+	var binds []compose.Bind
+	for _, b := range p.stack.Binds {
+		if b.Create = false; !b.Relative {
+			binds = append(binds, b)
+		}
+	}
+	_, err := p.planHostDirs(ctx, binds, deployed, found)
+	return err
 }
 
 // copiesFiles reports whether the user has chosen to copy files, now or at an earlier deployment.
@@ -93,13 +108,15 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	}
 	conversions := plan.Conversions()
 	plan.Apply()
+	warnings = append(warnings, p.exposedFiles()...)
 	absolute := slices.DeleteFunc(slices.Clone(p.stack.Binds), func(b compose.Bind) bool { return b.Relative })
 	created, err := p.planHostDirs(ctx, absolute, state.Services, found)
 	if err != nil {
 		return err
 	}
 	for _, dir := range created {
-		conversions = append(conversions, projectfiles.Conversion{Source: dir, Becomes: "a new, empty directory on one node, where its services stay"})
+		conversions = append(conversions,
+			projectfiles.Conversion{Source: dir, Becomes: "a new, empty directory on one node, where its services stay"})
 	}
 	p.conversions = aligned(conversions)
 	if confirm != nil {
@@ -113,6 +130,17 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	}
 	p.warn(warnings...)
 	return p.reportAbsent(state, found, created)
+}
+
+// exposedFiles warns of the files that are secrets now, and that the swarm still has as configs.
+func (p *Deployment) exposedFiles() (warnings []string) {
+	for _, s := range p.stack.Secrets {
+		if source := s.Spec.Labels[model.FilesSourceLabel]; source != "" && p.unchangedFiles[objectKey{"config", s.Spec.Name}] != "" {
+			warnings = append(warnings, fmt.Sprintf("warning: %s is a secret now, but viewers can still read its earlier content in the "+
+				"config %s, which stays for rollbacks: change any password that it had", projectfiles.Shown(source), s.Spec.Name))
+		}
+	}
+	return warnings
 }
 
 // aligned returns conversions as two columns.

@@ -19,7 +19,8 @@ func (p *Deployment) noteRestarts() {
 		}
 	}
 	if len(keys) > 0 && 2*withPolicy > len(p.stack.Services) {
-		p.warn(fmt.Sprintf("note: %s: a service without `restart` is restarted whenever it exits: if it should run only once, add `restart: \"no\"`",
+		p.warn(fmt.Sprintf("note: %s: a service without `restart` is restarted whenever it exits: "+
+			"if it should run only once, add `restart: \"no\"`",
 			strings.Join(keys, ", ")))
 	}
 }

@@ -82,12 +82,17 @@ func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, target
 		p.stack.Binds = append(p.stack.Binds, b)
 	case asVolume, asSubpath:
 		name := Name(p.stack.Name, s.top)
-		c.Mounts[i] = mount.Mount{Type: mount.TypeVolume, Source: name, Target: b.Target, ReadOnly: b.ReadOnly, VolumeOptions: &mount.VolumeOptions{
+		options := &mount.VolumeOptions{
 			Subpath: below(s.top, s.path), Labels: map[string]string{stackname.Label: p.stack.Name, model.FilesLabel: model.FilesCopy},
-		}}
+		}
+		c.Mounts[i] = mount.Mount{Type: mount.TypeVolume, Source: name, Target: b.Target, ReadOnly: b.ReadOnly, VolumeOptions: options}
 		for n, part := range p.seeds[name] {
+			target := fmt.Sprintf("%s/%s/%02d", model.SeedDir, name, n+1)
+			if p.state.spareSeed(name) {
+				target += spareSuffix
+			}
 			if !slices.ContainsFunc(c.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == part }) {
-				refer(c, object{name: part, secret: true}, fmt.Sprintf("%s/%s/%02d", model.SeedDir, name, n+1), 0o400)
+				refer(c, object{name: part, secret: true}, target, 0o400)
 			}
 		}
 	case asCopies:

@@ -70,12 +70,14 @@ func (p *Plan) Warnings(same func([]swarm.SecretSpec) (bool, error)) (list []str
 	for _, s := range p.sources {
 		volume := Name(p.stack.Name, s.path)
 		switch hasLocalFiles := s.local.files() > 0 || s.readErr != nil; {
+		case s.local.missing() && s.expectsFiles() && !p.state.exists(Name(p.stack.Name, s.top)):
+			list = append(list, fmt.Sprintf("warning: %s does not exist, so %s will be empty", Shown(s.path), s.binds[0].Target))
 		case !p.state.HasVolume(p.stack, s.path) || !hasLocalFiles:
 		case s.kind == asCopies && len(p.state.users(volume)) > 0:
 			list = append(list, fmt.Sprintf("warning: %s is now copied from the project. The volume %s keeps what tasks have written, "+
 				"and returns if you remove :ro", Shown(s.path), volume))
 		case s.kind != asVolume:
-		case p.state.seedParts(volume) == 0:
+		case p.state.spareSeed(volume):
 			list = append(list, fmt.Sprintf("warning: the local files in %s are not copied, because the volume %s already exists%s",
 				Shown(s.path), volume, s.overrideAdvice()))
 		default:
@@ -88,6 +90,11 @@ func (p *Plan) Warnings(same func([]swarm.SecretSpec) (bool, error)) (list []str
 		}
 	}
 	return list, nil
+}
+
+// expectsFiles reports whether the program probably needs the project to provide a directory.
+func (s *source) expectsFiles() bool {
+	return s.kind == asCopies || s.kind == asVolume && readByConvention(s.binds[0].Target)
 }
 
 // matchesSeed reports whether the local files of a directory are those of its deployed seed.

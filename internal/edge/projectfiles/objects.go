@@ -88,8 +88,8 @@ func (p *Plan) checkTotal() error {
 		total>>10, maxTotal>>10)
 }
 
-// seed returns the secrets with the initial files of a source's volume. Once the stack has used the volume, they stay as they
-// are, so that its services do not restart.
+// seed returns the secrets with the initial files of a source's volume. Once the stack has used the volume, they stay
+// as they are, so that its services do not restart.
 func (p *Plan) seed(s *source) (list []object, err error) {
 	volume := Name(p.stack.Name, s.top)
 	if _, done := p.seeds[volume]; done {

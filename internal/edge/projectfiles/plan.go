@@ -167,12 +167,14 @@ func (p *Plan) decide(s *source) error {
 // decideDirectory decides for a directory that has no volume yet.
 func (p *Plan) decideDirectory(s *source) error {
 	if inner := p.volumeBelow(s); inner != "" {
-		return fmt.Errorf("a directory below it is already the volume %s, whose data it would not show: mount its subdirectories one by one", inner)
+		return fmt.Errorf("a directory below it is already the volume %s, whose data it would not show: mount its subdirectories one by one",
+			inner)
 	}
 	written := slices.ContainsFunc(p.sources, func(other *source) bool { return hostpath.Within(s.path, other.path) && p.written(other) })
 	switch name := Name(p.stack.Name, s.path); {
 	case !written && s.local.files() > maxCopies:
-		return fmt.Errorf("it has %d files, and a read-only directory may have %d: copy it into an image with `build`", s.local.files(), maxCopies)
+		return fmt.Errorf("it has %d files, and a read-only directory may have %d: copy it into an image with `build`",
+			s.local.files(), maxCopies)
 	case !written:
 		s.kind = asCopies
 	case declares(p.stack, name):
@@ -253,8 +255,8 @@ func (p *Plan) volumeBelow(s *source) string {
 	return ""
 }
 
-// overridesFile reports whether a file in a volume's directory is copied on its own, and so follows the project. That holds
-// for one that is only mounted with :ro, and for one that an earlier deployment copied.
+// overridesFile reports whether a file in a volume's directory is copied on its own, and so follows the project.
+// That holds for one that is only mounted with :ro, and for one that an earlier deployment copied.
 func (p *Plan) overridesFile(s *source) bool {
 	if s.local.isFile() {
 		return s.readOnly() || p.state.copied(s.path)

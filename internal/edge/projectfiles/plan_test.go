@@ -209,6 +209,7 @@ func TestLaterDeployment(t *testing.T) {
 		"becomes writable":    {"./c:/a:ro", one, "./c:/a", one, seeded, ""},
 		"files are missing":   {"./c:/a.d", one, "./c:/a.d", nil, "the stack has its files", ""},
 		"last file deleted":   {"./c:/a.d", one, "./c:/a.d", files{"c/": ""}, "/a.d tmpfs ro", ""},
+		"misspelled":          {"./c:/a:ro", one, "./x:/a:ro", one, "/a tmpfs ro", "./x does not exist"},
 		"parent added":        {"./c/d:/a", nil, "./c/d:/a, ./c:/b:ro", nil, "already the volume s_c--d", ""},
 		"parent instead":      {"./c/d:/a", nil, "./c:/b", nil, "already the volume s_c--d", ""},
 		"parent removed":      {"./c/d:/a, ./c:/b", nil, "./c/d:/a", nil, "/a volume s_c d", ""},
@@ -230,13 +231,29 @@ func TestLaterDeployment(t *testing.T) {
 	}
 }
 
+func TestWarningRepeatsAfterRemoval(t *testing.T) {
+	state := projectfiles.State{Volumes: map[string]bool{"s_c": true}}
+	var stored []compose.Secret
+	for i := range 2 {
+		stack := load(t, "./c:/a", files{"c/f": "fixed"})
+		if _, warnings := convert(t, stack, state, stored...); !strings.Contains(warnings, "are not copied") {
+			t.Errorf("deployment %d warns %q", i, warnings)
+		}
+		if i > 0 && !cmp.Equal(state.Services[0].Spec, stack.Services[0].Spec) {
+			t.Error("the second deployment changes the service")
+		}
+		state, stored = deployed(stack), stack.Secrets
+	}
+}
+
 func TestBindMountsStay(t *testing.T) {
 	first := load(t, "./data:/a", nil)
 	state, dir := deployed(first), first.Binds[0].Source
 	second := load(t, `"./data:/a:z", ./data/x:/b, "./new:/c:Z"`, nil)
 	got, _ := convert(t, second, state)
 	expect(t, got, "/a bind "+dir+"; /b bind "+dir+"/x; /c volume s_new")
-	if modes, _ := containeropt.ReadRelabel(second.Services[0].Spec.Labels[containeropt.RelabelLabel]); !cmp.Equal(modes, map[string]string{"/a": "z"}) {
+	modes, _ := containeropt.ReadRelabel(second.Services[0].Spec.Labels[containeropt.RelabelLabel])
+	if !cmp.Equal(modes, map[string]string{"/a": "z"}) {
 		t.Errorf("relabeled: %v", modes)
 	}
 

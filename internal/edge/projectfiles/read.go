@@ -163,7 +163,8 @@ func peek(local, name string) (tree, error) {
 }
 
 var (
-	privateKey = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----|AGE-SECRET-KEY-|PuTTY-User-Key-File|(?i:private_?key"?\s*[=:]\s*"?[a-z0-9+/]{40})`)
+	privateKey = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----|AGE-SECRET-KEY-|PuTTY-User-Key-File|` +
+		`(?i:private_?key"?\s*[=:]\s*"?[a-z0-9+/]{40})`)
 	secretName = regexp.MustCompile(`\.(key|p8|p12|pfx|jks|keystore|keytab|der|env|pgpass|netrc)$|(^|/)(\.env\.[^/]*$|secrets?[/.])|passwd$`)
 )
 

@@ -71,18 +71,29 @@ func (s State) exists(volume string) bool {
 	})
 }
 
-// seedParts counts the secrets of the seed that the deployed services have for a volume.
-func (s State) seedParts(volume string) (most int) {
+// spareSuffix ends the targets of a seed that was made when its volume already existed.
+// A node uses it only if the volume is gone.
+const spareSuffix = ".spare"
+
+// spareSeed reports whether the seed of a volume is, or will be, younger than the volume.
+func (s State) spareSeed(volume string) bool {
+	targets := s.seedTargets(volume)
+	return s.exists(volume) && (len(targets) == 0 || strings.HasSuffix(targets[0], spareSuffix))
+}
+
+func (s State) seedParts(volume string) int { return len(s.seedTargets(volume)) }
+
+// seedTargets returns the targets of the seed that the deployed services have for a volume.
+func (s State) seedTargets(volume string) (targets []string) {
 	for _, service := range s.users(volume) {
-		n := 0
 		for _, r := range containerOf(service.Spec).Secrets {
 			if r.File != nil && hostpath.Within(path.Join(model.SeedDir, volume), r.File.Name) {
-				n++
+				targets = append(targets, r.File.Name)
 			}
 		}
-		most = max(most, n)
 	}
-	return most
+	slices.Sort(targets)
+	return slices.Compact(targets)
 }
 
 // copied reports whether a deployed service has read-only copies of the files at a path.

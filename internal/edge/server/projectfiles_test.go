@@ -32,7 +32,8 @@ func TestCopiesFollowTheHistory(t *testing.T) {
 		dir, ctx := t.TempDir(), s.as("anna")
 		for name, text := range map[string]string{
 			"same.conf": "x", fmt.Sprint(n, ".conf"): "x", fmt.Sprint(n, ".key"): "y",
-			"compose.yaml": fmt.Sprintf("x-skep: {files: copy}\nservices: {web: {image: a, volumes: [./same.conf:/s, ./%d.conf:/c, ./%[1]d.key:/k]}}", n),
+			"compose.yaml": fmt.Sprintf("x-skep: {files: copy}\n"+
+				"services: {web: {image: a, volumes: [./same.conf:/s, ./%d.conf:/c, ./%[1]d.key:/k]}}", n),
 		} {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 				t.Fatal(err)
@@ -65,7 +66,8 @@ func TestCopiesFollowTheHistory(t *testing.T) {
 	}
 	// No update succeeds here, so the first spec remains the target of a rollback.
 	for name, want := range map[string]bool{"shop_0": true, "shop_1": false, "shop_3": true} {
-		if config, secret := version(model.Configs, name+".conf") > 0, version(model.Secrets, name+".key") > 0; config != want || secret != want {
+		config, secret := version(model.Configs, name+".conf") > 0, version(model.Secrets, name+".key") > 0
+		if config != want || secret != want {
 			t.Errorf("%s: the config exists: %t, the secret: %t, want %t", name, config, secret, want)
 		}
 	}

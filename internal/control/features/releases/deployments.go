@@ -101,7 +101,9 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 
 // refersTo reports whether a service of a deployment uses the object with an ID.
 func refersTo(d *skepv1.Deployment, id string) bool {
-	return slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool { return bytes.Contains(s.GetDefinition(), []byte(id)) })
+	return slices.ContainsFunc(d.GetServices(), func(s *skepv1.DeploymentService) bool {
+		return bytes.Contains(s.GetDefinition(), []byte(id))
+	})
 }
 
 // GetDeployment implements skepv1.DeploymentsServer.
