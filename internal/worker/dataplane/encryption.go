@@ -41,7 +41,7 @@ func wake(c chan<- struct{}) {
 func (d *Dataplane) encryptionPlan(x *kernel.Report) encrypt.Plan {
 	return encrypt.Plan{
 		State: d.want, Networks: d.needed(), Switch: d.overlaySwitch,
-		MTU: func() (int, error) { _, _, mtu, err := d.underlay(x); return mtu, err },
+		MTU: func() (int, error) { under, err := d.underlay(x); return under.mtu, err },
 	}
 }
 

@@ -1,19 +1,15 @@
 package dataplane
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"fmt"
-	"net/netip"
 	"path/filepath"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/localnet"
@@ -89,57 +85,6 @@ func (d *Dataplane) releaseSwitch() {
 	}
 }
 
-// underlay returns this node's VXLAN source address, port and inner MTU. The result is cached for each comparison,
-// because the lookup gets slower with the number of containers.
-func (d *Dataplane) underlay(x *kernel.Report) (src netip.Addr, port, mtu int, err error) {
-	if d.under.of != x {
-		u := underlay{of: x}
-		u.src, u.port, u.mtu, u.err = d.lookUpUnderlay()
-		d.under = u
-	}
-	return d.under.src, d.under.port, d.under.mtu, d.under.err
-}
-
-// underlay caches the underlay network's parameters for one comparison.
-type underlay struct {
-	of        *kernel.Report
-	src       netip.Addr
-	port, mtu int
-	err       error
-}
-
-func (d *Dataplane) lookUpUnderlay() (src netip.Addr, port, mtu int, err error) {
-	node := d.want.Node()
-	if src, err = netip.ParseAddr(node.GetDataAddr()); err != nil {
-		return src, 0, 0, fmt.Errorf("data path address %q: %w", node.GetDataAddr(), err)
-	}
-	port = int(node.GetVxlanPort())
-	if port == 0 {
-		port = model.DefaultVXLANPort
-	}
-	mtu = 1500
-	addrs, err := kernel.Dump(func() ([]netlink.Addr, error) { return d.host.AddrList(nil, netlink.FAMILY_ALL) })
-	if err != nil {
-		return src, 0, 0, fmt.Errorf("list addresses: %w", err)
-	}
-	for _, a := range addrs {
-		if ip, ok := netip.AddrFromSlice(a.IP); ok && ip.Unmap() == src {
-			link, err := d.host.LinkByIndex(a.LinkIndex)
-			if err != nil {
-				return src, 0, 0, fmt.Errorf("find link of %s: %w", src, err)
-			}
-			mtu = link.Attrs().MTU
-			break
-		}
-	}
-	// Cap the MTU: that of a loopback interface says nothing about the links to other nodes.
-	mtu = min(mtu, 9000, cmp.Or(d.settings.OverlayMTU, mtu))
-	if src.Is4() {
-		return src, port, mtu - 50, nil
-	}
-	return src, port, mtu - 70, nil
-}
-
 // enginesExtra is the VXLAN overhead that Docker Engines subtract from the MTU.
 const enginesExtra = 50
 
@@ -179,19 +124,23 @@ func (d *Dataplane) ensureNetwork(f *kernel.Switch, n *skepv1.OverlayNetwork, x 
 		}
 		return nil
 	}
-	src, port, mtu, err := d.underlay(x)
+	under, err := d.underlay(x)
 	if err != nil {
 		return err
 	}
-	if t.Tunnel {
+	src, port := under.src, under.port
+	switch {
+	case t.Tunnel:
 		src = netplan.TunnelAddr(d.want.Node().GetId())
+	case netplan.ByESP(n): // its policies encrypt only packets from this address
+		src = under.addr
 	}
 	if t.Port != 0 {
 		port = t.Port
 	}
 	// Checksums stay enabled: without them, userspace WireGuard cannot batch packets.
 	want := netlink.Vxlan{LinkAttrs: netlink.NewLinkAttrs(), SrcAddr: src.AsSlice(), Port: port}
-	want.MTU = d.insideMTU(n, mtu)
+	want.MTU = d.insideMTU(n, under.mtu)
 	return f.EnsureSegments(n, t.Device, want, x)
 }
 

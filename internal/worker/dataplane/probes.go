@@ -106,7 +106,7 @@ func (d *Dataplane) probePath(
 		mtus[i] = d.insideMTU(n, under.mtu)
 		key += fmt.Sprint(n.GetId(), "=", mtus[i], " ")
 	}
-	path := probe.Path{NodeID: d.want.Node().GetId(), Addr: under.src, Encryption: n.GetEncryption(), Peers: cached[key]}
+	path := probe.Path{NodeID: d.want.Node().GetId(), Addr: under.addr, Encryption: n.GetEncryption(), Peers: cached[key]}
 	if path.Peers == nil {
 		path.Peers = d.probePeers(networks, mtus)
 	}

@@ -24,8 +24,8 @@ func (d *Dataplane) meshPlan(x *kernel.Report) mesh.Plan {
 	if in := d.want.Ingress(); in != nil {
 		p.Switch, p.Refused = d.switchOf(in), d.refuseMesh(in)
 		p.MTU = func() (int, error) {
-			_, _, mtu, err := d.underlay(x)
-			return d.insideMTU(in, mtu), err
+			under, err := d.underlay(x)
+			return d.insideMTU(in, under.mtu), err
 		}
 	}
 	return p

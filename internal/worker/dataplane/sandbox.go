@@ -158,7 +158,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 	}
 	defer in.Close()
 	ns, h := in.NS, in.Handle
-	_, _, underlay, err := d.underlay(x)
+	under, err := d.underlay(x)
 	if err != nil && slices.ContainsFunc(s.Overlays, func(o runtime.OverlayRequest) bool { return !d.localNets.Has(o.NetworkID) }) {
 		return err
 	}
@@ -169,7 +169,7 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 		if n == nil {
 			continue // removed while in use: the container keeps what it has
 		}
-		p := port{sandbox: s, overlay: o, name: s.interfaceOf(o.NetworkID), vni: netplan.VNI(n, o.Address.Addr()), mtu: d.insideMTU(n, underlay)}
+		p := port{sandbox: s, overlay: o, name: s.interfaceOf(o.NetworkID), vni: netplan.VNI(n, o.Address.Addr()), mtu: d.insideMTU(n, under.mtu)}
 		p.isolated = d.separates(o.NetworkID)
 		if err := d.ensurePort(&p, in, n, x); err != nil {
 			errs = append(errs, fmt.Errorf("connect to network %s: %w", n.GetName(), err))
