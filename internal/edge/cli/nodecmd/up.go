@@ -58,6 +58,11 @@ type upOptions struct {
 	dataPort uint32
 	unit     string
 	timeout  time.Duration
+
+	// token is the value of --join, or what that read from standard input.
+	token        string
+	openFirewall bool
+	line         commandLine
 }
 
 func upCommand(a *cmdutil.App) *cobra.Command {
@@ -73,8 +78,11 @@ daemon: containers keep running when it restarts. Elsewhere the node is a backgr
 log is skep.log in the data directory; at 32 MB it is moved to skep.log.1.
 
 The command takes every flag of skep daemon, and the daemon reads its configuration file. If the
-node runs already, the command changes nothing. To change the flags of a running node, run skep down
-and then skep up again.`,
+node runs already, the command changes nothing. To change the flags of a node that is in a swarm,
+run skep down and then skep up again.
+
+The command changes this host's firewall only with --open-firewall. A manager cannot join while a
+firewall blocks its TCP port 2377.`,
 		Example: `  # Create a swarm with this host as its first manager
   skep up
 
@@ -82,7 +90,10 @@ and then skep up again.`,
   skep up --advertise-addr 10.0.0.5
 
   # Join a swarm; skep token prints this command with the token and the address
-  skep up --join SWMTKN-1-… 10.0.0.5`,
+  skep up --join SWMTKN-1-… 10.0.0.5
+
+  # Open this host's firewall, and keep the token out of the process list
+  skep up --open-firewall --join - 10.0.0.5 < token.txt`,
 		Args: func(c *cobra.Command, given []string) error {
 			switch {
 			case o.join != "" && len(given) == 0:
@@ -100,13 +111,22 @@ and then skep up again.`,
 			if err := cmdutil.RequireRoot("a node"); err != nil {
 				return err
 			}
+			o.token, o.line = o.join, commandLine{flags: c.Flags(), sudo: a.Getenv("SUDO_USER") != ""}
+			if o.join == fromStdin {
+				var err error
+				if o.token, err = readToken(a.In); err != nil {
+					return err
+				}
+			}
 			ctx, cancel := context.WithTimeout(c.Context(), o.timeout)
 			defer cancel()
 			return up(ctx, a, o, daemonconfig.ArgsFromFlags(c.Flags()), given)
 		},
 	}
 	c.Flags().AddFlagSet(new(daemonconfig.Daemon).FlagSet())
-	c.Flags().StringVar(&o.join, "join", "", "join an existing swarm with this join token instead of creating one")
+	c.Flags().StringVar(&o.join, "join", "", "join an existing swarm with this join token instead of creating one; - reads it from standard input")
+	c.Flags().BoolVar(&o.openFirewall, openFirewallFlag, false,
+		"allow container and swarm traffic through this host's firewalls, as skep net allow does")
 	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "do not create or join a swarm; run docker swarm init or join later")
 	c.Flags().BoolVar(&o.encrypt, "encrypt-all", false,
 		"encrypt every overlay network of the new swarm, including the ingress network, as --opt encrypted does for one")
@@ -137,6 +157,9 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 		return err
 	}
 	defer unlock()
+	if err := stopForNewFlags(ctx, a, want); err != nil {
+		return err
+	}
 	if process.Ping(ctx, want.socket()) != nil {
 		if err := checkPorts(a, o, systemPorts()); err != nil {
 			return err
@@ -150,6 +173,11 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 		return err
 	}
 	defer c.Close() //nolint:errcheck // only idle connections
+	if o.openFirewall {
+		if err := openFirewall(ctx, a, c); err != nil {
+			return err
+		}
+	}
 	if !o.noSwarm {
 		if err := initOrJoin(ctx, a, c, o, managers); err != nil {
 			return err
@@ -158,7 +186,41 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 	if err := a.WriteContext(want.Host); err != nil {
 		return err
 	}
+	warnOfFirewall(ctx, a, o)
 	return printSummary(ctx, a, c, want)
+}
+
+// stopForNewFlags stops a daemon that runs with other flags and is in no swarm, as after a failed join. Its containers
+// keep running, so the directories and the cgroup must stay the same.
+func stopForNewFlags(ctx context.Context, a *cmdutil.App, want installation) error {
+	have, err := readInstalled(want.DataRoot)
+	samePlace := err == nil && have.Unit == want.Unit && have.ExecRoot == want.ExecRoot && have.CgroupParent == want.CgroupParent
+	if !samePlace || have.equal(want) || !have.runsWithoutSwarm(ctx) {
+		return nil
+	}
+	a.Infof("restarting the daemon with the new flags")
+	if have.Unit != "" {
+		if err := systemctl(ctx, "stop", have.Unit); err != nil {
+			return err
+		}
+		return removeFile(dropInPath(have.Unit))
+	}
+	p, err := have.process()
+	if err != nil {
+		return err
+	}
+	return p.Stop(ctx, stopGrace)
+}
+
+// runsWithoutSwarm reports whether the daemon runs and is in no swarm.
+func (i installation) runsWithoutSwarm(ctx context.Context) bool {
+	c, err := i.client()
+	if err != nil {
+		return false
+	}
+	defer c.Close() //nolint:errcheck // only idle connections
+	info, err := c.Info(ctx, client.InfoOptions{})
+	return err == nil && info.Info.Swarm.LocalNodeState == swarm.LocalNodeStateInactive
 }
 
 // launch starts the daemon unless it runs, and waits until it is ready.
@@ -285,9 +347,9 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 		a.Infof("joining the swarm at %s", strings.Join(managers, ", "))
 		_, err := c.SwarmJoin(ctx, client.SwarmJoinOptions{
 			ListenAddr: o.daemon.ListenAddr, AdvertiseAddr: o.daemon.AdvertiseAddr, RemoteAddrs: managers,
-			JoinToken: o.join, Availability: swarm.NodeAvailabilityActive,
+			JoinToken: o.token, Availability: swarm.NodeAvailabilityActive,
 		})
-		return advertiseHint(err, "join the swarm")
+		return firewallHint(ctx, a, o, advertiseHint(err, "join the swarm"))
 	}
 	a.Infof("creating a swarm")
 	if _, err := c.SwarmInit(ctx, client.SwarmInitOptions{

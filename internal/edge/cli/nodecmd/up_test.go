@@ -378,6 +378,38 @@ func TestUpRefusesAForeignDaemon(t *testing.T) {
 	}
 }
 
+func TestUpAcceptsNewFlagsOutsideASwarm(t *testing.T) {
+	dir, run := newNode(t)
+	flags := []string{
+		"up", "--data-root=" + dir + "/data", "--exec-root=" + dir + "/run", "--host=unix://" + dir + "/s", "--cgroup-parent=/skep-cli-test",
+	}
+	if _, err := run(append(flags, "--no-swarm")...); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := run(append(flags, "--label=a=b")...); err != nil || !strings.Contains(out, "with the new flags") {
+		t.Errorf("up with other flags: %v\n%s", err, out)
+	}
+}
+
+func TestReadToken(t *testing.T) {
+	for in, want := range map[string]string{"SWMTKN-1-x": "SWMTKN-1-x", " SWMTKN-1-x\r\nmore": "SWMTKN-1-x", "\n": "", "": ""} {
+		if got, err := readToken(strings.NewReader(in)); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q, %v", in, got, err)
+		}
+	}
+}
+
+func TestAdvisedCommandLine(t *testing.T) {
+	c := upCommand(&cmdutil.App{Env: cmdutil.Env{Getenv: os.Getenv}})
+	if err := c.ParseFlags([]string{"--join", "-", "--label", "a=it's", "--open-firewall=false", "[fd00::1]:2377"}); err != nil {
+		t.Fatal(err)
+	}
+	const want = `sudo skep up --join=- --label='a=it'\''s' --open-firewall '[fd00::1]:2377'`
+	if got := (commandLine{flags: c.Flags(), sudo: true}).with(openFirewallFlag); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestUpJoins(t *testing.T) {
 	dir, run := newNode(t)
 	flags := []string{

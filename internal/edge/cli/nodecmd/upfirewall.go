@@ -1,0 +1,66 @@
+package nodecmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/client"
+
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/checks"
+)
+
+const openFirewallFlag = "open-firewall"
+
+// openFirewall does what `skep net allow` does. The node stores the choice, and opens a manager's port when it listens.
+func openFirewall(ctx context.Context, a *cmdutil.App, c *client.Client) error {
+	if _, err := skepclient.New(c).SetFirewall(ctx, true); err != nil {
+		return fmt.Errorf("open the firewall: %w", err)
+	}
+	a.Infof("allowed container and swarm traffic through this host's firewalls; to undo that: skep net allow --off")
+	return nil
+}
+
+// firewallFindings returns the failed firewall checks of `skep check`. They cannot justify refusing a join: they assume
+// the default ports, and know neither the node's role nor the addresses of the other nodes.
+func firewallFindings(ctx context.Context, a *cmdutil.App, dataRoot string) []checks.Result {
+	if a.Checks == nil {
+		return nil
+	}
+	list := slices.DeleteFunc(a.Checks(checks.ReadSystem("/"), dataRoot), func(c checks.Check) bool {
+		return !strings.HasPrefix(c.Name, "firewall")
+	})
+	return slices.DeleteFunc(checks.Look(ctx, list), func(r checks.Result) bool {
+		return r.State != checks.Missing && r.State != checks.Warning
+	})
+}
+
+// warnOfFirewall reports what this host's firewall drops, unless the user has decided with --open-firewall.
+func warnOfFirewall(ctx context.Context, a *cmdutil.App, o upOptions) {
+	if o.line.flags.Changed(openFirewallFlag) {
+		return
+	}
+	for _, r := range firewallFindings(ctx, a, o.daemon.DataRoot) {
+		a.Infof("warning: %s; %s", r.Text, strings.TrimSuffix(r.Remedy, " once the node runs"))
+	}
+}
+
+// firewallHint adds the command that opens this host's firewall to the error of a join, if that may be the cause.
+func firewallHint(ctx context.Context, a *cmdutil.App, o upOptions, err error) error {
+	if err == nil || !strings.Contains(err.Error(), "cannot be reached at") {
+		return err
+	}
+	closed := func(r checks.Result) bool { return r.Name == "firewall-ports" }
+	if !slices.ContainsFunc(firewallFindings(ctx, a, o.daemon.DataRoot), closed) {
+		return err
+	}
+	run := "run"
+	if o.join == fromStdin {
+		run = "pass the token to"
+	}
+	return fmt.Errorf("%w\nthis host's firewall blocks the swarm's ports; to open them as `skep net allow` does and join, %s:\n  %s",
+		err, run, o.line.with(openFirewallFlag))
+}
