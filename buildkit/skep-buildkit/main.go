@@ -71,6 +71,10 @@ func run() error {
 	if err := json.NewDecoder(os.Stdin).Decode(&cfg); err != nil {
 		return fmt.Errorf("read configuration from the daemon (only the daemon starts this program): %w", err)
 	}
+	// Build steps inherit the score, so the kernel kills them before any service when memory runs out.
+	if err := os.WriteFile("/proc/self/oom_score_adj", []byte("1000"), 0); err != nil {
+		return fmt.Errorf("set the OOM score of builds: %w", err)
+	}
 	nameVersion()
 	debug.SetGCPercent(300) // the heap is small, and the process ends when it is idle
 	logrus.SetLevel(logrus.WarnLevel)

@@ -103,7 +103,7 @@ func TestBuild(t *testing.T) {
 	d, client := builds(t)
 	dir := harness.BuildContext(t, `ARG BASE=`+testimage.V1+`
 FROM $BASE AS work
-RUN hostname > /made && cat /etc/resolv.conf && test -e /sys/class/net/eth0
+RUN hostname > /made && cat /etc/resolv.conf && test -e /sys/class/net/eth0 && test "$(cat /proc/self/oom_score_adj)" = 1000
 RUN --mount=type=cache,target=/cache echo kept > /cache/file
 FROM $BASE
 COPY --from=work /made /made
