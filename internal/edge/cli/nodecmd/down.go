@@ -284,11 +284,22 @@ func helperOf(e process.Entry, dirs ...string) bool {
 		if _, value, ok := strings.Cut(arg, "="); ok && strings.HasPrefix(arg, "-") {
 			arg = value
 		}
-		if slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(arg, dir+"/") }) {
+		if slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(arg, dir+"/") && !inGuest(e.PID, dir) }) {
 			return true
 		}
 	}
 	return false
+}
+
+// inGuest reports whether a process belongs to another system on this host, such as an LXC guest, in which the same
+// path is another directory.
+func inGuest(pid int, dir string) bool {
+	differs := func(path string) bool {
+		theirs, err := os.Stat(fmt.Sprintf("/proc/%d/%s", pid, path))
+		ours, missing := os.Stat("/proc/self/" + path)
+		return err == nil && (missing != nil || !os.SameFile(theirs, ours))
+	}
+	return differs("ns/pid") || differs("root"+dir)
 }
 
 // emptyDir removes a directory's contents but not the directory, which may be a mount point. The daemon's lock, which
