@@ -202,7 +202,7 @@ full-platforms: deps-full-platforms build $(BIN)/gotestsum ## a swarm on emulate
 
 full-systemd: deps-machines build $(BIN)/gotestsum ## the .deb on an emulated server with systemd and cgroup v2, through reboots and power loss (root)
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
-	SKEP_FULL=1 $(E2ETEST) -run '^TestMachine$$' ./e2e/machines
+	SKEP_FULL=1 $(E2ETEST) -run '^Test(Machine|Debian13)$$' ./e2e/machines
 
 full-selinux: deps-machines build $(BIN)/gotestsum ## SELinux labels, alone and with user namespaces, on an emulated server with an enforcing policy (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestSELinux$$' ./e2e/machines

@@ -1,7 +1,8 @@
 #!/bin/bash
 # Builds the disk of a small Debian machine with systemd, and prints the directory that contains it: disk.raw,
 # vmlinuz and initrd. The result is cached until this script changes. With the argument "selinux", the machine has a
-# labelled file system and Debian 13, whose SELinux policy is the first with a module for containers.
+# labelled file system and Debian 13, whose SELinux policy is the first with a module for containers. With "trixie",
+# it has Debian 13 with AppArmor.
 set -euo pipefail
 packages=systemd-sysv,udev,dbus,systemd-timesyncd,linux-image-cloud-amd64,initramfs-tools,iproute2,procps,kmod,ca-certificates,crun,nftables,curl
 inputs=("$0")
@@ -14,6 +15,9 @@ if [ "${1:-}" = selinux ]; then
 	inputs+=("$module") # installed here, because that takes minutes in the emulator
 	hook='cp "$module" "$1/root" && chroot "$1" semodule --noreload -i /root/skep.cil &&
 		chroot "$1" setfiles -F -e /proc -e /sys -e /dev /etc/selinux/default/contexts/files/file_contexts /'
+elif [ "${1:-}" = trixie ]; then
+	name=trixie suite=trixie hook=true
+	packages+=,apparmor,netbase
 else
 	name=machine suite=bookworm
 	packages+=,apparmor,needrestart,netbase,firewalld,network-manager # the last two are disabled until a test enables them

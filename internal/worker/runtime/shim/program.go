@@ -16,6 +16,9 @@ import (
 // sealed holds immutable in-memory copies of the OCI runtime. crun and runc insist on running from such a
 // copy, since a container could otherwise reach the binary. Without one, they create it for every command and
 // re-execute themselves from it.
+//
+// The copy also keeps AppArmor 4 from attaching its profile for crun. With no-new-privileges, the container's profile
+// would be stacked on that one, and deny signals between the container's processes.
 type sealed struct {
 	mu       sync.Mutex
 	programs map[string]sealedProgram // by path
