@@ -18,6 +18,7 @@ require (
 	github.com/container-storage-interface/spec v1.14.0
 	github.com/fluent/fluent-logger-golang v1.10.2
 	github.com/hashicorp/memberlist v0.7.0
+	github.com/hashicorp/yamux v0.1.2
 	github.com/klauspost/compress v1.21.0
 	github.com/kubernetes-csi/csi-test/v5 v5.6.0
 	github.com/mholt/acmez/v3 v3.1.7

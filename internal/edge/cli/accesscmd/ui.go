@@ -68,7 +68,7 @@ func managerDialers(ctx context.Context, a *cmdutil.App, contexts []string) ([]u
 		e, err := a.ReadContext(name)
 		var d *client.Client
 		if err == nil {
-			d, err = cmdutil.Dial(e)
+			d, err = a.Dial(e)
 		}
 		if err != nil {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
 // Env is what the commands need of the process that runs them.
@@ -79,7 +80,8 @@ type App struct {
 	// ClientOnly is set in the program that cannot run a node.
 	ClientOnly bool
 
-	conn *client.Client
+	conn     *client.Client
+	sessions []*sshconn.Dialer
 }
 
 // AddFlags declares the global flags on the root command.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
 // Endpoint is the address of a daemon's API and its connection settings.
@@ -63,7 +64,7 @@ func (a *App) Connect() (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.conn, err = Dial(e)
+	a.conn, err = a.Dial(e)
 	return a.conn, err
 }
 
@@ -75,18 +76,22 @@ func (a *App) RemoteHost() string {
 	return ""
 }
 
-// disconnect closes the client that connect returned, if any.
+// disconnect closes the client that Connect returned, if any, and the SSH sessions.
 func (a *App) disconnect() {
 	if a.conn != nil {
 		_ = a.conn.Close() // only idle connections
 		a.conn = nil
 	}
+	for _, s := range a.sessions {
+		s.Close()
+	}
+	a.sessions = nil
 }
 
 // CheckClientHost refuses addresses that no daemon can be reached at.
 func CheckClientHost(host string) error {
-	if strings.HasPrefix(host, sshScheme) {
-		_, _, err := sshCommand(Endpoint{Host: host})
+	if strings.HasPrefix(host, sshconn.Scheme) {
+		_, err := sshconn.NewServer(host)
 		return err
 	}
 	err := daemonconfig.CheckHost(host)
@@ -96,15 +101,10 @@ func CheckClientHost(host string) error {
 	return err
 }
 
-// Dial returns a client of a daemon. The caller closes it.
+// Dial returns a client of a daemon at a socket or a TCP address. The caller closes it.
 func Dial(e Endpoint) (*client.Client, error) {
 	opts := []client.Opt{client.WithHost(e.Host)}
 	switch {
-	case strings.HasPrefix(e.Host, sshScheme):
-		var err error
-		if opts, err = overSSH(e); err != nil {
-			return nil, err
-		}
 	case e.file != nil:
 		config, err := e.file.tlsConfig()
 		if err != nil {
@@ -156,8 +156,11 @@ func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 
 // Unreachable replaces a connection error with advice, and returns other errors unchanged.
 func Unreachable(c *client.Client, err error) error {
-	if err != nil && strings.HasPrefix(c.DaemonHost(), sshScheme) {
-		return sshError(c.DaemonHost(), err)
+	if failed, ok := errors.AsType[*sshconn.LoginError](err); ok {
+		return failed
+	}
+	if strings.HasPrefix(c.DaemonHost(), sshconn.Scheme) {
+		return err
 	}
 	if errors.Is(err, os.ErrPermission) || client.IsErrConnectionFailed(err) && strings.Contains(err.Error(), "permission denied") {
 		return fmt.Errorf("no permission for %s: run the command with sudo, or add your user to the group docker or skep, "+

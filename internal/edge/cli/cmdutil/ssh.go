@@ -3,57 +3,52 @@ package cmdutil
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
-	"slices"
+	"os"
 	"strings"
 
-	"github.com/docker/cli/cli/connhelper/commandconn"
-	"github.com/docker/cli/cli/connhelper/ssh"
 	"github.com/moby/moby/client"
+	"golang.org/x/term"
+
+	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
-const sshScheme = "ssh://"
+// SSHServer returns the server at an ssh:// address. On a terminal, it asks for the password of sudo if that is needed.
+func (a *App) SSHServer(address string) (*sshconn.Server, error) {
+	server, err := sshconn.NewServer(address)
+	if f, ok := a.In.(*os.File); err == nil && ok && term.IsTerminal(int(f.Fd())) {
+		server.Password = func(prompt string) (string, error) {
+			state, err := term.MakeRaw(int(f.Fd())) // so that Ctrl-C ends the prompt, and the echo is restored
+			if err != nil {
+				return "", err
+			}
+			defer term.Restore(int(f.Fd()), state) //nolint:errcheck // the terminal may be gone
+			password, err := term.NewTerminal(struct {
+				io.Reader
+				io.Writer
+			}{f, a.Err}, "").ReadPassword(prompt + " ")
+			if err != nil {
+				return "", fmt.Errorf("read the password: %w", err)
+			}
+			return password, nil
+		}
+	}
+	return server, err
+}
 
-// dialStdio is the script that connects an SSH session to the API. A host that has only the docker client may still
-// forward to a swarm.
-const dialStdio = `if command -v skep >/dev/null; then exec skep "$@"; fi; ` +
-	`if command -v docker >/dev/null; then exec docker "$@"; fi; echo skep is not installed there, or not in the PATH >&2; exit 127`
-
-// sshCommand returns the arguments with which ssh reaches the API of an ssh:// endpoint, and the server's name.
-func sshCommand(e Endpoint) (args []string, server string, err error) {
-	spec, err := ssh.ParseURL(e.Host)
+// Dial is like the function Dial, but also accepts ssh:// hosts. Their sessions end with the command.
+func (a *App) Dial(e Endpoint) (*client.Client, error) {
+	if !strings.HasPrefix(e.Host, sshconn.Scheme) {
+		return Dial(e)
+	}
+	server, err := a.SSHServer(e.Host)
 	if err != nil {
-		return nil, "", fmt.Errorf("host %q: %w", e.Host, err)
+		return nil, err
 	}
-	remote := []string{"sh", "-c", dialStdio, "sh"}
-	if e.Engine {
-		remote = []string{"docker"}
-	}
-	if strings.Trim(spec.Path, "/") != "" {
-		remote = append(remote, "--host=unix://"+spec.Path)
-	}
-	args, err = spec.Command([]string{"-o", "ConnectTimeout=30", "-T"}, append(remote, "system", "dial-stdio")...)
-	if server = spec.Host; strings.Contains(server, ":") {
-		server = "[" + server + "]"
-	}
-	return args, server, err
-}
-
-// overSSH returns the options of a client that runs ssh for each connection.
-func overSSH(e Endpoint) ([]client.Opt, error) {
-	args, server, err := sshCommand(e)
-	return []client.Opt{
-		client.WithHost(sshScheme + server),
-		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return commandconn.New(ctx, "ssh", args...) }),
-	}, err
-}
-
-// sshError reduces the failure of ssh, or of the command that it ran, to what that printed. It returns other errors
-// unchanged.
-func sshError(host string, err error) error {
-	if _, printed, failed := strings.Cut(err.Error(), "stderr="); failed {
-		lines := slices.Compact(strings.FieldsFunc(printed, func(r rune) bool { return r == '\r' || r == '\n' }))
-		return fmt.Errorf("connect to %s: %s", host, strings.TrimPrefix(strings.Join(lines, "\n"), "skep: "))
-	}
-	return err
+	dialer := server.Dialer(e.Engine, strings.TrimPrefix(daemonconfig.DefaultHost, "unix://"))
+	a.sessions = append(a.sessions, dialer)
+	return client.New(client.WithHost(server.URL()), client.WithUserAgent("skep"),
+		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.Dial(ctx) }))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -228,12 +229,12 @@ func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *ta
 	if err := cmdutil.CheckClientHost(target); err != nil {
 		return nil, nil, err
 	}
-	if to, err = readSide(ctx, cmdutil.Endpoint{Host: target}, "docker", "-H", target); client.IsErrConnectionFailed(err) {
+	if to, err = readSide(ctx, a, cmdutil.Endpoint{Host: target}, "docker", "-H", target); client.IsErrConnectionFailed(err) {
 		return nil, nil, fmt.Errorf("no Skep node answers at %s: start one with `skep up`, or name another with -H: %w", target, err)
 	} else if err != nil {
 		return nil, nil, err
 	}
-	if from, err = readSide(ctx, source, words...); client.IsErrConnectionFailed(err) {
+	if from, err = readSide(ctx, a, source, words...); client.IsErrConnectionFailed(err) {
 		return nil, nil, fmt.Errorf("no Docker Engine answers at %s: start it, or name another one, as a docker context or an address: %w",
 			source.Host, err)
 	} else if err != nil {
@@ -255,12 +256,15 @@ func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *ta
 	return from, to, nil
 }
 
-func readSide(ctx context.Context, e cmdutil.Endpoint, docker ...string) (*takeover.Side, error) {
-	c, err := cmdutil.Dial(e)
+func readSide(ctx context.Context, a *cmdutil.App, e cmdutil.Endpoint, docker ...string) (*takeover.Side, error) {
+	c, err := a.Dial(e)
 	if err != nil {
 		return nil, err
 	}
 	s, err := takeover.Read(ctx, c, docker...)
+	if failed, ok := errors.AsType[*sshconn.LoginError](err); ok {
+		err = failed // not a daemon that is down
+	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}

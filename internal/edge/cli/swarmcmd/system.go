@@ -1,12 +1,10 @@
 package swarmcmd
 
 import (
-	"fmt"
-	"io"
-
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
 // systemCommand has the same name as docker's, since ssh:// hosts run `docker system dial-stdio`. Where docker is not
@@ -39,19 +37,8 @@ directory on the PATH of SSH users.`,
 			if err != nil {
 				return err
 			}
-			conn, err := d.Dialer()(c.Context())
-			if err != nil {
+			if err := sshconn.Serve(c.Context(), a.In, a.Out, d.Dialer()); err != nil {
 				return cmdutil.Unreachable(d, err)
-			}
-			defer conn.Close() //nolint:errcheck // both sides are done
-			go func() {
-				_, _ = io.Copy(conn, a.In) // the other direction reports the error
-				if half, ok := conn.(interface{ CloseWrite() error }); ok {
-					_ = half.CloseWrite()
-				}
-			}()
-			if _, err := io.Copy(a.Out, conn); err != nil {
-				return fmt.Errorf("read from %s: %w", d.DaemonHost(), err)
 			}
 			return nil
 		},
