@@ -4,12 +4,14 @@ set -eu
 
 usage() {
 	cat >&2 <<END
-Usage: install.sh [--client] [--dir DIR] LOCATION
+Usage: install.sh [--client] [--dir DIR] [--version VERSION] [--which] LOCATION
 
 LOCATION is the URL or the directory that has the files of a release.
 
 On Linux, the script installs the package of a node, which needs root. With --client, and on macOS, it
 installs only the client, into DIR: by default /usr/local/bin, or ~/.local/bin if that is not writable.
+
+With --which, it only prints the name of the file that it would install.
 END
 	exit 2
 }
@@ -42,6 +44,7 @@ download() {
 	line=$(tr -d '\r' <SHA256SUMS | grep -E "^[0-9a-f]{64} [ *]$1\$" | tail -n 1)
 	[ -n "$line" ] || return 1
 	file=${line#* ?}
+	if $which; then echo "$file" && exit; fi
 	echo "Downloading $file"
 	fetch "$file"
 	if has sha256sum; then sum=$(sha256sum <"$file"); else sum=$(shasum -a 256 <"$file"); fi
@@ -65,9 +68,12 @@ install_client() {
 
 install_node() {
 	[ "$(id -u)" -eq 0 ] || fail "installing a node needs root: run the script with sudo, or add --client to install only the client"
+	if has apt-get && has dpkg && [ "$(dpkg --print-architecture)" != "$arch" ]; then # a 64-bit kernel below a 32-bit system
+		fail "a node needs a system for $arch, but this one is for $(dpkg --print-architecture): install its 64-bit edition"
+	fi
 	if has apt-get && download "skep_${version}_$arch\\.deb"; then
 		apt-get -qq update >/dev/null 2>&1 || true # the next command reports what is missing
-		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y "./$file"
+		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y "./$file" -o DPkg::Lock::Timeout=300 # new servers update themselves
 	elif has dnf && download "skep-$version\\.$machine\\.rpm"; then
 		dnf -q install -y "./$file"
 	elif download "skep-$version-linux-$arch\\.tar\\.gz"; then
@@ -75,16 +81,22 @@ install_node() {
 		echo "Skep is installed in /usr/local. To start a node on this machine, run: skep up"
 		echo "If a node already runs here, restart it in the new version: skep restart"
 	else
-		fail "$location has no package for this distribution on $arch"
+		fail "the release has no package$wanted for this distribution on $arch"
 	fi
 }
 
 # Everything runs from main, so that a script that was cut off during its download does nothing.
 main() {
-	client=false dir='' location='' version='[0-9][0-9.-]*'
+	client=false which=false wanted='' dir='' location='' version='[0-9][0-9.-]*'
 	while [ $# -gt 0 ]; do
 		case $1 in
 		--client) client=true ;;
+		--which) which=true ;;
+		--version)
+			[ $# -gt 1 ] || usage
+			version="$2(-[0-9]+)?" wanted=" of version $2"
+			shift
+			;;
 		--dir)
 			[ $# -gt 1 ] || usage
 			case $2 in

@@ -38,6 +38,13 @@ func TestGuide(t *testing.T) {
 	script += `! skep up; ! SKEP_HOST= skep ls; ! skep -H ssh://nobody@server1 ls; ! skep promote server2
 		echo x | skep secret create token; skep secret ls; skep secret rm token
 `
+	// The commands can be repeated, and a server without Skep gets it from a directory of the laptop.
+	script += `skep nodes init ssh://root@server1; skep nodes add ssh://root@server2 --manager
+		ssh server3 'skep down --keep-data=false && dpkg -r skep'; for i in {1..30}; do skep nodes rm -y server3 && break; sleep 1; done
+		! skep nodes add ssh://root@server3
+		mkdir ~/dist; cd ~/dist; curl -fsSO $RELEASE/SHA256SUMS -O $RELEASE/install.sh; curl -fsSO $RELEASE/$(grep -o 'skep_.*deb' SHA256SUMS)
+		skep nodes add ssh://root@server3 --from .; skep nodes add ssh://root@server3 --manager
+`
 	script += "export DB_PASSWORD=x; mkdir ~/readme; cd ~/readme\n"
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
 	out, err := h.onLaptop(t, script)
@@ -52,7 +59,9 @@ func TestGuide(t *testing.T) {
 		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until",
 		"are revoked", "is down",
 		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
-		"docker node promote server2", "removed secret token", "route https://blog.localhost",
+		"docker node promote server2", "removed secret token",
+		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker", "server3 is a manager",
+		"route https://blog.localhost",
 	} {
 		_, after, found := strings.Cut(rest, want)
 		if !found {

@@ -32,6 +32,9 @@ func TestInstallScript(t *testing.T) {
 		{"damaged", "Linux x86_64", "0", "apt-get", "URL/damaged", "failed: Downloading skep_1.2.3_amd64.deb\ninstall.sh: the checksum of"},
 		{"no release", "Linux x86_64", "0", "apt-get", "URL/empty", "cannot get"},
 		{"no package", "Linux aarch64", "0", "", "URL", "has no package for this distribution on arm64"},
+		{"version", "Linux aarch64", "0", "dnf", "--version 1.2.3 --which URL", "skep-1.2.3-1.aarch64.rpm\ninstalled"},
+		{"other version", "Linux x86_64", "0", "apt-get", "--version 1.2.4 URL", "no package of version 1.2.4"},
+		{"32-bit system", "Linux aarch64", "0", "apt-get dpkg", "URL", "install its 64-bit edition"},
 		{"other CPU", "Linux riscv64", "0", "", "URL", "not on riscv64"},
 		{"no location", "Linux x86_64", "0", "", "--client", "failed: Usage:"},
 	} {

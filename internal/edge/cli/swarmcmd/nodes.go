@@ -55,6 +55,6 @@ command talks to. To change nodes, use docker node.`,
 			return a.Table([]string{"ID", "NODE", "ROLE", "STATE", "AVAILABILITY", "ADDRESS", "ENGINE", ""}, rows)
 		},
 	}
-	nodes.AddCommand(nodesRemoveCommand(a))
+	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a))
 	return nodes
 }

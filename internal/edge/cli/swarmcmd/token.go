@@ -34,30 +34,14 @@ expires, see skep token create.`,
 			if err != nil {
 				return err
 			}
-			s, err := d.SwarmInspect(c.Context(), client.SwarmInspectOptions{})
-			if err != nil {
-				return fmt.Errorf("read join tokens: %w", err)
-			}
 			if rotate {
-				if _, err := d.SwarmUpdate(c.Context(), client.SwarmUpdateOptions{
-					Version: s.Swarm.Version, Spec: s.Swarm.Spec, RotateWorkerToken: role == "worker", RotateManagerToken: role == "manager",
-				}); err != nil {
+				if err := rotateToken(c.Context(), d, role); err != nil {
 					return fmt.Errorf("rotate the %s token: %w", role, err)
 				}
-				if s, err = d.SwarmInspect(c.Context(), client.SwarmInspectOptions{}); err != nil {
-					return fmt.Errorf("read join tokens: %w", err)
-				}
 			}
-			addr, err := joinAddr(c.Context(), d)
+			token, addr, err := joinArgs(c.Context(), d, role)
 			if err != nil {
 				return err
-			}
-			token := s.Swarm.JoinTokens.Worker
-			if role == "manager" {
-				token = s.Swarm.JoinTokens.Manager
-			}
-			if !strings.HasPrefix(token, "SWMTKN-") { // the manager redacts it for some roles
-				return errors.New("permission denied: join tokens need the role admin: ask an admin")
 			}
 			if a.JSON {
 				return a.PrintJSON(map[string]string{"role": role, "token": token, "addr": addr})
@@ -69,6 +53,32 @@ expires, see skep token create.`,
 	c.Flags().BoolVar(&rotate, "rotate", false, "generate a new token first; the old one stops working")
 	c.AddCommand(tokenCreateCommand(a), tokenLsCommand(a), tokenRmCommand(a))
 	return c
+}
+
+func rotateToken(ctx context.Context, d *client.Client, role string) error {
+	s, err := d.SwarmInspect(ctx, client.SwarmInspectOptions{})
+	if err == nil {
+		_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{
+			Version: s.Swarm.Version, Spec: s.Swarm.Spec, RotateWorkerToken: role == "worker", RotateManagerToken: role == "manager",
+		})
+	}
+	return err
+}
+
+// joinArgs returns the token and the address with which a node joins in a role.
+func joinArgs(ctx context.Context, d *client.Client, role string) (token, addr string, _ error) {
+	s, err := d.SwarmInspect(ctx, client.SwarmInspectOptions{})
+	if err != nil {
+		return "", "", fmt.Errorf("read join tokens: %w", err)
+	}
+	if token = s.Swarm.JoinTokens.Worker; role == "manager" {
+		token = s.Swarm.JoinTokens.Manager
+	}
+	if !strings.HasPrefix(token, "SWMTKN-") { // the manager redacts it for some roles
+		return "", "", errors.New("permission denied: join tokens need the role admin: ask an admin")
+	}
+	addr, err = joinAddr(ctx, d)
+	return token, addr, err
 }
 
 // joinAddr returns the address at which others join the swarm of the manager d.

@@ -1,0 +1,77 @@
+// Package provision turns a server that is reachable over SSH into a node: it installs Skep, checks the host and runs
+// `skep up` there. Every step can be repeated. It keeps no state, and leaves the choice of addresses to `skep up`.
+package provision
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
+)
+
+// Host is a server with an open shell. Out receives the progress.
+type Host struct {
+	Shell *sshconn.Shell
+	Out   io.Writer
+}
+
+func (h Host) printf(format string, values ...any) {
+	_, _ = fmt.Fprintf(h.Out, format+"\n", values...) // a write error cannot be reported
+}
+
+// query runs a command that may fail, such as skep on a host without it.
+func (h Host) query(ctx context.Context, line string) (string, error) {
+	return h.Shell.Output(ctx, "{ "+line+"; } 2>/dev/null || true")
+}
+
+// Membership returns what the host's daemon reports of its swarm. It is empty if none runs.
+func (h Host) Membership(ctx context.Context) (swarm.Info, error) {
+	// The input stays open until the response has arrived, because its end would cancel the request.
+	response, err := h.query(ctx,
+		`rm -f done; mkfifo done; { printf 'GET /info HTTP/1.0\r\n\r\n'; cat done; } | skep system dial-stdio 3>done`)
+	var info struct{ Swarm swarm.Info }
+	if _, body, found := strings.Cut(response, "\r\n\r\n"); err == nil && found {
+		err = json.Unmarshal([]byte(body), &info)
+	}
+	return info.Swarm, err
+}
+
+// Check prints the findings of `skep check`, and reports whether a firewall of the host drops the swarm's traffic.
+func (h Host) Check(ctx context.Context) (firewall bool, _ error) {
+	out, err := h.query(ctx, "skep check --json")
+	if err != nil {
+		return false, err
+	}
+	var report struct {
+		Checks []struct{ Name, State, Text, Remedy string }
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
+		return false, fmt.Errorf("read the result of `skep check`: %w", err)
+	}
+	for _, c := range report.Checks {
+		switch {
+		case c.State != "missing" && c.State != "warning":
+		case strings.HasPrefix(c.Name, "firewall"):
+			firewall = true
+			h.printf("%s: %s", c.Name, c.Text)
+		default:
+			h.printf("warning: %s: %s", c.Name, strings.TrimSuffix(c.Text+"; "+c.Remedy, "; "))
+		}
+	}
+	return firewall, nil
+}
+
+// Up runs `skep up`, with a token on its standard input.
+func (h Host) Up(ctx context.Context, token string, args []string) error {
+	err := h.Shell.Run(ctx, "cd /; echo "+sshconn.Quote(token)+" | skep up "+sshconn.Quote(args...), h.Out)
+	if errors.Is(err, sshconn.ErrFailed) {
+		return errors.New("`skep up` failed on the server: remove the cause, and repeat this command. Flags after -- are passed to `skep up`")
+	}
+	return err
+}

@@ -1,0 +1,142 @@
+package swarmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/provision"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+)
+
+// verifyTimeout is how long a new node may take to exchange traffic with the others.
+const verifyTimeout = 30 * time.Second
+
+func nodesAddCommand(a *cmdutil.App) *cobra.Command {
+	var s serverSetup
+	var manager bool
+	c := &cobra.Command{
+		Use:   "add ssh://USER@SERVER [-- FLAG…]",
+		Short: "Install Skep on a server, and join it to the swarm",
+		Long: `Install the swarm's version of Skep on a server over SSH, check the server, join it to the swarm, and verify
+that traffic passes between it and the other nodes. The join token appears in no process list.` + setupHelp,
+		Example: `  skep nodes add ssh://root@server2 --manager --from https://example.com/skep
+
+  # In a script, add a worker that runs ufw
+  skep nodes add ssh://admin@server4 --from dist --open-firewall`,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if manager {
+				return addNode(c.Context(), a, &s, swarm.NodeRoleManager)
+			}
+			return addNode(c.Context(), a, &s, swarm.NodeRoleWorker)
+		},
+	}
+	s.bind(c)
+	c.Flags().BoolVar(&manager, "manager", false, "join as a manager instead of a worker")
+	return c
+}
+
+func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.NodeRole) error {
+	d, self, err := a.Manager(ctx)
+	if err != nil {
+		return err
+	}
+	token, addr, err := joinArgs(ctx, d, string(role))
+	if err != nil {
+		return err
+	}
+	version, err := versionOf(ctx, d, self.NodeID)
+	if err != nil {
+		return err
+	}
+	if err := s.login(ctx, a); err != nil {
+		return err
+	}
+	defer s.host.Shell.Close()
+	info, err := s.start(ctx, a, version, token, "--join", "-", addr)
+	if err != nil {
+		return err
+	}
+	found, err := d.NodeInspect(ctx, info.NodeID, client.NodeInspectOptions{})
+	switch {
+	case info.NodeID == "" || errdefs.IsNotFound(err):
+		return fmt.Errorf("%s is in another swarm, or was removed from this one. To delete its node with all volumes, run "+
+			"`skep down --keep-data=false` there, and repeat this command", s.address)
+	case err != nil:
+		return err
+	case role == swarm.NodeRoleManager && found.Node.Spec.Role != role:
+		found.Node.Spec.Role = role
+		if _, err := d.NodeUpdate(ctx, info.NodeID, client.NodeUpdateOptions{Version: found.Node.Version, Spec: found.Node.Spec}); err != nil {
+			return fmt.Errorf("make the worker a manager: %w", err)
+		}
+	}
+	for deadline := time.Now().Add(verifyTimeout); ; {
+		n, err := verifyNode(ctx, d, info.NodeID)
+		if err == nil {
+			info.ControlAvailable = n.ManagerStatus != nil
+			return s.finish(a, info, fmt.Sprintf("\n%s is a %s, and traffic passes between it and the other nodes", n.Description.Hostname, n.Spec.Role))
+		}
+		if time.Now().After(deadline) || backoff.Sleep(ctx, time.Second) != nil {
+			return fmt.Errorf("%s has joined, but does not work yet. Remove the cause, and repeat this command\n%w", s.address, err)
+		}
+	}
+}
+
+// versionOf returns the version of Skep that a manager runs.
+func versionOf(ctx context.Context, d *client.Client, id string) (string, error) {
+	n, err := d.NodeInspect(ctx, id, client.NodeInspectOptions{})
+	if err != nil {
+		return "", fmt.Errorf("read the swarm's version: %w", err)
+	}
+	engine := n.Node.Description.Engine
+	if feature.LevelOf(&api.NodeDescription{Engine: &api.EngineDescription{Labels: engine.Labels}}) < feature.LevelProjects {
+		return "", fmt.Errorf("the swarm is older than Skep %s: upgrade it, or install its version on the server and run the command that "+
+			"`skep token` prints", feature.SinceVersion(feature.LevelProjects))
+	}
+	return provision.Release(engine.EngineVersion), nil
+}
+
+// verifyNode fails unless a node is ready in its role, and probes pass between it and the others.
+func verifyNode(ctx context.Context, d *client.Client, id string) (swarm.Node, error) {
+	found, err := d.NodeInspect(ctx, id, client.NodeInspectOptions{})
+	n := found.Node
+	reachable := n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityReachable
+	switch {
+	case err != nil:
+		return n, err
+	case n.Status.State != swarm.NodeStateReady:
+		return n, fmt.Errorf("the node is %s: see `skep status`", n.Status.State)
+	case n.Spec.Role == swarm.NodeRoleManager && !reachable:
+		return n, errors.New("the leader does not reach it as a manager: see `skep status`")
+	}
+	report, err := skepclient.New(d).CheckNetworks(ctx, new(skepv1.CheckNetworksRequest))
+	if err != nil {
+		return n, err
+	}
+	var faults []string
+	for _, checked := range report.GetNodes() {
+		if checked.GetNodeId() != id { // a probe needs both directions
+			continue
+		}
+		faults = append(faults, checked.GetUnchecked(), checked.GetError())
+		for _, path := range checked.GetPaths() {
+			faults = append(faults, path.GetText())
+		}
+	}
+	if text := strings.TrimSpace(strings.Join(faults, "\n")); text != "" {
+		return n, errors.New(text)
+	}
+	return n, nil
+}
