@@ -568,6 +568,8 @@ type Observations struct {
 	Scaling map[string]*ScaleStatus `protobuf:"bytes,20,rep,name=scaling,proto3" json:"scaling,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The routes whose recent responses are mostly 5xx.
 	FailingRoutes []*FailingRoute `protobuf:"bytes,21,rep,name=failing_routes,json=failingRoutes,proto3" json:"failing_routes,omitempty"`
+	// The hosts that get no session, because another host has their identity.
+	Clones        []*ClonedNode `protobuf:"bytes,22,rep,name=clones,proto3" json:"clones,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,6 +653,67 @@ func (x *Observations) GetFailingRoutes() []*FailingRoute {
 	return nil
 }
 
+func (x *Observations) GetClones() []*ClonedNode {
+	if x != nil {
+		return x.Clones
+	}
+	return nil
+}
+
+// ClonedNode is a second host with the identity of a node.
+type ClonedNode struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The IP address from which it calls.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClonedNode) Reset() {
+	*x = ClonedNode{}
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClonedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClonedNode) ProtoMessage() {}
+
+func (x *ClonedNode) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClonedNode.ProtoReflect.Descriptor instead.
+func (*ClonedNode) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ClonedNode) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ClonedNode) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // FailingRoute counts the recent responses of a route, on all routers.
 type FailingRoute struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -667,7 +730,7 @@ type FailingRoute struct {
 
 func (x *FailingRoute) Reset() {
 	*x = FailingRoute{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +742,7 @@ func (x *FailingRoute) String() string {
 func (*FailingRoute) ProtoMessage() {}
 
 func (x *FailingRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +755,7 @@ func (x *FailingRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailingRoute.ProtoReflect.Descriptor instead.
 func (*FailingRoute) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FailingRoute) GetServiceId() string {
@@ -744,7 +807,7 @@ type ScaleStatus struct {
 
 func (x *ScaleStatus) Reset() {
 	*x = ScaleStatus{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +819,7 @@ func (x *ScaleStatus) String() string {
 func (*ScaleStatus) ProtoMessage() {}
 
 func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +832,7 @@ func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleStatus.ProtoReflect.Descriptor instead.
 func (*ScaleStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ScaleStatus) GetNotes() []string {
@@ -810,7 +873,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +885,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +898,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -858,7 +921,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +933,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +946,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -934,7 +997,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1009,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1022,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -1047,7 +1110,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1122,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1135,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -1126,7 +1189,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1201,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1214,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -1197,7 +1260,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1272,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1285,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 type OverviewResponse struct {
@@ -1255,7 +1318,7 @@ type OverviewResponse struct {
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1330,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1343,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -1393,7 +1456,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1468,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1481,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Quorum) GetVoters() uint32 {
@@ -1469,7 +1532,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1544,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1557,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -1586,7 +1649,7 @@ type ProblemChange struct {
 
 func (x *ProblemChange) Reset() {
 	*x = ProblemChange{}
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1598,7 +1661,7 @@ func (x *ProblemChange) String() string {
 func (*ProblemChange) ProtoMessage() {}
 
 func (x *ProblemChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1611,7 +1674,7 @@ func (x *ProblemChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemChange.ProtoReflect.Descriptor instead.
 func (*ProblemChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProblemChange) GetService() string {
@@ -1671,7 +1734,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1746,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1759,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1745,7 +1808,7 @@ type NodeOverview struct {
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1757,7 +1820,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1770,7 +1833,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -1888,7 +1951,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[21]
+	mi := &file_skep_v1_insight_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +1963,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[21]
+	mi := &file_skep_v1_insight_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +1976,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -2038,7 +2101,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x12KIND_NOT_LISTENING\x10\x04\x12\x14\n" +
 	"\x10KIND_VOLUME_FULL\x10\x05\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
-	"\x0eObserveRequest\"\x92\x06\n" +
+	"\x0eObserveRequest\"\xbf\x06\n" +
 	"\fObservations\x12<\n" +
 	"\areports\x18\x01 \x03(\v2\".skep.v1.Observations.ReportsEntryR\areports\x12C\n" +
 	"\n" +
@@ -2048,7 +2111,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x15manager_round_trip_ms\x18\n" +
 	" \x01(\rR\x12managerRoundTripMs\x12<\n" +
 	"\ascaling\x18\x14 \x03(\v2\".skep.v1.Observations.ScalingEntryR\ascaling\x12<\n" +
-	"\x0efailing_routes\x18\x15 \x03(\v2\x15.skep.v1.FailingRouteR\rfailingRoutes\x1aO\n" +
+	"\x0efailing_routes\x18\x15 \x03(\v2\x15.skep.v1.FailingRouteR\rfailingRoutes\x12+\n" +
+	"\x06clones\x18\x16 \x03(\v2\x13.skep.v1.ClonedNodeR\x06clones\x1aO\n" +
 	"\fReportsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.skep.v1.NodeReportR\x05value:\x028\x01\x1aX\n" +
@@ -2060,7 +2124,11 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1aP\n" +
 	"\fScalingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12*\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"\xaf\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.skep.v1.ScaleStatusR\x05value:\x028\x01\"?\n" +
+	"\n" +
+	"ClonedNode\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xaf\x01\n" +
 	"\fFailingRoute\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x14\n" +
@@ -2217,7 +2285,7 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                 // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
@@ -2228,89 +2296,91 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	(*ReportResponse)(nil),        // 6: skep.v1.ReportResponse
 	(*ObserveRequest)(nil),        // 7: skep.v1.ObserveRequest
 	(*Observations)(nil),          // 8: skep.v1.Observations
-	(*FailingRoute)(nil),          // 9: skep.v1.FailingRoute
-	(*ScaleStatus)(nil),           // 10: skep.v1.ScaleStatus
-	(*ExplainRequest)(nil),        // 11: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 12: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 13: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 14: skep.v1.Refusal
-	(*Shortage)(nil),              // 15: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 16: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 17: skep.v1.OverviewResponse
-	(*Quorum)(nil),                // 18: skep.v1.Quorum
-	(*Problem)(nil),               // 19: skep.v1.Problem
-	(*ProblemChange)(nil),         // 20: skep.v1.ProblemChange
-	(*LevelOverview)(nil),         // 21: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 22: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 23: skep.v1.ServiceOverview
-	nil,                           // 24: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                           // 25: skep.v1.Observations.ReportsEntry
-	nil,                           // 26: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 27: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 28: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 30: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 31: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 32: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 33: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 34: skep.v1.ExplainRouteResponse
+	(*ClonedNode)(nil),            // 9: skep.v1.ClonedNode
+	(*FailingRoute)(nil),          // 10: skep.v1.FailingRoute
+	(*ScaleStatus)(nil),           // 11: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),        // 12: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),       // 13: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),       // 14: skep.v1.TaskExplanation
+	(*Refusal)(nil),               // 15: skep.v1.Refusal
+	(*Shortage)(nil),              // 16: skep.v1.Shortage
+	(*OverviewRequest)(nil),       // 17: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),      // 18: skep.v1.OverviewResponse
+	(*Quorum)(nil),                // 19: skep.v1.Quorum
+	(*Problem)(nil),               // 20: skep.v1.Problem
+	(*ProblemChange)(nil),         // 21: skep.v1.ProblemChange
+	(*LevelOverview)(nil),         // 22: skep.v1.LevelOverview
+	(*NodeOverview)(nil),          // 23: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),       // 24: skep.v1.ServiceOverview
+	nil,                           // 25: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                           // 26: skep.v1.Observations.ReportsEntry
+	nil,                           // 27: skep.v1.Observations.NodeSinceEntry
+	nil,                           // 28: skep.v1.Observations.TaskStoppedEntry
+	nil,                           // 29: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
+	(*PathFault)(nil),             // 31: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),     // 32: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),   // 33: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),    // 34: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),  // 35: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	29, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	30, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	30, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	31, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	5,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	29, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	29, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	24, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	30, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	30, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	25, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
 	3,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
 	1,  // 7: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	29, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	25, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	26, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	27, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	29, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	28, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	9,  // 14: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
-	29, // 15: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
-	29, // 16: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	13, // 17: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	29, // 18: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	14, // 19: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	15, // 20: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	22, // 21: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	23, // 22: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	21, // 23: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	19, // 24: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	18, // 25: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	29, // 26: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	19, // 27: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 28: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	29, // 29: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	19, // 30: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	20, // 31: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	29, // 32: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	29, // 33: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 34: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	29, // 35: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	29, // 36: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	10, // 37: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	11, // 38: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	16, // 39: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	31, // 40: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	32, // 41: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 42: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	7,  // 43: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	12, // 44: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	17, // 45: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	33, // 46: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	34, // 47: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	6,  // 48: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	8,  // 49: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	44, // [44:50] is the sub-list for method output_type
-	38, // [38:44] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	30, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	26, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	27, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	28, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	30, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	29, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	10, // 14: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
+	9,  // 15: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
+	30, // 16: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	30, // 17: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	14, // 18: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	30, // 19: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	15, // 20: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	16, // 21: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	23, // 22: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	24, // 23: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	22, // 24: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	20, // 25: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	19, // 26: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	30, // 27: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	20, // 28: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 29: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	30, // 30: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	20, // 31: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	21, // 32: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	30, // 33: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	30, // 34: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	2,  // 35: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	30, // 36: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	30, // 37: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	11, // 38: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	12, // 39: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	17, // 40: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	32, // 41: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	33, // 42: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 43: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	7,  // 44: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	13, // 45: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	18, // 46: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	34, // 47: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	35, // 48: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	6,  // 49: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	8,  // 50: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	45, // [45:51] is the sub-list for method output_type
+	39, // [39:45] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2327,7 +2397,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -164,7 +164,7 @@ func (r *managerRole) register(m *member) {
 	tunnels := tunnelbroker.New(tunnelbroker.Config{State: r.replica, Caller: wire.CallerNode, Log: r.log})
 	operations := ops.Config{State: r.replica, Membership: r.replica, External: external, SecretDriver: plugins.CheckSecretDriver}
 	status := insight.New(r.replica, r.replica)
-	status.Clock, status.RoundTrip = m.cfg.Clock, r.replica.RoundTrip
+	status.Clock, status.RoundTrip, status.Clones = m.cfg.Clock, r.replica.RoundTrip, dispatch.Clones
 	registerer.MustRegister(status.Metrics())
 	https := certificates.New(certificates.Config{
 		State: r.replica, Services: ops.New(operations), AwaitRouters: dispatch.AwaitRouters, Log: r.log, Clock: m.cfg.Clock,

@@ -89,6 +89,8 @@ type Dispatcher struct {
 type term struct {
 	ctx   context.Context //nolint:containedctx // ends the streams of the term
 	nodes map[string]*node
+	// clones are the hosts that were refused, by the node ID that they have.
+	clones map[string]sighting
 	absent
 	pending *batch
 	// fed are the feeds that got something to send and were not signalled yet.
@@ -110,6 +112,11 @@ type node struct {
 	// fails over to another manager.
 	via      string
 	reprieve time.Time
+	// nextBeat is when the next heartbeat is due, which closes beat if that is not nil.
+	nextBeat time.Time
+	beat     chan struct{}
+	// streamDone is closed when the session's newest stream has ended.
+	streamDone <-chan struct{}
 	// registrations limits how often the node may register again.
 	registrations *rate.Limiter
 	// changed is closed and replaced when the session message changed.
@@ -140,6 +147,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	t := &term{
 		ctx:     ctx,
 		nodes:   map[string]*node{},
+		clones:  map[string]sighting{},
 		absent:  absentIn(d.cfg.State.View(), time.Now()),
 		pending: newBatch(),
 		fed:     map[*feed]bool{},

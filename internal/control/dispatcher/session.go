@@ -33,13 +33,16 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 	if err != nil {
 		return err
 	}
+	if err := d.refuseClone(ctx, nodeID, req.GetSessionId(), hostOf(addr)); err != nil {
+		return err
+	}
 	t, n, session, err := d.register(nodeID, req.GetSessionId())
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
 	t.relyOn(nodeID, req.GetDescription(), time.Now())
-	n.via, n.reprieve = wire.CallerForwarder(ctx), time.Time{}
+	n.via, n.reprieve, n.streamDone = wire.CallerForwarder(ctx), time.Time{}, ctx.Done()
 	d.mu.Unlock()
 	if nodeID == d.cfg.NodeID { // a local call: use the address at which other nodes reach it
 		for _, m := range d.cfg.Members() {
@@ -48,10 +51,7 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 			}
 		}
 	}
-	if host, _, err := net.SplitHostPort(addr); err == nil {
-		addr = host
-	}
-	ready := &nodeReport{state: api.NodeStatus_READY, addr: addr, description: req.GetDescription()}
+	ready := &nodeReport{state: api.NodeStatus_READY, addr: hostOf(addr), description: req.GetDescription()}
 	if err := d.reportAndWait(ctx, t, nodeID, ready); err != nil {
 		return err
 	}
@@ -83,6 +83,13 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 			return ctx.Err()
 		}
 	}
+}
+
+func hostOf(addr string) string {
+	if host, _, err := net.SplitHostPort(addr); err == nil {
+		return host
+	}
+	return addr
 }
 
 // whyEnded is the error of a stream whose session is over: replaced by a newer one, or
@@ -129,6 +136,7 @@ func (d *Dispatcher) register(nodeID, session string) (*term, *node, string, err
 	fresh.lastSeen, fresh.deadline = now, now.Add(d.grace(d.period()))
 	t.nodes[nodeID] = fresh
 	t.found(nodeID)
+	delete(t.clones, nodeID) // one that still runs calls again
 	d.metrics.sessions.Set(float64(len(t.nodes)))
 	return t, fresh, fresh.session, nil
 }
@@ -220,6 +228,7 @@ func (d *Dispatcher) Heartbeat(ctx context.Context, req *api.HeartbeatRequest) (
 	period += time.Duration((mathrand.Float64() - 0.5) * 0.2 * float64(period))
 	n.lastSeen = time.Now()
 	n.deadline = n.lastSeen.Add(d.grace(period))
+	n.noteHeartbeat(n.lastSeen.Add(period))
 	d.mu.Unlock()
 	return &api.HeartbeatResponse{Period: durationpb.New(period)}, nil
 }

@@ -25,6 +25,8 @@ type Server struct {
 	Clock func() time.Time
 	// RoundTrip returns the round-trip time to the farthest manager; it may be nil. Set it before the first call.
 	RoundTrip func() time.Duration
+	// Clones returns the hosts that have the identity of another; it may be nil. Set it before the first call.
+	Clones func() []*skepv1.ClonedNode
 	// Autoscaler may be nil. Set it before the first call.
 	Autoscaler Autoscaler
 	// Responses may be nil. Set it before the first call.

@@ -72,6 +72,9 @@ func (i *Server) observations() *skepv1.Observations {
 	if i.Responses != nil {
 		observed.FailingRoutes = i.Responses.Failing()
 	}
+	if i.Clones != nil {
+		observed.Clones = i.Clones()
+	}
 	if i.RoundTrip != nil {
 		observed.ManagerRoundTripMs = uint32(i.RoundTrip().Milliseconds())
 	}

@@ -53,6 +53,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
 		portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
+		cloneProblems,
 		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,

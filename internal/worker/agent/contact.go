@@ -19,12 +19,25 @@ type contact struct {
 	err  error     // of the last attempt
 	// removed is set once a manager has said so. Others may only be unreachable.
 	removed bool
+	// refusals counts the attempts that failed because another host had the node's session.
+	refusals int
+}
+
+// cloneRefusals is how many refusals make a host a clone. The first may be due to the last heartbeat of its own
+// previous process.
+const cloneRefusals = 2
+
+// isClone reports whether this host leaves its identity to another one until its daemon restarts.
+func (c *contact) isClone() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.refusals >= cloneRefusals
 }
 
 func (c *contact) established() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lost, c.err, c.removed = time.Time{}, nil, false
+	c.lost, c.err, c.removed, c.refusals = time.Time{}, nil, false, 0
 }
 
 // failed records the end of a session or of an attempt; err is nil before the first attempt.
@@ -32,6 +45,9 @@ func (c *contact) failed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.removed = c.removed || wire.SaysRemoved(err)
+	if wire.SaysClone(err) {
+		c.refusals++
+	}
 	if c.err = err; c.lost.IsZero() {
 		c.lost = time.Now()
 	}
@@ -51,6 +67,9 @@ func (a *Agent) SessionError() error {
 	switch {
 	case c.removed:
 		return model.Errorf(model.Denied, "this node was removed from the swarm: %s. Its containers run until then", rejoin)
+	case c.refusals >= cloneRefusals:
+		return model.Errorf(model.Denied, "another host has the identity of this node, as after cloning a disk, so this one runs no tasks: "+
+			"run `skep down` here. If this host should be the node, run that on the other one, and restart this daemon")
 	case c.lost.IsZero() || time.Since(c.lost) < health.Grace:
 		return nil
 	case strings.Contains(why, "node not found"):

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // session registers with a manager and serves the session until any part of it fails. *id holds the previous
@@ -37,6 +38,9 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	if a.contact.isClone() {
+		ctx = wire.AsClone(ctx)
+	}
 	client := api.NewDispatcherClient(conn)
 	late := time.AfterFunc(callTimeout, func() { cancel(errors.New("session registration timed out")) })
 	defer late.Stop()
