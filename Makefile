@@ -161,7 +161,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-kernel \
+FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
 	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -193,6 +193,9 @@ full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; lon
 
 full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos (root)
 	SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos)$$' ./e2e/faults
+
+full-internet: deps-full-internet build $(BIN)/gotestsum ## nodes behind NAT through failures and idle minutes, and a swarm over a VPN (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestSites' ./e2e/network
 
 full-kernel: deps-machines build $(BIN)/gotestsum ## all data plane tests that need ESP, WireGuard, SCTP or ipvlan, and a swarm with ESP, in a virtual machine (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestGuestKernel$$' ./e2e/machines

@@ -1331,7 +1331,9 @@ type LocalNode struct {
 	// True while the swarm has Docker Engine members. The node then announces its endpoints to them by gossip.
 	Gossip bool `protobuf:"varint,13,opt,name=gossip,proto3" json:"gossip,omitempty"`
 	// Addresses of some of these members.
-	GossipPeers   []string `protobuf:"bytes,14,rep,name=gossip_peers,json=gossipPeers,proto3" json:"gossip_peers,omitempty"`
+	GossipPeers []string `protobuf:"bytes,14,rep,name=gossip_peers,json=gossipPeers,proto3" json:"gossip_peers,omitempty"`
+	// True if the swarm spans the Internet. The node then limits its MTU, sends keepalives, and reports its address behind NAT.
+	Internet      bool `protobuf:"varint,15,opt,name=internet,proto3" json:"internet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1413,6 +1415,13 @@ func (x *LocalNode) GetGossipPeers() []string {
 		return x.GossipPeers
 	}
 	return nil
+}
+
+func (x *LocalNode) GetInternet() bool {
+	if x != nil {
+		return x.Internet
+	}
+	return false
 }
 
 // OverlayNetwork is one network that the node takes part in.
@@ -2716,7 +2725,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x05check\x18\x14 \x01(\v2\x13.skep.v1.CheckOrderR\x05check\x12-\n" +
 	"\x06router\x18\x15 \x01(\v2\x15.skep.v1.RouterUpdateR\x06router\x12\x1a\n" +
 	"\bdraining\x18\x16 \x03(\tR\bdraining\x12,\n" +
-	"\x06routed\x18\x17 \x01(\v2\x14.skep.v1.RoutedPortsR\x06routed\"\xda\x01\n" +
+	"\x06routed\x18\x17 \x01(\v2\x14.skep.v1.RoutedPortsR\x06routed\"\xf6\x01\n" +
 	"\tLocalNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tdata_addr\x18\x02 \x01(\tR\bdataAddr\x12!\n" +
@@ -2725,7 +2734,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"vxlan_port\x18\x04 \x01(\rR\tvxlanPort\x12#\n" +
 	"\ringress_addr6\x18\f \x01(\tR\fingressAddr6\x12\x16\n" +
 	"\x06gossip\x18\r \x01(\bR\x06gossip\x12!\n" +
-	"\fgossip_peers\x18\x0e \x03(\tR\vgossipPeers\"\x9b\x03\n" +
+	"\fgossip_peers\x18\x0e \x03(\tR\vgossipPeers\x12\x1a\n" +
+	"\binternet\x18\x0f \x01(\bR\binternet\"\x9b\x03\n" +
 	"\x0eOverlayNetwork\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x120\n" +

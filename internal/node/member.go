@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/node/address"
@@ -452,6 +453,9 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	}
 	if m.saved.DataPathAddr != "" {
 		labels[netmap.DataAddrLabel] = m.saved.DataPathAddr
+	}
+	if labels[netspec.LocalAddrLabel] != "" {
+		labels[netspec.AdvertiseAddrLabel] = m.saved.IP()
 	}
 	announcePorts(labels, ports.ManagerLabel, m.saved.ListenAddr, m.saved.AdvertiseAddr)
 	announcePorts(labels, ports.DaemonLabel, m.cfg.UIAddr, m.cfg.MetricsAddr)

@@ -31,6 +31,7 @@ func chain() []check {
 		eachEvent(checkTargetSecrets),
 		eachService(checkFollow),
 		eachEvent(checkNetPolicy),
+		eachEvent(checkInternet),
 		eachService(checkReservedPorts),
 		checkRoutes,
 		checkRouteSecrets,

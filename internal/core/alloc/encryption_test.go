@@ -53,6 +53,14 @@ func TestEncryptionIsWhatAllNodesCan(t *testing.T) {
 	w.store(dockerNode("n3"))
 	want(netspec.ESP, netspec.ESPPort)
 
+	// ESP does not pass NAT.
+	w.cluster = model.Clone(w.cluster)
+	w.cluster.Spec = &api.ClusterSpec{Annotations: &api.Annotations{Labels: map[string]string{netspec.InternetLabel: "true"}}}
+	w.store(w.cluster)
+	want(netspec.WireGuard, 21823)
+	w.state = w.rebuilt()
+	want(netspec.WireGuard, 21824)
+
 	_, err := w.network(encryptedSpec("twice", netspec.EncryptionOption, netspec.WireGuard, netspec.EncryptionPortOption, "6000"))
 	wantBlocked(t, err, AnyNetwork, "UDP port 6000", "net7", netspec.EncryptionPortOption)
 	plain, err := w.network(&api.NetworkSpec{Annotations: &api.Annotations{Name: "clear"}})

@@ -296,6 +296,9 @@ func (s *State) networkEncryption(n *api.Network) *BlockedError {
 
 // commonEncryption returns the first method that every Skep node that is not down supports.
 func (s *State) commonEncryption() string {
+	if s.internet { // ESP does not pass NAT
+		return netspec.WireGuard
+	}
 	var nodes []*api.Node
 	for _, n := range s.present {
 		if !model.Foreign(n.GetDescription()) {

@@ -22,7 +22,41 @@ func AnswersProbes(n *api.Node) bool {
 
 // PathText describes a fault that a node found, with its fix.
 func PathText(s *store.Snapshot, from *api.Node, f *skepv1.PathFault) string {
-	return pathText(s, f, []string{pairName(from, s.Node(f.GetPeerId()), f)}, f.GetNetworkIds())
+	to := s.Node(f.GetPeerId())
+	return pathText(s, f, natBetween(from, to), []string{pairName(from, to, f)}, f.GetNetworkIds())
+}
+
+// nat says how NAT separates two nodes.
+type nat string
+
+const (
+	onePublic    nat = "" // at least one of them accepts packets from anywhere
+	sameNAT      nat = "same NAT"
+	differentNAT nat = "different NAT"
+)
+
+func natBetween(a, b *api.Node) nat {
+	switch {
+	case !netspec.BehindNAT(a) || !netspec.BehindNAT(b):
+		return onePublic
+	case a.GetStatus().GetAddr() == b.GetStatus().GetAddr():
+		return sameNAT
+	}
+	return differentNAT
+}
+
+// blockedAdvice returns the likely cause and the fix of a path that loses all packets.
+func blockedAdvice(f *skepv1.PathFault, between nat) string {
+	switch between {
+	case differentNAT:
+		return "both are behind NAT. Keep the services of a network at one of these sites, or connect the hosts with a VPN. " +
+			"If one has a public address of its own, allow " + transportOf(f) + " there"
+	case sameNAT:
+		return "both are behind the same NAT, so they use their local addresses. Allow " + transportOf(f) +
+			" in the firewalls of the hosts. If they share no LAN, connect them with a VPN"
+	case onePublic:
+	}
+	return "allow " + transportOf(f) + " in both directions, in the firewalls of the hosts and of the network between them"
 }
 
 // pairName describes the two ends of a path, in the same order regardless of which end reported it.
@@ -39,7 +73,7 @@ func transportOf(f *skepv1.PathFault) string {
 	return fmt.Sprintf("UDP port %d", f.GetPort())
 }
 
-func pathText(s *store.Snapshot, f *skepv1.PathFault, pairs, networkIDs []string) string {
+func pathText(s *store.Snapshot, f *skepv1.PathFault, between nat, pairs, networkIDs []string) string {
 	var names []string
 	for _, id := range networkIDs {
 		if n := s.Network(id); n != nil { // in the user's scope
@@ -52,9 +86,7 @@ func pathText(s *store.Snapshot, f *skepv1.PathFault, pairs, networkIDs []string
 		networks = subject("network", names)
 	}
 	if f.GetLargest() == 0 {
-		return fmt.Sprintf("no packet of %s passes between %s: allow %s in both directions, "+
-			"in the firewalls of the hosts and of the network between them",
-			networks, FewOf(pairs), transportOf(f))
+		return fmt.Sprintf("no packet of %s passes between %s: %s", networks, FewOf(pairs), blockedAdvice(f, between))
 	}
 	return fmt.Sprintf("large packets of %s are lost between %s on %s: %d bytes pass, but the MTU is %d. "+
 		"Set the MTU of the hosts' interfaces to that of the path, "+
@@ -65,7 +97,7 @@ func pathText(s *store.Snapshot, f *skepv1.PathFault, pairs, networkIDs []string
 // pathProblems reports the pairs of nodes between which probes are lost.
 func pathProblems(e *evaluation) []*skepv1.Problem {
 	var blocked, narrow Groups
-	worst, networks := map[string]*skepv1.PathFault{}, map[string][]string{}
+	worst, networks, nats := map[string]*skepv1.PathFault{}, map[string][]string{}, map[string]nat{}
 	for n, report := range e.reports() {
 		for _, f := range report.GetPaths() {
 			// A fault from before the peer came back is confirmed or withdrawn within the grace period.
@@ -76,6 +108,9 @@ func pathProblems(e *evaluation) []*skepv1.Problem {
 			groups, key := &blocked, transportOf(f)
 			if f.GetLargest() > 0 {
 				groups, key = &narrow, key+" MTU"
+			} else if between := natBetween(n, peer); between != onePublic {
+				key += " " + string(between)
+				nats[key] = between
 			}
 			groups.Add(key, pairName(n, peer, f), since)
 			networks[key] = append(networks[key], f.GetNetworkIds()...)
@@ -85,7 +120,7 @@ func pathProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	describe := func(key string, pairs []string) *skepv1.Problem {
-		return &skepv1.Problem{Text: pathText(e.State, worst[key], pairs, networks[key]), Command: "skep net check"}
+		return &skepv1.Problem{Text: pathText(e.State, worst[key], nats[key], pairs, networks[key]), Command: "skep net check"}
 	}
 	return append(blocked.Problems(Type{"path-blocked", Outage, OfNodes}, describe),
 		narrow.Problems(Type{"path-mtu", Impaired, OfNodes}, describe)...)

@@ -113,6 +113,7 @@ func All() []Label {
 		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
 		{netspec.EncryptLabel, swarm, "`all`", checkEncrypt},
+		{netspec.InternetLabel, swarm, "`true`", checkInternet},
 		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
 		{netspec.RotateLabel, swarm, "any value", nil},
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
@@ -182,6 +183,7 @@ func internal() []Label {
 		model.LacksLabel, model.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
 		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, model.ProtectsLabel, containeropt.UserNSLabel,
 		netspec.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
+	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
@@ -318,6 +320,13 @@ func checkSwarmName(key, value, _ string) error {
 func checkEncrypt(key, value, _ string) error {
 	if value != netspec.EncryptAll {
 		return fmt.Errorf("label %s=%s of the swarm: its only value is %s; to turn it off, remove the label", key, value, netspec.EncryptAll)
+	}
+	return nil
+}
+
+func checkInternet(key, value, _ string) error {
+	if value != "true" {
+		return fmt.Errorf("label %s=%s of the swarm: its only value is true; to turn it off, remove the label", key, value)
 	}
 	return nil
 }

@@ -96,6 +96,7 @@ type Map struct {
 	ingress   string                                        // ID of the ingress network
 	tasks     map[string]map[string]*skepv1.OverlayEndpoint // by task and network
 	port      uint32
+	internet  bool                 // see netspec.InternetLabel
 	keys      []*api.EncryptionKey // cluster keys from which node keys are derived, newest first
 	secrets   []espSecret          // keys, prepared for derivation
 	// derived caches the ESP keys between the recipient of the current update and other nodes. They
@@ -109,6 +110,7 @@ func New(v View) *Map {
 		nodes: map[string]*node{}, hosts: map[string]map[string]bool{}, foreign: map[string]engine{}, networks: map[string]*network{},
 		services: map[string]*service{},
 		policies: newPolicies(), tasks: map[string]map[string]*skepv1.OverlayEndpoint{}, port: v.Cluster().GetVXLANUDPPort(),
+		internet: netspec.Internet(v.Cluster().GetSpec()),
 	}
 	m.setKeys(v.Cluster())
 	for r := range v.Resources() {
@@ -176,8 +178,8 @@ func (m *Map) putCluster(c *api.Cluster) []Notice {
 		return nil
 	}
 	var out []Notice
-	if c.GetVXLANUDPPort() != m.port {
-		m.port = c.GetVXLANUDPPort()
+	if internet := netspec.Internet(c.GetSpec()); c.GetVXLANUDPPort() != m.port || internet != m.internet {
+		m.port, m.internet = c.GetVXLANUDPPort(), internet
 		out = m.toAll()
 	}
 	if m.setKeys(c) {

@@ -21,16 +21,16 @@ func (m *Map) toPeers(networkID, nodeID string) []Notice {
 }
 
 // peerChanged returns the notices for a change of a node's key or address. Its peers are notified.
-// So is the node itself if the leader derives the keys, because they depend on both nodes.
+// So is the node itself if the leader derives the keys, or if it may have neighbours behind NAT: these depend on both nodes.
 func (m *Map) peerChanged(id string, old, now *api.Node) []Notice {
-	if dataAddr(old) == dataAddr(now) && sameKeys(old, now) {
+	if dataAddr(old) == dataAddr(now) && netspec.LocalAddr(old) == netspec.LocalAddr(now) && sameKeys(old, now) {
 		return nil
 	}
 	var out []Notice
 	for networkID, n := range m.networks {
 		if n.members[id] > 0 {
 			out = append(out, m.toPeers(networkID, id)...)
-			if n.leaderKeys() {
+			if n.leaderKeys() || m.internet {
 				out = append(out, Notice{id, Key{Kind: Peer, Network: networkID}})
 			}
 		}
@@ -132,6 +132,12 @@ func (m *Map) peerRecord(networkID, nodeID, to string) *skepv1.NetworkPeer {
 			r.EspKeys = m.espKeys(to, nodeID)
 		}
 		return r
+	}
+	// Few routers pass packets from their LAN to their own outer address. If the two nodes are in different LANs, as
+	// behind a carrier's NAT, only a handshake reaches the wrong host.
+	sameNAT := m.nodes[to] != nil && m.nodes[to].addr() == n.addr()
+	if local := netspec.LocalAddr(n.stored); sameNAT && local != "" {
+		r.Addr = local
 	}
 	var newest []byte
 	if len(m.keys) > 0 {

@@ -197,3 +197,33 @@ func TestPeersOfEncryptedIngress(t *testing.T) {
 		t.Errorf("with the network removed n1 receives %v and still has the peers %v", u, one.sent.peers)
 	}
 }
+
+func TestNeighboursBehindNAT(t *testing.T) {
+	m, cluster := New(&records{}), keysOf("first")
+	cluster.Spec = &api.ClusterSpec{Annotations: &api.Annotations{Labels: map[string]string{netspec.InternetLabel: "true"}}}
+	m.Apply(model.Event{Table: model.Clusters, New: cluster})
+	m.Apply(model.Event{Table: model.Networks, New: encryptedNetwork()})
+	report := func(id, outer, local string) []Notice {
+		n := encryptedNode(id, "ab")
+		n.Status.Addr, n.Description.Engine.Labels[netspec.LocalAddrLabel] = outer, local
+		return m.Apply(model.Event{Table: model.Nodes, New: n})
+	}
+	for _, i := range []string{"1", "2"} {
+		report("n"+i, "203.0.113.1", "")
+		m.Apply(model.Event{Table: model.Tasks, New: encryptedTask("t"+i, "n"+i)})
+	}
+	u, sent := m.Complete("n1")
+	f := &follower{m: m, id: "n1", sent: sent, peers: map[string]*skepv1.NetworkPeer{}}
+	f.take(u)
+	for _, step := range []struct{ id, outer, local, want string }{
+		{"n1", "203.0.113.1", "192.168.1.1", "203.0.113.1"},
+		{"n2", "203.0.113.1", "192.168.1.2", "192.168.1.2"},
+		{"n2", "203.0.113.9", "192.168.1.2", "203.0.113.9"},
+		{"n1", "203.0.113.9", "192.168.1.1", "192.168.1.2"},
+	} {
+		f.receive(report(step.id, step.outer, step.local))
+		if got := f.peers["n2"].GetAddr(); got != step.want {
+			t.Errorf("after %+v, n1 sends to %s", step, got)
+		}
+	}
+}

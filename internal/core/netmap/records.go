@@ -214,6 +214,7 @@ func ownAttachments(n *api.Node) []*api.NetworkAttachment {
 func (m *Map) localRecord(n *api.Node) *skepv1.LocalNode {
 	r := &skepv1.LocalNode{
 		Id: n.GetId(), DataAddr: dataAddr(n), VxlanPort: m.port, Gossip: len(m.foreign) > 0, GossipPeers: m.gossipers,
+		Internet: m.internet,
 	}
 	for _, a := range ownAttachments(n) {
 		if !model.Ingress(a.GetNetwork()) {

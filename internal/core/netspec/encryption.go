@@ -95,7 +95,7 @@ const (
 
 // EncryptsAll reports whether new overlays of a swarm with these settings are encrypted.
 func EncryptsAll(c *api.ClusterSpec) bool {
-	return c.GetAnnotations().GetLabels()[EncryptLabel] == EncryptAll
+	return c.GetAnnotations().GetLabels()[EncryptLabel] == EncryptAll || Internet(c)
 }
 
 // Encrypt requests encryption in the spec of a new network.

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
+	"github.com/skep-dev/skep/internal/worker/gossip"
 )
 
 // Allow adds (on) or removes the rules that accept traffic of containers and other nodes in the host's other
@@ -133,6 +134,7 @@ func (d *Dataplane) inputPorts() []firewall.Port {
 		if p.Protocol == "tcp" {
 			port.Protocol = unix.IPPROTO_TCP
 		}
+		port.Public = d.want.Node().GetInternet() && p.HostPort != gossip.Port // the others are WireGuard's
 		if add(port); p.HostPort == netspec.ESPPort {
 			add(firewall.Port{Protocol: unix.IPPROTO_ESP})
 		}

@@ -52,6 +52,9 @@ func (d *Dataplane) apply(u *skepv1.NetworkUpdate) error {
 	if err := d.announceAddress(); err != nil {
 		d.cfg.Log.Warn("cannot announce this node's address by ARP", slog.Any("error", err))
 	}
+	if p.Node {
+		d.updateLocalAddrLabel()
+	}
 	whole := u.GetComplete() || p.Node || len(p.Networks) > 0 || d.broken
 	// The journal is written before anything is removed, so that a restart cannot restore a removed name.
 	// New forwarding entries carry no traffic yet, so they need not wait for it.

@@ -119,6 +119,7 @@ type Dataplane struct {
 	settings      Settings
 	subnets       string       // the value of netspec.SubnetsLabel
 	addresses     string       // that of netspec.AddressesLabel
+	localAddr     string       // that of netspec.LocalAddrLabel
 	ports         *local.Ports // that containers publish on this node alone
 	want          *netplan.State
 	changed       chan struct{} // closed and replaced when an update came
@@ -277,6 +278,9 @@ func (d *Dataplane) Labels() []string {
 	}
 	if d.addresses != "" {
 		out = append(out, netspec.AddressesLabel+"="+d.addresses)
+	}
+	if d.updateLocalAddrLabel(); d.localAddr != "" {
+		out = append(out, netspec.LocalAddrLabel+"="+d.localAddr)
 	}
 	return append(out, d.encryption.Labels()...)
 }
@@ -690,6 +694,7 @@ func (d *Dataplane) check(ctx context.Context) {
 	err := errors.Join(d.converge(x), d.announceAddress(), d.reap())
 	d.broken = err != nil
 	d.updateSubnetsLabel()
+	d.updateLocalAddrLabel()
 	d.mu.Unlock()
 	for _, text := range x.Found {
 		d.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "network differed from the plan", slog.String("difference", text))

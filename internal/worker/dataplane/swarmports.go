@@ -29,7 +29,9 @@ func (d *Dataplane) swarmPorts() []runtime.PortBinding {
 			out = append(out, runtime.PortBinding{Protocol: protocol, HostPort: uint16(port)})
 		}
 	}
-	add("udp", cmp.Or(node.GetVxlanPort(), model.DefaultVXLANPort))
+	if !node.GetInternet() { // it has no unencrypted network
+		add("udp", cmp.Or(node.GetVxlanPort(), model.DefaultVXLANPort))
+	}
 	if node.GetGossip() {
 		add("tcp", gossip.Port)
 		add("udp", gossip.Port)

@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -53,6 +54,9 @@ func (d *Dataplane) lookUpUnderlay() (underlay, error) {
 	if src != addr { // jumbo frames end at a cloud's gateway
 		mtu = min(mtu, plainMTU)
 	}
+	if node.GetInternet() {
+		mtu = min(mtu, netspec.InternetMTU)
+	}
 	// Cap the MTU: that of a loopback interface says nothing about the links to other nodes.
 	mtu = min(mtu, 9000, cmp.Or(d.settings.OverlayMTU, mtu))
 	overhead := 70
@@ -81,4 +85,22 @@ func (d *Dataplane) sourceFor(addr netip.Addr) (src netip.Addr, link int, err er
 		}
 	}
 	return addr, 0, nil
+}
+
+// updateLocalAddrLabel updates the value of netspec.LocalAddrLabel. Callers hold mu.
+func (d *Dataplane) updateLocalAddrLabel() {
+	label := ""
+	if d.want.Node().GetInternet() {
+		under, err := d.lookUpUnderlay()
+		if err != nil {
+			return // the next check tries again
+		}
+		if under.src != under.addr {
+			label = under.src.String()
+		}
+	}
+	if label != d.localAddr {
+		d.localAddr = label
+		wake(d.labelsChanged)
+	}
 }

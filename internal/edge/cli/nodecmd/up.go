@@ -54,6 +54,8 @@ type upOptions struct {
 	join    string
 	noSwarm bool
 	encrypt bool
+	// internet is set for a swarm that spans the Internet.
+	internet bool
 	// dataPort is the UDP port of a new swarm's overlay networks, zero for the usual one.
 	dataPort uint32
 	unit     string
@@ -100,6 +102,8 @@ firewall blocks its TCP port 2377.`,
 				return errors.New("--join needs the address of a manager: skep up --join TOKEN ADDR")
 			case o.encrypt && (o.join != "" || o.noSwarm):
 				return errors.New("--encrypt-all is for a new swarm: a node that joins a swarm uses the setting of that swarm")
+			case o.internet && (o.join != "" || o.noSwarm):
+				return errors.New("--internet is for a swarm's first node: a node that joins a swarm uses the setting of that swarm")
 			case o.dataPort != 0 && (o.join != "" || o.noSwarm):
 				return errors.New("--data-path-port is for a new swarm: a node that joins a swarm uses the port of that swarm")
 			case o.join == "" && len(given) > 0:
@@ -130,6 +134,8 @@ firewall blocks its TCP port 2377.`,
 	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "do not create or join a swarm; run docker swarm init or join later")
 	c.Flags().BoolVar(&o.encrypt, "encrypt-all", false,
 		"encrypt every overlay network of the new swarm, including the ingress network, as --opt encrypted does for one")
+	c.Flags().BoolVar(&o.internet, "internet", false,
+		"let nodes join from behind NAT and from other providers, and encrypt every overlay network with WireGuard")
 	c.Flags().Uint32Var(&o.dataPort, "data-path-port", 0, "UDP port of the new swarm's overlay networks, from 1024 to 49151 (default 4789)")
 	c.Flags().StringVar(&o.unit, "unit", packagedUnit, "name of the systemd unit")
 	c.Flags().DurationVar(&o.timeout, "timeout", 2*time.Minute, "give up after this time")
@@ -180,6 +186,11 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 	}
 	if !o.noSwarm {
 		if err := initOrJoin(ctx, a, c, o, managers); err != nil {
+			return err
+		}
+	}
+	if o.internet {
+		if err := ensureInternet(ctx, a, c); err != nil {
 			return err
 		}
 	}
@@ -353,7 +364,7 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 	}
 	a.Infof("creating a swarm")
 	if _, err := c.SwarmInit(ctx, client.SwarmInitOptions{
-		Spec:       cmdutil.SwarmSpec(o.encrypt),
+		Spec:       o.swarmSpec(),
 		ListenAddr: o.daemon.ListenAddr, AdvertiseAddr: o.daemon.AdvertiseAddr, Availability: swarm.NodeAvailabilityActive,
 		DefaultAddrPool: []netip.Prefix{}, SubnetSize: 24, DataPathPort: o.dataPort,
 	}); err != nil {

@@ -23,7 +23,8 @@ type Port struct {
 	Protocol byte
 	Number   uint16 // zero for ESP
 	// Public is set for the port of cluster management. It is opened for every address, because nodes that join are not
-	// known yet, and it requires TLS. The others are opened for known nodes only: VXLAN authenticates nothing.
+	// known yet, and it requires TLS. So are the WireGuard ports of a swarm that spans the Internet, where NAT decides
+	// the source of a packet. The others are opened for known nodes only: VXLAN authenticates nothing.
 	Public bool
 	// Clients is set, with Public, for a port of the HTTPS router. Its packets come from clients, not from nodes.
 	Clients bool

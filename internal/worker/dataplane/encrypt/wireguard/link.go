@@ -27,6 +27,10 @@ import (
 // timeout bounds starting and ending a userspace device.
 const timeout = 30 * time.Second
 
+// internetKeepalive is below the 30 s after which routers and stateful firewalls may forget a UDP flow. Probes are not
+// enough: they visit few peers at a time, and stop with the daemon.
+const internetKeepalive = 25 * time.Second
+
 // ensureLink finds, starts or restarts the device of a network, and returns its link.
 func (m *Method) ensureLink(w *network, mtu int, r *kernel.Report) (netlink.Link, error) {
 	p, running := device.Find(socket(m.path(w.id)))
@@ -120,11 +124,15 @@ func (m *Method) remove(path string) error {
 func (m *Method) want(p encrypt.Plan, n *skepv1.OverlayNetwork) (device.Config, map[device.Key]netip.AddrPort) {
 	want := device.Config{Private: m.private, Port: uint16(n.GetEncryptionPort()), Peers: map[device.Key]device.Peer{}}
 	at := map[device.Key]netip.AddrPort{}
+	var keepalive time.Duration
+	if p.Node().GetInternet() {
+		keepalive = internetKeepalive
+	}
 	for _, p := range p.Peers(n.GetId()) {
 		if len(p.Public) != len(device.Key{}) || !p.Addr.IsValid() {
 			continue // a node without usable encryption parameters is sent nothing
 		}
-		peer := device.Peer{Endpoint: netip.AddrPortFrom(p.Addr, want.Port)}
+		peer := device.Peer{Endpoint: netip.AddrPortFrom(p.Addr, want.Port), Keepalive: keepalive}
 		if len(p.Preshared) == len(peer.Preshared) {
 			peer.Preshared = device.Key(p.Preshared)
 		}

@@ -44,6 +44,8 @@ type Peer struct {
 	Endpoint netip.AddrPort
 	// Allowed are the peer's allowed IPs, sorted: packets to them are sent to it, and it may use no other source.
 	Allowed []netip.Prefix
+	// Keepalive is the interval of keepalives to an idle peer; zero for none.
+	Keepalive time.Duration
 }
 
 // Config is all that a device has.
@@ -71,16 +73,27 @@ type Change struct {
 	Preshared Key
 	Endpoint  netip.AddrPort
 	Add, Drop []netip.Prefix
+	// Keepalive applies if New or SetKeepalive is set.
+	Keepalive    time.Duration
+	SetKeepalive bool
 }
 
-// greeting returns the keepalive intervals that are set on a new peer in sequence: the first triggers an immediate
-// handshake, the second turns keepalives off again. Two nodes learn of each other at different times. The first one's
+// keepalives returns the keepalive intervals to set in sequence. A new peer first gets a short one, which triggers an
+// immediate handshake. Two nodes learn of each other at different times. The first one's
 // handshake is dropped until the other knows it, and is retried only after 5 s, so the later node initiates as well.
-func greeting() []time.Duration { return []time.Duration{time.Second, 0} }
+func (c Change) keepalives() []time.Duration {
+	switch {
+	case c.New:
+		return []time.Duration{time.Second, c.Keepalive}
+	case c.SetKeepalive:
+		return []time.Duration{c.Keepalive}
+	}
+	return nil
+}
 
 // Empty reports whether there is nothing to change about the peer.
 func (c Change) Empty() bool {
-	return !c.New && c.Preshared.IsZero() && !c.Endpoint.IsValid() && len(c.Add)+len(c.Drop) == 0
+	return !c.New && !c.SetKeepalive && c.Preshared.IsZero() && !c.Endpoint.IsValid() && len(c.Add)+len(c.Drop) == 0
 }
 
 // Empty reports whether there is nothing to do.
@@ -110,7 +123,7 @@ func Diff(want, have Config, moved map[Key]bool) Changes {
 		if !there && w.Preshared.IsZero() {
 			continue
 		}
-		p := Change{Key: k, New: !there}
+		p := Change{Key: k, New: !there, Keepalive: w.Keepalive, SetKeepalive: w.Keepalive != h.Keepalive}
 		if !w.Preshared.IsZero() && w.Preshared != h.Preshared {
 			p.Preshared = w.Preshared
 		}

@@ -51,7 +51,7 @@ func (k *Kernel) Read() (Config, error) {
 		}
 		out.Private, out.Port = Key(d.PrivateKey), uint16(d.ListenPort)
 		for _, p := range d.Peers {
-			peer := Peer{Preshared: Key(p.PresharedKey)}
+			peer := Peer{Preshared: Key(p.PresharedKey), Keepalive: p.PersistentKeepaliveInterval}
 			if p.Endpoint != nil {
 				at := p.Endpoint.AddrPort()
 				peer.Endpoint = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
@@ -112,11 +112,9 @@ func (k *Kernel) Write(changes Changes) error {
 		config.Peers = append(config.Peers, peer)
 	}
 	for _, p := range changes.Peers {
-		for _, interval := range greeting() {
-			if p.New {
-				config.Peers = append(config.Peers,
-					wgtypes.PeerConfig{PublicKey: wgtypes.Key(p.Key), UpdateOnly: true, PersistentKeepaliveInterval: &interval})
-			}
+		for _, interval := range p.keepalives() {
+			config.Peers = append(config.Peers,
+				wgtypes.PeerConfig{PublicKey: wgtypes.Key(p.Key), UpdateOnly: true, PersistentKeepaliveInterval: &interval})
 		}
 	}
 	return k.ask(func(c *wgctrl.Client) error {

@@ -60,12 +60,10 @@ func encode(c Changes) string {
 		}
 	}
 	for _, p := range c.Peers {
-		for _, interval := range greeting() {
-			if p.New {
-				line("public_key", hex.EncodeToString(p.Key[:]))
-				line("update_only", "true")
-				line("persistent_keepalive_interval", strconv.Itoa(int(interval/time.Second)))
-			}
+		for _, interval := range p.keepalives() {
+			line("public_key", hex.EncodeToString(p.Key[:]))
+			line("update_only", "true")
+			line("persistent_keepalive_interval", strconv.Itoa(int(interval/time.Second)))
 		}
 	}
 	b.WriteString("\n")
@@ -111,6 +109,10 @@ func parse(r io.Reader) (Config, error) {
 			peer.Preshared, err = parseKey(value)
 		case "endpoint":
 			peer.Endpoint, err = netip.ParseAddrPort(value)
+		case "persistent_keepalive_interval":
+			var seconds uint64
+			seconds, err = strconv.ParseUint(value, 10, 16)
+			peer.Keepalive = time.Duration(seconds) * time.Second
 		case "allowed_ip":
 			var p netip.Prefix
 			p, err = netip.ParsePrefix(value)

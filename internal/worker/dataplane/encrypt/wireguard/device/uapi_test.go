@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
@@ -142,5 +143,19 @@ func TestKeys(t *testing.T) {
 	}
 	if a.Public().IsZero() || a.Public() == a || !(Key{}).Public().IsZero() {
 		t.Errorf("private %x, public %x", a, a.Public())
+	}
+}
+
+func TestKeepalivesConverge(t *testing.T) {
+	with := func(interval time.Duration) Config {
+		return Config{Peers: map[Key]Peer{key(1): {Preshared: key(9), Keepalive: interval}}}
+	}
+	on, off := with(25*time.Second), with(0)
+	for _, c := range []struct{ have, want Config }{{Config{}, on}, {Config{}, off}, {off, on}, {on, off}} {
+		request := encode(Diff(c.want, c.have, nil))
+		got, err := parse(strings.NewReader(strings.TrimSuffix(request, "\n") + "errno=0\n"))
+		if err != nil || !strings.Contains(request, "keepalive") || got.Peers[key(1)].Keepalive != c.want.Peers[key(1)].Keepalive {
+			t.Errorf("from %v to %v: %v\n%s", c.have.Peers, c.want.Peers, err, request)
+		}
 	}
 }

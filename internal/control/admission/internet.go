@@ -1,0 +1,73 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// checkInternet keeps a swarm that spans the Internet to WireGuard networks, and to managers that others can reach.
+func checkInternet(_ context.Context, s *store.Snapshot, e model.Event) error {
+	if !netspec.Internet(s.Cluster().GetSpec()) {
+		return nil
+	}
+	switch now := e.New.(type) {
+	case *api.Cluster:
+		if old, _ := e.Old.(*api.Cluster); !netspec.Internet(old.GetSpec()) {
+			return checkInternetReady(s)
+		}
+	case *api.Network:
+		if lacksWireGuard(now) {
+			return model.Invalidf("network %s: this swarm spans the Internet, so its overlay networks must use WireGuard: remove the option %s",
+				model.NameOf(now), netspec.EncryptionOption)
+		}
+	case *api.Node:
+		old, _ := e.Old.(*api.Node)
+		promoted := now.GetSpec().GetDesiredRole() == api.NodeRole_MANAGER && old.GetSpec().GetDesiredRole() != api.NodeRole_MANAGER
+		if promoted && netspec.BehindNAT(now) {
+			return model.Errorf(model.Precondition, "node %s is behind NAT, where other nodes cannot reach a manager: promote a public node. "+
+				"If %s is this node's own public address, restart the node with --advertise-addr %[2]s first",
+				model.NodeName(now), now.GetStatus().GetAddr())
+		}
+	}
+	return nil
+}
+
+// checkInternetReady says why an existing swarm cannot take netspec.InternetLabel.
+func checkInternetReady(s *store.Snapshot) error {
+	if err := featurelevel.Require(s, feature.LevelProjects, "the label "+netspec.InternetLabel); err != nil {
+		return err
+	}
+	var names []string
+	for n := range s.Networks() {
+		if lacksWireGuard(n) {
+			names = append(names, model.NameOf(n))
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return model.Errorf(model.Precondition, "a swarm that spans the Internet needs WireGuard on every overlay network: "+
+		"first recreate %s with --opt %s --opt %s=%s",
+		strings.Join(names, ", "), netspec.EncryptedOption, netspec.EncryptionOption, netspec.WireGuard)
+}
+
+// lacksWireGuard reports whether a network is an overlay that is unencrypted or has another method. If it has no method
+// yet, the allocator will choose WireGuard.
+func lacksWireGuard(n *api.Network) bool {
+	driver := n.GetSpec().GetDriverConfig()
+	if cmp.Or(driver.GetName(), "overlay") != "overlay" {
+		return false
+	}
+	chosen, _ := netspec.Encryption(n)
+	return !netspec.Encrypted(n) || cmp.Or(chosen, driver.GetOptions()[netspec.EncryptionOption], netspec.WireGuard) != netspec.WireGuard
+}
