@@ -173,6 +173,12 @@ func TestSitesVPN(t *testing.T) {
 	s.wantPaths("w1", "m1", "w3")
 	s.wantPublished(firstServer)
 	s.WantNetCheckClean(t, "m1")
+
+	// Without the VPN, the devices that this check repairs and the probes that it sends must not use the public interface.
+	s.sh("m1", "ip link del %s", hubLink)
+	if out, err := s.Skep(t, "m1", "net", "check"); err == nil {
+		t.Errorf("skep net check finds nothing without the VPN:\n%s", out)
+	}
 }
 
 // startVPN gives a host a WireGuard interface, and returns its name and public key.

@@ -129,6 +129,7 @@ type Dataplane struct {
 	sandboxes     map[string]*sandbox // those on overlay networks, by container id
 	overlaySwitch *kernel.Switch      // nil until there is an overlay network
 	under         underlay
+	ownAddr       netip.Addr // the last data path address that was on an interface
 	// encryption carries all overlay networks between nodes, including unencrypted ones.
 	encryption encrypt.Methods
 	comparing  []*kernel.Switch // those that are being compared

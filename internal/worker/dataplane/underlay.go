@@ -67,8 +67,8 @@ func (d *Dataplane) lookUpUnderlay() (underlay, error) {
 }
 
 // sourceFor returns the host's address that other nodes know as addr, and the index of its link. The kernel sends
-// nothing from an address that is on no interface. Such an address belongs to a NAT, so the route to it gives the
-// address that the NAT translates. Without a route, the result is addr and zero.
+// nothing from an address that is on no interface. If it belongs to a NAT, the route to it gives the address that the
+// NAT translates. Otherwise the result is addr and zero. Callers hold mu.
 func (d *Dataplane) sourceFor(addr netip.Addr) (src netip.Addr, link int, err error) {
 	addrs, err := kernel.Dump(func() ([]netlink.Addr, error) { return d.host.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -76,8 +76,14 @@ func (d *Dataplane) sourceFor(addr netip.Addr) (src netip.Addr, link int, err er
 	}
 	for _, a := range addrs {
 		if ip, ok := netip.AddrFromSlice(a.IP); ok && ip.Unmap() == addr {
+			d.ownAddr = addr
 			return addr, a.LinkIndex, nil
 		}
+	}
+	// While a VPN or a private network is down, its unencrypted traffic must not take the default route.
+	private := addr.IsPrivate() || netip.MustParsePrefix("100.64.0.0/10").Contains(addr)
+	if lost := private || addr == d.ownAddr; lost && !d.want.Node().GetInternet() {
+		return addr, 0, nil
 	}
 	if routes, err := d.host.RouteGet(addr.AsSlice()); err == nil && len(routes) > 0 {
 		if ip, ok := netip.AddrFromSlice(routes[0].Src); ok {
