@@ -43,6 +43,8 @@ func TestInternet(t *testing.T) {
 	s := newInternetSwarm(t, "masquerade")
 	s.wantPaths("w1", "w3")
 	s.addHost("w2", "r1", "192.168.1.2")
+	s.up("w2", "--no-swarm")
+	s.Docker(t, "w2", "load", "-i", harness.Images(t)) // or it may look up the registry's name
 	s.join("w2", "worker", firstServer)
 	s.findTasks()
 	s.wantPaths("w2", "m1", "w1")
