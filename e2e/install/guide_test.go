@@ -43,7 +43,9 @@ func TestGuide(t *testing.T) {
 		ssh server3 'skep down --keep-data=false && dpkg -r skep'; for i in {1..30}; do skep nodes rm -y server3 && break; sleep 1; done
 		! skep nodes add ssh://root@server3
 		mkdir ~/dist; cd ~/dist; curl -fsSO $RELEASE/SHA256SUMS -O $RELEASE/install.sh; curl -fsSO $RELEASE/$(grep -o 'skep_.*deb' SHA256SUMS)
-		skep nodes add ssh://root@server3 --from .; skep nodes add ssh://root@server3 --manager
+		skep nodes add ssh://root@server3 --from .; skep rm blog
+		ssh server3 ip rule add ipproto udp dport 4789 blackhole; ! skep nodes add ssh://root@server3
+		ssh server3 ip rule del ipproto udp dport 4789 blackhole; skep nodes add ssh://root@server3 --manager
 `
 	script += "export DB_PASSWORD=x; mkdir ~/readme; cd ~/readme\n"
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
@@ -60,7 +62,8 @@ func TestGuide(t *testing.T) {
 		"are revoked", "is down",
 		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
 		"docker node promote server2", "removed secret token",
-		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker", "server3 is a manager",
+		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker",
+		"does not work yet", "4789", "server3 is a manager",
 		"route https://blog.localhost",
 	} {
 		_, after, found := strings.Cut(rest, want)

@@ -2,10 +2,7 @@ package swarmcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
-	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -13,16 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/provision"
-	"github.com/skep-dev/skep/internal/platform/backoff"
 )
-
-// verifyTimeout is how long a new node may take to exchange traffic with the others.
-const verifyTimeout = 30 * time.Second
 
 func nodesAddCommand(a *cmdutil.App) *cobra.Command {
 	var s serverSetup
@@ -31,7 +22,8 @@ func nodesAddCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "add ssh://USER@SERVER [-- FLAG…]",
 		Short: "Install Skep on a server, and join it to the swarm",
 		Long: `Install the swarm's version of Skep on a server over SSH, check the server, join it to the swarm, and verify
-that traffic passes between it and the other nodes. The join token appears in no process list.` + setupHelp,
+that traffic passes between it and the other nodes. If no port is published, the service skep-network-check,
+which has no tasks, publishes one meanwhile. The join token appears in no process list.` + setupHelp,
 		Example: `  skep nodes add ssh://root@server2 --manager --from https://example.com/skep
 
   # In a script, add a worker that runs ufw
@@ -82,16 +74,18 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 			return fmt.Errorf("make the worker a manager: %w", err)
 		}
 	}
-	for deadline := time.Now().Add(verifyTimeout); ; {
-		n, err := verifyNode(ctx, d, info.NodeID)
-		if err == nil {
-			info.ControlAvailable = n.ManagerStatus != nil
-			return s.finish(a, info, fmt.Sprintf("\n%s is a %s, and traffic passes between it and the other nodes", n.Description.Hostname, n.Spec.Role))
-		}
-		if time.Now().After(deadline) || backoff.Sleep(ctx, time.Second) != nil {
-			return fmt.Errorf("%s has joined, but does not work yet. Remove the cause, and repeat this command\n%w", s.address, err)
-		}
+	result := "traffic passes between it and the other nodes"
+	if unpublish, err := publishPort(ctx, d); err != nil {
+		result = "its traffic was not verified: " + err.Error()
+	} else {
+		defer unpublish()
 	}
+	n, err := awaitNode(ctx, d, info.NodeID)
+	if err != nil {
+		return fmt.Errorf("%s has joined, but does not work yet. Remove the cause, and repeat this command\n%w", s.address, err)
+	}
+	info.ControlAvailable = n.ManagerStatus != nil
+	return s.finish(a, info, fmt.Sprintf("\n%s is a %s, and %s", n.Description.Hostname, n.Spec.Role, result))
 }
 
 // versionOf returns the version of Skep that a manager runs.
@@ -106,37 +100,4 @@ func versionOf(ctx context.Context, d *client.Client, id string) (string, error)
 			"`skep token` prints", feature.SinceVersion(feature.LevelProjects))
 	}
 	return provision.Release(engine.EngineVersion), nil
-}
-
-// verifyNode fails unless a node is ready in its role, and probes pass between it and the others.
-func verifyNode(ctx context.Context, d *client.Client, id string) (swarm.Node, error) {
-	found, err := d.NodeInspect(ctx, id, client.NodeInspectOptions{})
-	n := found.Node
-	reachable := n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityReachable
-	switch {
-	case err != nil:
-		return n, err
-	case n.Status.State != swarm.NodeStateReady:
-		return n, fmt.Errorf("the node is %s: see `skep status`", n.Status.State)
-	case n.Spec.Role == swarm.NodeRoleManager && !reachable:
-		return n, errors.New("the leader does not reach it as a manager: see `skep status`")
-	}
-	report, err := skepclient.New(d).CheckNetworks(ctx, new(skepv1.CheckNetworksRequest))
-	if err != nil {
-		return n, err
-	}
-	var faults []string
-	for _, checked := range report.GetNodes() {
-		if checked.GetNodeId() != id { // a probe needs both directions
-			continue
-		}
-		faults = append(faults, checked.GetUnchecked(), checked.GetError())
-		for _, path := range checked.GetPaths() {
-			faults = append(faults, path.GetText())
-		}
-	}
-	if text := strings.TrimSpace(strings.Join(faults, "\n")); text != "" {
-		return n, errors.New(text)
-	}
-	return n, nil
 }
