@@ -114,10 +114,10 @@ func (s *membership) join(
 	}
 	// The file that marks the node as a swarm member is written last.
 	if err := m.saveJoined(ctx, id); err != nil {
-		return fail(err)
+		return fail(errors.Join(err, m.deregister(ctx)))
 	}
 	if err := saved.Save(s.dir); err != nil {
-		return fail(err)
+		return fail(errors.Join(err, m.deregister(ctx)))
 	}
 	m.remotes.Add(saved.RemoteAddr)
 	m.joining.Store(true)
@@ -127,7 +127,7 @@ func (s *membership) join(
 	m.joining.Store(false)
 	if err != nil {
 		if ctx.Err() == nil {
-			return errors.Join(err, s.clear())
+			return s.undoJoin(ctx, m, err)
 		}
 		return err
 	}

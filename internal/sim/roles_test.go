@@ -194,7 +194,7 @@ func TestPromotedNodeReachesNoManager(t *testing.T) {
 	})
 }
 
-// A node that joins as a manager with an unreachable address gets an error.
+// A node that joins as a manager with an unreachable address gets an error, and leaves no node behind.
 func TestJoinAsUnreachableManager(t *testing.T) {
 	inWorld(t, 13, 2, func(w *world) {
 		first, m := w.machines[0], w.machines[1]
@@ -212,6 +212,10 @@ func TestJoinAsUnreachableManager(t *testing.T) {
 		m.must("GET", "/info", nil, &info)
 		if info.Swarm.LocalNodeState != swarm.LocalNodeStateInactive {
 			t.Errorf("it is %s now", info.Swarm.LocalNodeState)
+		}
+		var nodes []swarm.Node
+		if first.must("GET", "/nodes", nil, &nodes); len(nodes) != 1 {
+			t.Errorf("the swarm has %d nodes after the failed join", len(nodes))
 		}
 		join.AdvertiseAddr = m.ip
 		m.must("POST", "/swarm/join", join, nil)

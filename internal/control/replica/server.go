@@ -241,6 +241,10 @@ type membershipServer struct {
 // serves it; the caller is responsible for forwarding to the leader.
 func (r *Replica) MembershipServer() api.RaftMembershipServer { return membershipServer{r: r} }
 
+// UnreachableText is in the error of a join whose caller the leader cannot reach. Nodes of other versions and `skep up`
+// recognize the error by it.
+const UnreachableText = "the manager cannot be reached at its address"
+
 // Join makes the caller a member after checking that it can be reached.
 func (s membershipServer) Join(ctx context.Context, req *api.JoinRequest) (*api.JoinResponse, error) {
 	r := s.r
@@ -259,7 +263,7 @@ func (s membershipServer) Join(ctx context.Context, req *api.JoinRequest) (*api.
 		return nil, err
 	}
 	if err := r.checkHealth(ctx, addr, joinTimeout); err != nil {
-		return nil, model.Wrap(model.Unavailable, err, "join raft: the manager cannot be reached at its address")
+		return nil, model.Wrap(model.Unavailable, err, "join raft: "+UnreachableText)
 	}
 	id, err := r.AddMember(ctx, nodeID, addr)
 	if err != nil {
