@@ -4,8 +4,8 @@
 # Is the file right?    skep daemon --validate
 # Use it:               systemctl reload skep (some settings wait for a restart; the log names them)
 
-# address or interface to advertise to other nodes, for swarm init and join (default: the address of
-# the default route)
+# address or interface to advertise to other nodes, for swarm init and join (default: skep up
+# chooses one)
 #advertise-addr: ""
 
 # role of client certificates: cn=NAME:ROLE, ou=NAME:ROLE or *:ROLE; ROLE is admin, operator,

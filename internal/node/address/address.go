@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/hostaddr"
 )
 
 // defaultPort is the port that managers listen on by default.
@@ -185,7 +186,7 @@ func onlyAddress(links []Link) (netip.Addr, error) {
 		var found netip.Addr
 		var on string
 		for _, l := range links {
-			if l.loopback || internalLink(l.name) {
+			if l.loopback || hostaddr.OfContainers(l.name) {
 				continue
 			}
 			for _, a := range l.addrs {
@@ -210,17 +211,6 @@ func onlyAddress(links []Link) (netip.Addr, error) {
 		}
 	}
 	return netip.Addr{}, model.Errorf(model.Invalid, "could not find the system's IP address")
-}
-
-// internalLink reports whether an interface belongs to container networks.
-func internalLink(name string) bool {
-	for _, prefix := range []string{"docker", "skep", "br-", "veth"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	mesh, is := strings.CutPrefix(name, "ing") // the routing mesh's link: "ing" and the suffix of the local bridge's name
-	return is && len(mesh) == 8
 }
 
 // resolveHost turns an IP address or interface name into an address. A name resolves to the interface's first IPv4

@@ -153,7 +153,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.Containerd, "containerd", "", "socket of a running containerd to use (default: start the bundled one)")
 	fs.StringVar(&d.Runtime, "runtime", "", "OCI runtime: runc or crun (default: crun if it works on this machine, else runc)")
 	fs.StringVar(&d.AdvertiseAddr, "advertise-addr", "",
-		"address or interface to advertise to other nodes, for swarm init and join (default: the address of the default route)")
+		"address or interface to advertise to other nodes, for swarm init and join (default: skep up chooses one)")
 	fs.StringVar(&d.ListenAddr, "listen-addr", "0.0.0.0:2377", "address and port to listen on for other nodes, for swarm init and join")
 	fs.StringArrayVar(&d.Labels, "label", nil, "engine label, key=value, for constraints on engine.labels.key (repeatable)")
 	fs.StringArrayVar(&d.Generic, "node-generic-resource", nil,

@@ -83,12 +83,15 @@ The command takes every flag of skep daemon, and the daemon reads its configurat
 node runs already, the command changes nothing. To change the flags of a node that is in a swarm,
 run skep down and then skep up again.
 
+Without --advertise-addr, a new swarm uses this host's private network, or else the address of the
+default route. A node that joins uses the address from which it reaches the manager.
+
 The command changes this host's firewall only with --open-firewall. A manager cannot join while a
 firewall blocks its TCP port 2377.`,
 		Example: `  # Create a swarm with this host as its first manager
   skep up
 
-  # Create a swarm on a host with several addresses
+  # Create a swarm at an address of your choice
   skep up --advertise-addr 10.0.0.5
 
   # Join a swarm; skep token prints this command with the token and the address
@@ -157,6 +160,14 @@ func up(ctx context.Context, a *cmdutil.App, o upOptions, given, managers []stri
 	}
 	if systemdRuns() {
 		want.Unit = o.unit
+	}
+	if o.daemon.AdvertiseAddr, err = advertiseAddr(a, o); err != nil {
+		return err
+	}
+	if o.join != "" && !o.noSwarm && !hasSwarmState(want.DataRoot) {
+		if err := checkManagerPort(ctx, managers[0]); err != nil {
+			return err
+		}
 	}
 	unlock, err := lockDataRoot(ctx, a, want.DataRoot)
 	if err != nil {
@@ -360,6 +371,9 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 			ListenAddr: o.daemon.ListenAddr, AdvertiseAddr: o.daemon.AdvertiseAddr, RemoteAddrs: managers,
 			JoinToken: o.token, Availability: swarm.NodeAvailabilityActive,
 		})
+		if err == nil && o.daemon.AdvertiseAddr == "" {
+			return printJoinAddress(ctx, a, c)
+		}
 		return firewallHint(ctx, a, o, advertiseHint(err, "join the swarm"))
 	}
 	a.Infof("creating a swarm")

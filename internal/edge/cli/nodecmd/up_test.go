@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -415,11 +416,14 @@ func TestUpJoins(t *testing.T) {
 	flags := []string{
 		"up", "--data-root=" + dir + "/data", "--exec-root=" + dir + "/run", "--host=unix://" + dir + "/s", "--cgroup-parent=/skep-cli-test",
 	}
-	out, err := run(append(flags, "--join", "SWMTKN-1-x", "10.0.0.1")...)
-	if err != nil || !strings.Contains(out, "joining the swarm at 10.0.0.1") {
+	manager := httptest.NewServer(http.NotFoundHandler())
+	defer manager.Close()
+	addr := manager.Listener.Addr().String()
+	out, err := run(append(flags, "--join", "SWMTKN-1-x", addr)...)
+	if err != nil || !strings.Contains(out, "joining the swarm at "+addr) {
 		t.Errorf("join: %v\n%s", err, out)
 	}
-	if out, err := run(append(flags, "--join", "SWMTKN-1-x", "10.0.0.1")...); err != nil || !strings.Contains(out, "is already in a swarm") {
+	if out, err := run(append(flags, "--join", "SWMTKN-1-x", addr)...); err != nil || !strings.Contains(out, "is already in a swarm") {
 		t.Errorf("second join: %v\n%s", err, out)
 	}
 	if _, err := run("down", "--data-root="+dir+"/data"); err != nil {

@@ -3,17 +3,40 @@ package nodecmd
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/checks"
 )
 
-const openFirewallFlag = "open-firewall"
+const (
+	openFirewallFlag = "open-firewall"
+	// reachTimeout is how long a manager may take to accept a connection.
+	reachTimeout = 10 * time.Second
+)
+
+// checkManagerPort fails if the manager to join does not accept connections. The daemon would keep trying in the
+// background, and refuse another attempt meanwhile.
+func checkManagerPort(ctx context.Context, manager string) error {
+	host, port, err := net.SplitHostPort(manager)
+	if err != nil {
+		host, port = strings.Trim(manager, "[]"), strconv.Itoa(ports.Manager)
+	}
+	conn, err := (&net.Dialer{Timeout: reachTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(host, port))
+	if err != nil {
+		return fmt.Errorf("join the swarm: %w\nnothing was changed. Check that this host can reach that address, and allow TCP port %s in "+
+			"the manager's firewall (`skep net allow` there) and in the provider's firewall or security group", err, port)
+	}
+	return conn.Close()
+}
 
 // openFirewall does what `skep net allow` does. The node stores the choice, and opens a manager's port when it listens.
 func openFirewall(ctx context.Context, a *cmdutil.App, c *client.Client) error {
