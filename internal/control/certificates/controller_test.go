@@ -139,7 +139,7 @@ func TestDNSArrivesLate(t *testing.T) {
 		w.pass(20 * time.Minute)
 		w.wantCount(shop, 3, 0)
 		w.wantProblem("http-01: the authority reports: 203.0.113.9: Timeout during connect", "tls-alpn-01: ", "CAA records of example.com",
-			"no routing node is known by the address 203.0.113.9", "`skep https renew shop.example.com` or if DNS changes")
+			"no routing node is known by the address 203.0.113.9", "security group", "`skep https renew shop.example.com` or if DNS changes")
 
 		w.point(shop, nodeAddress)
 		w.pass(2 * time.Minute)

@@ -175,7 +175,8 @@ func (v View) addressAdvice(s *store.Snapshot) string {
 	case !slices.ContainsFunc(foreign, isV4) && slices.ContainsFunc(lookup.GetAddresses(), isV4):
 		return "authorities prefer IPv6, and no routing node is known by the address " + list + ": remove the AAAA record if it is stale"
 	default:
-		return "no routing node is known by the address " + list + ": correct the DNS record, or forward ports 80 and 443 from there"
+		return "no routing node is known by the address " + list + ": if it is a node's public address, allow or forward " +
+			"ports 80 and 443 in the provider's firewall, security group or router; otherwise correct the DNS record"
 	}
 }
 
