@@ -23,7 +23,8 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 	me := wire.PrincipalOf(ctx)
 	// No scope includes the records of users, and the call changes only the caller's.
 	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
-		if _, err := users.AccessOf(tx.Snapshot(), me); err != nil {
+		access, err := users.AccessOf(tx.Snapshot(), me)
+		if err != nil {
 			return err
 		}
 		u := users.Find(tx.Snapshot(), me.GetUser())
@@ -31,7 +32,7 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 		switch {
 		case presented == nil || presented.GetLink() != "" || me.GetTask() != "":
 			return model.Errorf(model.Precondition, "%s has no user certificate to renew", me.GetWho())
-		case !u.GetSelfRenew():
+		case !u.GetSelfRenew() && access.Role != users.Admin: // who can renew any certificate
 			return model.Errorf(model.Denied, "permission denied: only an admin renews the certificate of user %s: "+
 				"ask for a new file (skep user renew %[1]s), or for the permission (skep user set %[1]s --self-renew)", u.GetName())
 		case !presented.GetEnds().AsTime().After(tx.Now()):
@@ -46,7 +47,6 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 		if presented.GetChosen() {
 			want.Host = presented.GetHost()
 		}
-		var err error
 		resp, err = o.certify(tx, u, want)
 		return err
 	})

@@ -27,13 +27,18 @@ func TestSelfRenewal(t *testing.T) {
 		}
 	}
 	renew := func(with *skepv1.UserCertificateResponse) (*skepv1.UserCertificateResponse, error) {
-		me := wire.WithPrincipal(ctx, &skepv1.Person{Who: "ci", User: "ci", Certificate: with.GetInfo().GetDigest()})
+		name := with.GetUser().GetName()
+		me := wire.WithPrincipal(ctx, &skepv1.Person{Who: name, User: name, Certificate: with.GetInfo().GetDigest()})
 		return o.RenewOwnCertificate(me, &skepv1.RenewOwnCertificateRequest{Csr: certificateRequest(t, 0).GetCsr()})
 	}
 	first, err := o.AddUser(ctx, &skepv1.AddUserRequest{Name: "ci", Stacks: []string{"shop"}, Certificate: certificateRequest(t, life)})
 	must(nil, err)
 	_, err = renew(first)
 	fixture.WantStatus(t, err, codes.PermissionDenied, "permission denied: only an admin renews the certificate of user ci: …")
+
+	admin, err := o.AddUser(ctx, &skepv1.AddUserRequest{Name: "alice", Role: "admin", Certificate: certificateRequest(t, life)})
+	must(nil, err)
+	must(renew(admin))
 
 	must(o.ChangeUser(ctx, &skepv1.ChangeUserRequest{Name: "ci", SelfRenew: new(true)}))
 	must(o.ChangeUser(ctx, &skepv1.ChangeUserRequest{Name: "ci", Role: "operator"})) // which keeps the permission

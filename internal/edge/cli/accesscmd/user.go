@@ -286,7 +286,7 @@ Earlier files stay valid until they expire. If one was lost or stolen, --revoke 
 immediately, with the certificates that the user has renewed.
 
 Without a name, renew your own certificate, in the file or docker context that you connect with. It must
-still be valid, and an admin must have allowed this with skep user set USER --self-renew. The new
+still be valid, and users other than admins need skep user set USER --self-renew first. The new
 certificate is valid for as long as the old one was.`,
 		Example: `  skep user renew alice
 
