@@ -109,8 +109,8 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 		})
 	}
 	a.Infof("User %s is %s, until %s.\n\n%s holds a private key: give it to %s alone, who then runs:\n\n"+
-		"    skep --host %[4]s ls\n\nor, for the docker client:\n\n"+
-		"    docker context import swarm %[4]s\n    docker --context swarm service ls\n",
-		user.GetName(), describeAccess(user), ends.Local().Format(time.DateOnly), out, user.GetName())
+		"    %[6]sskep --host %[4]s ls\n\nor, for the docker client:\n\n"+
+		"    docker context import swarm %[4]s\n    %[6]sdocker --context swarm service ls\n",
+		user.GetName(), describeAccess(user), ends.Local().Format(time.DateOnly), out, user.GetName(), a.DevExec())
 	return nil
 }

@@ -53,8 +53,8 @@ daemon.log.`,
   # Remove everything
   skep dev down`,
 	}
-	c.PersistentFlags().StringVar(&o.name, "name", "dev", "name of the dev swarm")
-	c.PersistentFlags().StringVar(&o.dir, "dir", "/var/lib/skep-dev",
+	c.PersistentFlags().StringVar(&o.name, "name", cmdutil.DevName, "name of the dev swarm")
+	c.PersistentFlags().StringVar(&o.dir, "dir", cmdutil.DevDir,
 		"directory of all dev swarms; keep it short, because the paths of sockets begin with it")
 	c.AddCommand(devUp(a, o), devLs(a, o), devExec(a, o), devKill(a, o), devStart(a, o), devCut(a, o), devHeal(a, o), devDown(a, o))
 	return c
@@ -104,6 +104,8 @@ you can look at them; skep dev down removes them.`,
 			if err := printNodes(a, s.Nodes); err != nil {
 				return err
 			}
+			a.Infof("\nThis host has no route to these addresses. Use them only inside a node: skep dev exec%s %s COMMAND",
+				swarmFlags(c), s.Nodes[0].Name)
 			a.Infof("\nNext: docker -H unix://%s node ls\n     skep -H unix://%s status\n     skep dev kill%s %s",
 				s.Nodes[0].Socket, s.Nodes[0].Socket, swarmFlags(c), s.Nodes[len(s.Nodes)-1].Name)
 			return nil
@@ -137,7 +139,7 @@ func formSwarm(ctx context.Context, s *devnet.Swarm, encrypt bool) error {
 	}
 	defer c.Close() //nolint:errcheck // only idle connections
 	spec := cmdutil.SwarmSpec(encrypt)
-	if s.Name != "dev" && model.CheckSwarmName(s.Name) == nil {
+	if s.Name != cmdutil.DevName && model.CheckSwarmName(s.Name) == nil {
 		spec.Labels = map[string]string{model.SwarmNameLabel: s.Name}
 		maps.Copy(spec.Labels, cmdutil.SwarmSpec(encrypt).Labels)
 	}

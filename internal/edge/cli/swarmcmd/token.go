@@ -46,7 +46,7 @@ expires, see skep token create.`,
 			if a.JSON {
 				return a.PrintJSON(map[string]string{"role": role, "token": token, "addr": addr})
 			}
-			a.Infof("To add a %s, run this on the other machine:\n\n    skep up --join %s %s\n", role, token, addr)
+			a.Infof("%s", joinHint(a, role, token, addr))
 			return nil
 		},
 	}

@@ -50,8 +50,8 @@ token: skep up --join TOKEN ADDR, or docker swarm join --token TOKEN ADDR.`,
 				return err
 			}
 			i := answer.GetInfo()
-			a.Infof("Token %s admits %s until %s.\nTo add a %s, run this on the other machine:\n\n    skep up --join %s %s\n",
-				cmdutil.ShortID(i.GetId()), describeUses(i), i.GetExpires().AsTime().Local().Format(time.DateTime), role, answer.GetToken(), addr)
+			a.Infof("Token %s admits %s until %s.\n%s", cmdutil.ShortID(i.GetId()), describeUses(i),
+				i.GetExpires().AsTime().Local().Format(time.DateTime), joinHint(a, role, answer.GetToken(), addr))
 			return a.PrintResponse(answer, nil)
 		},
 	}
@@ -136,4 +136,12 @@ func labelMap(pairs []string) map[string]string {
 		labels[key] = value
 	}
 	return labels
+}
+
+// joinHint says how a machine joins with a token.
+func joinHint(a *cmdutil.App, role, token, addr string) string {
+	if a.DevExec() != "" {
+		return fmt.Sprintf("Other machines cannot reach a dev swarm. Its own nodes can join as a %s with this token:\n\n    %s\n", role, token)
+	}
+	return fmt.Sprintf("To add a %s, run this on the other machine:\n\n    skep up --join %s %s\n", role, token, addr)
 }
