@@ -8,7 +8,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https workloads storage cluster security runtime cli images install compat upgrade ui
+E2E ?= machines faults network services https workloads storage cluster security runtime cli images install hosts compat upgrade ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
@@ -162,7 +162,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
-	full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-hosts full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -187,6 +187,9 @@ full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backu
 
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
+
+full-hosts: deps-full-hosts e2e-programs ## the guide's installation on imitations of rented and home servers (root)
+	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts
 
 full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
