@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -117,6 +118,9 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 	var lacks health.Groups
 	for n := range s.Nodes() {
 		for _, l := range model.Lacks(n.GetDescription()) {
+			if l.Name == backups.LacksRestic && !backups.Labeled(service) {
+				continue
+			}
 			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() || meshed && (l.Name == model.LacksFirewall || l.Name == model.LacksPorts) {
 				lacks.Add(l.Text, model.NodeName(n), time.Time{})
 			}

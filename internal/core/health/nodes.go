@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 )
@@ -138,7 +139,9 @@ func machineProblems(e *evaluation) []*skepv1.Problem {
 	var lacks Groups
 	for n := range e.State.Nodes() {
 		for _, l := range model.Lacks(n.GetDescription()) {
-			lacks.Add(l.Text, model.NodeName(n), time.Time{})
+			if l.Name != backups.LacksRestic || len(backups.Targets(e.State)) > 0 {
+				lacks.Add(l.Text, model.NodeName(n), time.Time{})
+			}
 		}
 	}
 	return lacks.Problems(Type{"host-requirement", Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {

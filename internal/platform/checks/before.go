@@ -39,7 +39,7 @@ func Before(s System, dirs ...string) []Check {
 		out = append(out, p.check(s))
 	}
 	return append(
-		out, s.runtimeCheck(dirs), s.enginesCheck(),
+		out, s.runtimeCheck(dirs), s.enginesCheck(), defaultRouteCheck(),
 		Check{
 			Name: "memory-size", Probe: func(context.Context) error { return probeMemory(memorySize()) }, Minor: true,
 			Seen: func() string { return fmt.Sprintf("%d MB", memorySize()/1e6) },

@@ -26,6 +26,8 @@ const (
 	again = 30 * time.Second
 	// probeTimeout is the probe timeout. A probe that hangs counts as failed until it returns.
 	probeTimeout = 20 * time.Second
+	// warningPrefix begins the text of a minor finding.
+	warningPrefix = "WARNING: "
 )
 
 // A Check tests one host requirement.
@@ -42,6 +44,8 @@ type Check struct {
 	Remedy string
 	// Minor means that a failure only degrades performance or security. It is reported locally, not to the managers.
 	Minor bool
+	// Reported sends a minor failure to the managers as well, which know whether it matters to the swarm.
+	Reported bool
 	// Fresh is how long a successful result is cached; zero means for the life of the process.
 	Fresh time.Duration
 	// Probe returns nil if the requirement is met. The error text must be stable while the cause is, because each
@@ -57,6 +61,8 @@ type Finding struct {
 	// which `docker info` shows and `skep status` omits.
 	Text  string
 	Minor bool
+	// Reported is that of the check.
+	Reported bool
 }
 
 // List is the set of checks for this host. It is safe for concurrent use, and a nil List is empty.
@@ -175,7 +181,7 @@ func (l *List) note(e *entry, err error) {
 	news := e.failed != why
 	e.failed, e.remedy = why, remedy
 	l.mu.Unlock()
-	if news && !e.Minor {
+	if news && (!e.Minor || e.Reported) {
 		notify(l.changed)
 	}
 }
@@ -192,9 +198,9 @@ func (l *List) Findings() []Finding {
 		if e.failed != "" {
 			text := fmt.Sprintf("%s: %s; %s", e.Lost, e.failed, e.remedy)
 			if e.Minor {
-				text = "WARNING: " + text
+				text = warningPrefix + text
 			}
-			out = append(out, Finding{Name: e.Name, Text: text, Minor: e.Minor})
+			out = append(out, Finding{Name: e.Name, Text: text, Minor: e.Minor, Reported: e.Reported})
 		}
 	}
 	return out
@@ -204,8 +210,9 @@ func (l *List) Findings() []Finding {
 func (l *List) Labels() []string {
 	var out []string
 	for _, f := range l.Findings() {
-		if !f.Minor {
-			out = append(out, model.LacksLabel+f.Name+"="+strings.ReplaceAll(f.Text, "\n", " "))
+		if !f.Minor || f.Reported {
+			text := strings.TrimPrefix(f.Text, warningPrefix)
+			out = append(out, model.LacksLabel+f.Name+"="+strings.ReplaceAll(text, "\n", " "))
 		}
 	}
 	slices.Sort(out)

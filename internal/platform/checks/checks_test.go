@@ -43,7 +43,8 @@ func TestList(t *testing.T) {
 			t.Error(d)
 		}
 		if d := cmp.Diff([]Finding{
-			{"bad", "bad is lost: not\nthere; repair it", false}, {"slow", "WARNING: slow is lost: as it is; repair it", true},
+			{Name: "bad", Text: "bad is lost: not\nthere; repair it"},
+			{Name: "slow", Text: "WARNING: slow is lost: as it is; repair it", Minor: true},
 		}, l.Findings()); d != "" {
 			t.Error(d)
 		}

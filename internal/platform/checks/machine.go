@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -34,23 +33,14 @@ func Machine(s System, dataRoot string) []Check {
 			For:  "the node enables it at startup",
 			Lost: "containers lose external connectivity after the next `sysctl --system`", Remedy: "remove that line",
 		},
-		Check{
-			Name: "restic", Probe: func(context.Context) error { return nil }, Minor: true, Seen: s.describeRestic, // most nodes need none
-		},
+		egressCheck(),
+		s.resticCheck(),
 		Check{
 			Name: "security-module", Probe: func(context.Context) error { return s.probeSecurityModule() },
 			Minor: true, Seen: s.describeSecurityModule,
 			Lost: "containers run without a profile of their own", Remedy: s.install("apparmor"),
 		},
 	)
-}
-
-// describeRestic says whether the host can back up volumes.
-func (s System) describeRestic() string {
-	if path, err := exec.LookPath("restic"); err == nil {
-		return path + ", for backups of volumes"
-	}
-	return "not installed; to back up volumes, " + s.install("restic")
 }
 
 // oldestTime precedes every release of Skep; a clock that is earlier was never set.
