@@ -36,7 +36,9 @@ func TestManagerJoinsBehindFirewall(t *testing.T) {
 	}
 	first.run(t, oneNode)
 	second.run(t, "echo "+token+" |"+advised(t, out), "advertising 10.114.0.12", "manager server2 is up")
-	first.await(t, `s=$(skep status); echo "$s"; [[ $s == *"2 of 2 reachable"* && $s != *"skep net allow"* ]]`)
+	if harness.Full() { // a node repeats a failed check only every 30 s
+		first.await(t, `s=$(skep status); echo "$s"; [[ $s == *"2 of 2 reachable"* && $s != *"skep net allow"* ]]`)
+	}
 }
 
 func TestClosedSecurityGroup(t *testing.T) {
