@@ -11,6 +11,7 @@ import (
 // TestProfiles runs the guide's installation on three servers of each profile, and uses the swarm.
 func TestProfiles(t *testing.T) {
 	harness.SkipUnlessFull(t)
+	t.Parallel()
 	release := t.TempDir()
 	shell{"DIR=" + release, "ARCH=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1766500000"}.run(t,
 		`cd "$SOURCE"; packaging/package.sh $ARCH bin "$DIR" deb; packaging/release.sh bin "$DIR" linux-$ARCH`)
@@ -27,6 +28,7 @@ func TestProfiles(t *testing.T) {
 			}
 			t.Log(laptop.run(t, "skep nodes init "+login+"11"+flags, "advertising "+p.advertised+"11 ", p.reason))
 			skep := "SKEP_HOST=" + login + "11 skep "
+			servers[0].run(t, "sleep 2; skep status", "Nothing is wrong.") // as soon as a user can ask
 			for _, n := range []string{"12", "13"} {
 				laptop.run(t, skep+"nodes add "+login+n+" --manager"+flags, "advertising "+p.advertised+n)
 			}

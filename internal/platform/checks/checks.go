@@ -10,6 +10,7 @@
 package checks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,8 @@ type Check struct {
 	Reported bool
 	// Fresh is how long a successful result is cached; zero means for the life of the process.
 	Fresh time.Duration
+	// Retry is how long a failure is cached; zero means 30 s.
+	Retry time.Duration
 	// Probe returns nil if the requirement is met. The error text must be stable while the cause is, because each
 	// change is propagated to the swarm, so omit figures that vary. Probe may be called from any goroutine, but never
 	// concurrently.
@@ -164,7 +167,7 @@ func (l *List) probe(ctx context.Context, e *entry) {
 	e.probing = false
 	switch {
 	case err != nil:
-		e.due = time.Now().Add(again)
+		e.due = time.Now().Add(cmp.Or(e.Retry, again))
 	case e.Fresh > 0:
 		e.due = time.Now().Add(e.Fresh)
 	default:

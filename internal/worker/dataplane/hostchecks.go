@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
@@ -19,6 +20,7 @@ func (d *Dataplane) Checks() []checks.Check {
 		{
 			Name: "firewall", Lost: "containers do not reach other machines or nodes, or published ports do not answer here",
 			Remedy: "run `" + firewall.AllowCommand + "` on this node", Fresh: checkEvery,
+			Retry: 250 * time.Millisecond, // the probe reads a stored result, and users look at the status right after the remedy
 			Probe: func(context.Context) error {
 				if dropped := d.Blocked(); dropped != "" {
 					return errors.New(dropped)
