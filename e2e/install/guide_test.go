@@ -46,6 +46,7 @@ func TestGuide(t *testing.T) {
 		skep nodes add ssh://root@server3 --from .; skep rm blog
 		ssh server3 ip rule add ipproto udp dport 4789 blackhole; ! skep nodes add ssh://root@server3
 		ssh server3 ip rule del ipproto udp dport 4789 blackhole; skep nodes add ssh://root@server3 --manager
+		skep net check || true; ! skep nodes init ssh://root@server1 -- --internet
 `
 	script += "export DB_PASSWORD=x; mkdir ~/readme; cd ~/readme\n"
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
@@ -63,7 +64,7 @@ func TestGuide(t *testing.T) {
 		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
 		"docker node promote server2", "removed secret token",
 		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker",
-		"does not work yet", "4789", "server3 is a manager",
+		"does not work yet", "4789", "server3 is a manager", "no port is published", "`skep up` failed on the server",
 		"route https://blog.localhost",
 	} {
 		_, after, found := strings.Cut(rest, want)

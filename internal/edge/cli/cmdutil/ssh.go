@@ -2,10 +2,12 @@ package cmdutil
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"strings"
 
 	"github.com/moby/moby/client"
@@ -18,24 +20,36 @@ import (
 // SSHServer returns the server at an ssh:// address. On a terminal, it asks for the password of sudo if that is needed.
 func (a *App) SSHServer(address string) (*sshconn.Server, error) {
 	server, err := sshconn.NewServer(address)
-	if f, ok := a.In.(*os.File); err == nil && ok && term.IsTerminal(int(f.Fd())) {
-		server.Password = func(prompt string) (string, error) {
-			state, err := term.MakeRaw(int(f.Fd())) // so that Ctrl-C ends the prompt, and the echo is restored
-			if err != nil {
-				return "", err
-			}
-			defer term.Restore(int(f.Fd()), state) //nolint:errcheck // the terminal may be gone
-			password, err := term.NewTerminal(struct {
-				io.Reader
-				io.Writer
-			}{f, a.Err}, "").ReadPassword(prompt + " ")
-			if err != nil {
-				return "", fmt.Errorf("read the password: %w", err)
-			}
-			return password, nil
-		}
+	if err == nil && TerminalWidth(a.Err) > 0 {
+		server.Password = a.askPassword
 	}
 	return server, err
+}
+
+// askPassword reads from the terminal, also if standard input is redirected.
+func (a *App) askPassword(prompt string) (string, error) {
+	name := "/dev/tty"
+	if runtime.GOOS == "windows" {
+		name = "CONIN$"
+	}
+	tty, err := os.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return "", fmt.Errorf("ask for the password of sudo: %w", err)
+	}
+	defer tty.Close()                         //nolint:errcheck // only read from
+	state, err := term.MakeRaw(int(tty.Fd())) // so that Ctrl-C ends the prompt, and the echo is restored
+	if err != nil {
+		return "", fmt.Errorf("ask for the password of sudo: %w", err)
+	}
+	defer term.Restore(int(tty.Fd()), state) //nolint:errcheck // the terminal may be gone
+	password, err := term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{tty, a.Err}, "").ReadPassword(prompt + " ")
+	if err != nil {
+		return "", errors.New("no password was given")
+	}
+	return password, nil
 }
 
 // Dial is like the function Dial, but also accepts ssh:// hosts. Their sessions end with the command.

@@ -2,11 +2,13 @@ package netcmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -46,12 +48,27 @@ checked.`,
 				return err
 			}
 			printNetworks(a, report)
+			if len(given) == 0 && len(report.GetNodes()) > 1 {
+				noteUnprobed(c.Context(), a)
+			}
 			err = a.PrintResponse(report, nil)
 			if err == nil && slices.ContainsFunc(report.GetNodes(), hasProblems) {
 				return cmdutil.ExitError{Code: 1}
 			}
 			return err
 		},
+	}
+}
+
+// noteUnprobed says so if the check may have sent no packet between some nodes.
+func noteUnprobed(ctx context.Context, a *cmdutil.App) {
+	d, err := a.Connect()
+	if err != nil {
+		return
+	}
+	if list, err := d.ServiceList(ctx, client.ServiceListOptions{}); err == nil && !slices.ContainsFunc(list.Items, cmdutil.InRoutingMesh) {
+		a.Infof("note: no port is published, so traffic was tested only between nodes whose tasks share a network. " +
+			"`skep nodes add` tests all paths of a node, also of one that has already joined")
 	}
 }
 

@@ -131,7 +131,8 @@ firewall blocks its TCP port 2377.`,
 		},
 	}
 	c.Flags().AddFlagSet(new(daemonconfig.Daemon).FlagSet())
-	c.Flags().StringVar(&o.join, "join", "", "join an existing swarm with this join token instead of creating one; - reads it from standard input")
+	c.Flags().StringVar(&o.join, "join", "",
+		"join an existing swarm with this join token instead of creating one; - reads it from standard input")
 	c.Flags().BoolVar(&o.openFirewall, openFirewallFlag, false,
 		"allow container and swarm traffic through this host's firewalls, as skep net allow does")
 	c.Flags().BoolVar(&o.noSwarm, "no-swarm", false, "do not create or join a swarm; run docker swarm init or join later")

@@ -36,17 +36,18 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 		return fmt.Errorf("the server does not have %s: give --from the URL or the directory of its release", name)
 	}
 	h.printf("installing %s", name)
+	location := from
 	if strings.Contains(from, "://") {
 		url := sshconn.Quote(strings.TrimSuffix(from, "/") + "/install.sh")
 		_, err = h.must(ctx, fmt.Sprintf("if command -v curl >/dev/null; then curl -fsSL %s; else wget -nv -O- %[1]s; fi >install.sh", url))
 	} else {
-		from, err = ".", h.upload(ctx, from, script)
+		location, err = ".", h.upload(ctx, from, script)
 	}
 	if err == nil {
-		_, err = h.must(ctx, script+sshconn.Quote(from))
+		_, err = h.must(ctx, script+sshconn.Quote(location))
 	}
 	if err != nil {
-		return fmt.Errorf("install %s from the release in --from: %w", name, err)
+		return fmt.Errorf("install %s from %s, which must be the URL or the directory of a release: %w", name, from, err)
 	}
 	return nil
 }

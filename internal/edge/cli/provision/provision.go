@@ -69,6 +69,7 @@ func (h Host) Check(ctx context.Context) (firewall bool, _ error) {
 
 // Up runs `skep up`, with a token on its standard input.
 func (h Host) Up(ctx context.Context, token string, args []string) error {
+	h.printf("running `skep up` on the server; the commands that it suggests are for the server too")
 	err := h.Shell.Run(ctx, "cd /; echo "+sshconn.Quote(token)+" | skep up "+sshconn.Quote(args...), h.Out)
 	if errors.Is(err, sshconn.ErrFailed) {
 		return errors.New("`skep up` failed on the server: remove the cause, and repeat this command. Flags after -- are passed to `skep up`")

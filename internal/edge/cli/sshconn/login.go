@@ -58,7 +58,8 @@ type LoginError struct{ URL, Printed string }
 // Error returns what was printed.
 func (e *LoginError) Error() string {
 	lines := slices.Compact(strings.FieldsFunc(e.Printed, func(r rune) bool { return r == '\r' || r == '\n' }))
-	return fmt.Sprintf("connect to %s: %s", e.URL, cmp.Or(strings.TrimPrefix(strings.Join(lines, "\n"), "skep: "), "the connection was closed"))
+	return fmt.Sprintf("connect to %s: %s", e.URL,
+		cmp.Or(strings.TrimPrefix(strings.Join(lines, "\n"), "skep: "), "the connection was closed"))
 }
 
 // login runs a command on the server, sends it a greeting, and returns the first line that begins with expected.

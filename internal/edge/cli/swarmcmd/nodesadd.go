@@ -36,7 +36,7 @@ which has no tasks, publishes one meanwhile. The join token appears in no proces
 		},
 	}
 	s.bind(c)
-	c.Flags().BoolVar(&manager, "manager", false, "join as a manager instead of a worker")
+	c.Flags().BoolVar(&manager, "manager", false, "join as a manager instead of a worker, or promote a worker")
 	return c
 }
 
@@ -74,6 +74,7 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 			return fmt.Errorf("make the worker a manager: %w", err)
 		}
 	}
+	a.Infof("verifying the traffic between the nodes")
 	result := "traffic passes between it and the other nodes"
 	if unpublish, err := publishPort(ctx, d); err != nil {
 		result = "its traffic was not verified: " + err.Error()

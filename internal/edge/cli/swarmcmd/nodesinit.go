@@ -38,7 +38,7 @@ func (s *serverSetup) bind(c *cobra.Command) {
 	c.Flags().BoolVar(&s.openFirewall, "open-firewall", false, "add rules to the server's firewall without asking; if false, never add any")
 	c.Args = func(c *cobra.Command, given []string) error {
 		if one := len(given) == 1 || c.ArgsLenAtDash() == 1; !one || !strings.HasPrefix(given[0], sshconn.Scheme) {
-			return fmt.Errorf("name one server: usage: %s", c.UseLine())
+			return fmt.Errorf("name one server, beginning with ssh://: usage: %s", c.UseLine())
 		}
 		s.address, s.upArgs, s.firewallDecided = given[0], given[1:], c.Flags().Changed("open-firewall")
 		return nil
@@ -62,7 +62,7 @@ func inSwarm(info swarm.Info) bool {
 	return info.LocalNodeState != "" && info.LocalNodeState != swarm.LocalNodeStateInactive
 }
 
-// start installs a version, checks the server and starts its node. Of a member, it only opens the firewall if asked to.
+// start installs a version, checks the server and starts its node. To a member, it only applies the user's flags.
 func (s *serverSetup) start(ctx context.Context, a *cmdutil.App, version, token string, args ...string) (swarm.Info, error) {
 	info, err := s.host.Membership(ctx)
 	if err != nil {
@@ -70,7 +70,10 @@ func (s *serverSetup) start(ctx context.Context, a *cmdutil.App, version, token 
 	}
 	if inSwarm(info) {
 		a.Infof("the server is already in a swarm")
-		if s.openFirewall {
+		if len(s.upArgs) > 0 { // it applies them, or says why it cannot
+			err = s.host.Up(ctx, "", s.upArgs)
+		}
+		if err == nil && s.openFirewall {
 			err = s.host.Shell.Run(ctx, "skep net allow", s.host.Out)
 		}
 		return info, err
@@ -108,7 +111,9 @@ func (s *serverSetup) askFirewall(a *cmdutil.App) (err error) {
 // finish prints the result.
 func (s *serverSetup) finish(a *cmdutil.App, info swarm.Info, text string) error {
 	if a.JSON {
-		return a.PrintJSON(map[string]any{"host": s.address, "node_id": info.NodeID, "node_addr": info.NodeAddr, "manager": info.ControlAvailable})
+		return a.PrintJSON(map[string]any{
+			"host": s.address, "node_id": info.NodeID, "node_addr": info.NodeAddr, "manager": info.ControlAvailable,
+		})
 	}
 	a.Infof("%s", text)
 	return nil

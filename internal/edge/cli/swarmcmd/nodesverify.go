@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -31,11 +32,10 @@ func publishPort(ctx context.Context, d *client.Client) (unpublish func(), _ err
 	if err != nil {
 		return nil, err
 	}
-	inMesh := func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeIngress }
 	if slices.ContainsFunc(list.Items, func(s swarm.Service) bool { return s.Spec.Name == checkService }) {
 		return unpublish, nil
 	}
-	if slices.ContainsFunc(list.Items, func(s swarm.Service) bool { return slices.ContainsFunc(s.Endpoint.Ports, inMesh) }) {
+	if slices.ContainsFunc(list.Items, cmdutil.InRoutingMesh) {
 		return func() {}, nil
 	}
 	_, err = d.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: swarm.ServiceSpec{
