@@ -162,7 +162,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
-	full-hosts full-platforms full-systemd first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -208,7 +208,11 @@ full-platforms: deps-full-platforms build $(BIN)/gotestsum ## a swarm on emulate
 
 full-systemd: deps-machines build $(BIN)/gotestsum ## the .deb on an emulated server with systemd and cgroup v2, through reboots and power loss (root)
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
-	SKEP_FULL=1 $(E2ETEST) -run '^Test(Machine|Debian13)$$' ./e2e/machines
+	SKEP_FULL=1 $(E2ETEST) -run '^TestMachine$$' ./e2e/machines
+
+full-apparmor: deps-machines build $(BIN)/gotestsum ## the .deb on an emulated Debian 13 with systemd and AppArmor 4 (root)
+	$(MAKE) packages ARCH=amd64 FORMATS=deb
+	SKEP_FULL=1 $(E2ETEST) -run '^TestDebian13$$' ./e2e/machines
 
 full-selinux: deps-machines build $(BIN)/gotestsum ## SELinux labels, alone and with user namespaces, on an emulated server with an enforcing policy (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestSELinux$$' ./e2e/machines
