@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// FilesLabel has the value FilesCopy on the services of a stack whose relative bind mounts are converted, and in the
-	// options of the volumes that replace directories of its project.
+	// FilesLabel marks the services of a stack whose relative bind mounts are converted, and the resulting volumes.
 	FilesLabel = "skep.files"
-	FilesCopy  = "copy"
+	// FilesCopy is its only value.
+	FilesCopy = "copy"
 	// FilesSourceLabel marks the configs and secrets that hold files of a project. Its value is their path in the project.
 	FilesSourceLabel = "skep.files.source"
 
