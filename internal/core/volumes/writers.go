@@ -71,11 +71,15 @@ func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
 func programSettings(spec *api.ServiceSpec) *api.TaskSpec {
 	c := spec.GetTask().GetContainer()
 	image, _, _ := strings.Cut(c.GetImage(), "@")
+	hostname := c.GetHostname()
+	if hostname == model.StableHostname(spec.GetAnnotations().GetName()) { // the default, which changes with the name
+		hostname = ""
+	}
 	return &api.TaskSpec{
 		Placement: &api.Placement{Constraints: spec.GetTask().GetPlacement().GetConstraints()},
 		Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
 			Image: image, Command: c.GetCommand(), Args: c.GetArgs(),
-			Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: c.GetHostname(), Configs: c.GetConfigs(),
+			Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: hostname, Configs: c.GetConfigs(),
 		}},
 	}
 }
