@@ -8,7 +8,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= machines faults network services https workloads storage cluster security runtime cli images install hosts compat upgrade ui
+E2E ?= install storage machines faults network services https workloads cluster security runtime cli images hosts compat upgrade ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
