@@ -167,6 +167,7 @@ func (u *user) commands() map[string]func() error {
 }
 
 func (u *user) update(edit func(*api.ServiceSpec), rollback api.UpdateServiceRequest_Rollback) error {
+	synctest.Wait() // or a controller that reacts to the previous command may outdate the version
 	service := u.state.View().Service(u.id)
 	spec := model.Clone(service.GetSpec())
 	edit(spec)

@@ -181,6 +181,7 @@ func (s *swarm) create(ctx context.Context, spec *api.ServiceSpec) error {
 
 // update edits a service. Without edits, it rolls it back.
 func (s *swarm) update(ctx context.Context, name string, edits ...edit) error {
+	synctest.Wait() // or a controller that reacts to the previous command may outdate the version
 	old := s.state.View().Service(s.id(model.Services, name))
 	if old == nil {
 		return errMissing
