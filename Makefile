@@ -221,21 +221,24 @@ first-day: deps-machines build $(BIN)/gotestsum ## the .deb and examples/shop on
 	$(MAKE) packages ARCH=amd64 FORMATS=deb
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFirstDay$$' ./e2e/machines
 
+# In Go 1.26, timers that fire on two CPUs in one synctest bubble crash the race detector (golang.org/issue/76691).
+RACE := -race -cpu 1 -parallel 2
+
 race: deps-race build $(BIN)/gotestsum ## unit tests under the race detector (root); RUN selects tests
-	CGO_ENABLED=1 $(GOTEST) -race -timeout 45m -run '$(RUN)' $$($(GO) list ./... | grep -Ev '/e2e|/bench|/internal/sim$$')
+	CGO_ENABLED=1 $(GOTEST) $(RACE) -timeout 45m -run '$(RUN)' $$($(GO) list ./... | grep -Ev '/e2e|/bench|/internal/sim$$')
 
 # The slowest package comes first.
-RACE_CONTROL := -race ./internal/control/replica ./internal/core/... ./internal/control/...
+RACE_CONTROL := ./internal/control/replica ./internal/core/... ./internal/control/...
 # Long repetitions of what other tests run once. `make race` includes them.
 RACE_SKIP := ^Test(TwoYears|LeaderIsGone|NothingIsAllowedInSteps)$$
 
 .PHONY: race-control race-control-build
 race-control: deps-cgo $(BIN)/gotestsum ## the tests of internal/core and internal/control under the race detector
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) -timeout 45m -skip '$(RACE_SKIP)' $(RACE_CONTROL)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(GOTEST) $(RACE) -timeout 45m -skip '$(RACE_SKIP)' $(RACE_CONTROL)
 	$(SKIPCHECK)
 
 race-control-build: deps-cgo # compiles those tests and their dependencies, and runs nothing
-	CGO_ENABLED=1 $(GO) list $(TOOLEXEC) -test -export -deps $(RACE_CONTROL) >/dev/null
+	CGO_ENABLED=1 $(GO) list $(TOOLEXEC) -race -test -export -deps $(RACE_CONTROL) >/dev/null
 
 # instrument builds skep with the flags $(2) and the environment $(3) into the directory $(1), next to links to the other programs.
 define instrument
