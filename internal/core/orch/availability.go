@@ -60,8 +60,8 @@ func (w *work) markSwitching(s *slot) {
 // awaitsReplacement reports whether a slot has a task that is meant to run, and none that runs or has just ended.
 func (w *work) awaitsReplacement(s *slot) bool {
 	return len(s.live()) > 0 && !slices.ContainsFunc(s.tasks, func(i *item) bool {
-		return i.endedItself() && i.old.GetDesiredState() <= api.TaskState_RUNNING ||
-			i.live() && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i)
+		justEnded := i.endedItself() && i.old.GetDesiredState() <= api.TaskState_RUNNING
+		return justEnded || i.live() && w.keepsRunning(i)
 	})
 }
 

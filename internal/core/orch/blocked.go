@@ -12,7 +12,8 @@ import (
 
 // refused reports whether the scheduler found no node for a task.
 func refused(i *item) bool {
-	return i != nil && !i.gone && i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetStatus().GetErr() != ""
+	exists := i != nil && !i.gone
+	return exists && !i.assigned() && i.GetStatus().GetErr() != ""
 }
 
 // notServing reports whether a task has never served or no longer does: no node has reported its status, or its node is
@@ -51,7 +52,8 @@ func (w *work) unschedulableSlots(slots []*slot) int {
 // unschedulable, it might fit on the old task's node without that task, and no other task of the service is about to
 // free capacity.
 func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
-	if !refused(fresh) || !w.roomWithout(old, fresh) || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
+	needsItsRoom := refused(fresh) && w.roomWithout(old, fresh)
+	if !needsItsRoom || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
 		return false
 	}
 	rollout.FallBackToStopFirst(w.rollout, skepv1.Rollout_STOP_FIRST_NO_ROOM)
@@ -74,9 +76,10 @@ func (w *work) roomWithout(old, fresh *item) bool {
 		return false
 	}
 	wants := reserved(fresh)
-	return fresh.GetSpec().GetPlacement().GetMaxReplicas() > 0 || wants.GetNanoCpus() > 0 || wants.GetMemoryBytes() > 0 ||
-		len(wants.GetGeneric()) > 0 ||
-		slices.ContainsFunc(hostPorts(fresh), func(p hostPort) bool { return slices.Contains(hostPorts(old), p) })
+	limitedPerNode := fresh.GetSpec().GetPlacement().GetMaxReplicas() > 0
+	reserves := wants.GetNanoCpus() > 0 || wants.GetMemoryBytes() > 0 || len(wants.GetGeneric()) > 0
+	sharesPort := slices.ContainsFunc(hostPorts(fresh), func(p hostPort) bool { return slices.Contains(hostPorts(old), p) })
+	return limitedPerNode || reserves || sharesPort
 }
 
 func reserved(i *item) *api.Resources { return i.GetSpec().GetResources().GetReservations() }

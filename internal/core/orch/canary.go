@@ -51,8 +51,7 @@ func (w *work) findCanaries(slots []*slot) {
 				w.discard(s, i) // the old task is up to date after all, as when its node has come to meet new constraints
 			case w.canary == nil:
 				w.label(i, model.CanaryTaskLabel, "")
-			case w.nodeLost(i) || w.nodeDrained(i) || i.stopped() && i.because(reason.NodeFault) ||
-				len(s.tasks) == 1 || model.Standby(i.Task) != w.canary.All:
+			case w.lostItsNode(i) || !w.fitsCanaryPhase(s, i):
 				w.discard(s, i)
 			default:
 				s.canary = i
@@ -62,9 +61,21 @@ func (w *work) findCanaries(slots []*slot) {
 	}
 }
 
+// lostItsNode reports whether a task's node is lost or drained, or has made it fail.
+func (w *work) lostItsNode(i *item) bool {
+	failedByNode := i.stopped() && i.because(reason.NodeFault)
+	return w.nodeLost(i) || w.nodeDrained(i) || failedByNode
+}
+
+// fitsCanaryPhase reports whether a canary has another task in its slot, and is of the kind that the service asks for.
+func (w *work) fitsCanaryPhase(s *slot, i *item) bool {
+	return len(s.tasks) != 1 && model.Standby(i.Task) == w.canary.All
+}
+
 // inCanaryPhase reports whether a rollout has old tasks to protect, and has not been promoted.
 func (w *work) inCanaryPhase(slots []*slot) bool {
-	if w.service.GetPreviousSpec() == nil || w.fenced() || w.rollout.GetPhase() != rollout.Pending && !rollout.HasCanaries(w.rollout) {
+	beforePromotion := w.rollout.GetPhase() == rollout.Pending || rollout.HasCanaries(w.rollout)
+	if w.service.GetPreviousSpec() == nil || w.fenced() || !beforePromotion {
 		return false
 	}
 	var old, canaries bool
@@ -141,7 +152,8 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 		w.due(end.Add(-whole))
 		code, details = skepv1.RolloutWait_CODE_PROMOTION_TIME, append(details, fmt.Sprintf("promotion in %d min or less", whole/time.Minute+1))
 	}
-	if ready >= want && w.Traffic != nil && !w.canary.All && !judged {
+	comparesTraffic := w.Traffic != nil && !w.canary.All
+	if ready >= want && comparesTraffic && !judged {
 		details = append(details, fmt.Sprintf("health alone decides until they have served %d requests", minRequests))
 	}
 	details = slices.DeleteFunc(details, func(d string) bool { return d == "" })

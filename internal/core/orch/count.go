@@ -40,7 +40,9 @@ func Finished(s *api.Service, tasks iter.Seq[*api.Task]) uint64 {
 // both, so the originals are reported with desired state SHUTDOWN, as in Docker. n is the task's node, or nil if that
 // has been removed.
 func AsReported(t *api.Task, n *api.Node) *api.Task {
-	if t.GetNodeId() == "" || !Lost(n) || t.GetDesiredState() >= api.TaskState_SHUTDOWN || model.Terminal(t.GetStatus().GetState()) {
+	onLostNode := t.GetNodeId() != "" && Lost(n)
+	active := t.GetDesiredState() < api.TaskState_SHUTDOWN && !model.Terminal(t.GetStatus().GetState())
+	if !onLostNode || !active {
 		return t
 	}
 	t = model.Clone(t)

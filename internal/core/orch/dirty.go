@@ -38,14 +38,21 @@ func SameTemplate(a, b *api.ServiceSpec) bool {
 	t := taskOf(a)
 	t.NodeId, t.Status = "any", &api.TaskStatus{State: api.TaskState_RUNNING}
 	d := differs(model.TemplateOf(b), t.GetSpec()) // unlike Dirty, this sees new values of secrets that restart no task
-	return !d.other && !d.placement && !Dirty(&api.Service{Spec: b}, t, nil) &&
-		a.GetAnnotations().GetLabels()[model.NoRestartLabel] == b.GetAnnotations().GetLabels()[model.NoRestartLabel]
+	sameTask := !d.other && !d.placement
+	sameNoRestart := a.GetAnnotations().GetLabels()[model.NoRestartLabel] == b.GetAnnotations().GetLabels()[model.NoRestartLabel]
+	return sameTask && !Dirty(&api.Service{Spec: b}, t, nil) && sameNoRestart
 }
 
 func taskOf(spec *api.ServiceSpec) *api.Task {
 	return &api.Task{
 		Spec: model.TemplateOf(spec), ServiceAnnotations: spec.GetAnnotations(), Endpoint: &api.Endpoint{Spec: spec.GetEndpoint()},
 	}
+}
+
+// placementLabelsDiffer reports whether two sets of a service's labels place a task differently.
+func placementLabelsDiffer(a, b map[string]string) bool {
+	differs := func(key string) bool { return a[key] != b[key] }
+	return differs(model.StayLabel) || differs(netspec.EgressLabel) || differs(model.MoveDataLabel)
 }
 
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
@@ -59,8 +66,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	}
 	now, then := s.GetSpec().GetAnnotations().GetLabels(), t.GetServiceAnnotations().GetLabels()
 	// An unscheduled task is placed according to the labels that the service had when the task was created.
-	if t.GetNodeId() == "" && (now[model.StayLabel] != then[model.StayLabel] || now[netspec.EgressLabel] != then[netspec.EgressLabel] ||
-		now[model.MoveDataLabel] != then[model.MoveDataLabel]) {
+	if t.GetNodeId() == "" && placementLabelsDiffer(now, then) {
 		return true
 	}
 	// A node keeps a lease only for a task that was fenced when it was created.
@@ -79,8 +85,8 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	}
 	d := r.compare(want, spec)
 	state := t.GetStatus().GetState()
-	pulled := state == api.TaskState_COMPLETE ||
-		t.GetDesiredState() <= api.TaskState_RUNNING && state >= api.TaskState_READY && state <= api.TaskState_RUNNING
+	readyOrRunning := state >= api.TaskState_READY && state <= api.TaskState_RUNNING
+	pulled := state == api.TaskState_COMPLETE || t.GetDesiredState() <= api.TaskState_RUNNING && readyOrRunning
 	switch {
 	case d.other || d.pull && !pulled:
 		return true

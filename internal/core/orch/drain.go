@@ -45,8 +45,8 @@ func (w *work) paced(i *item) bool {
 
 // drainGivesUp reports whether a task stops although no node accepts its replacement.
 func (w *work) drainGivesUp(from, to *item) bool {
-	return w.nodeDrained(from) && model.DrainOf(w.Nodes[from.GetNodeId()]) == "" &&
-		model.MinReady(w.service.GetSpec().GetAnnotations()) == 0 && w.due(w.heldSince(to).Add(unplacedLimit))
+	plainDrain := w.nodeDrained(from) && model.DrainOf(w.Nodes[from.GetNodeId()]) == ""
+	return plainDrain && model.MinReady(w.service.GetSpec().GetAnnotations()) == 0 && w.due(w.heldSince(to).Add(unplacedLimit))
 }
 
 // Occupied reports whether a node with these tasks has one that global services outlast in a drain.
@@ -64,7 +64,8 @@ func Occupied(tasks iter.Seq[*api.Task]) bool {
 func (w *work) drainGlobal(s *slot) {
 	for _, i := range s.live() {
 		driver := containeropt.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
-		if (w.paced(i) || driver) && w.Occupied != nil && w.Occupied(s.node) {
+		stopsLast := w.paced(i) || driver
+		if stopsLast && w.Occupied != nil && w.Occupied(s.node) {
 			w.noteMove(i, "it stops after the node's other tasks")
 		} else {
 			w.release(s, i)

@@ -23,8 +23,8 @@ func (w *work) succeed(s *slot, i *item) {
 
 // ranBefore reports whether a task is of an older revision that has run in its slot, and could run again.
 func (w *work) ranBefore(s *slot, i *item) bool {
-	return w.dirty(i) && !w.lacksPayloads(i) &&
-		slices.ContainsFunc(s.tasks, func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) })
+	startedWithItsRevision := func(o *item) bool { return model.Started(o.Task) && sameRevision(o, i) }
+	return w.dirty(i) && !w.lacksPayloads(i) && slices.ContainsFunc(s.tasks, startedWithItsRevision)
 }
 
 // lacksPayloads reports whether a task's secrets or configs are gone, as they may be once it is no longer meant to run.
@@ -52,11 +52,13 @@ func (w *work) unproven() bool {
 // serves again even if the new task never does.
 func (w *work) bridge(s *slot, old *item) {
 	live := s.live()
-	if len(live) != 1 || !w.ranBefore(s, old) || w.rollout.GetPhase() != rollout.Rolling || rollout.IsRollback(w.rollout) {
+	rollingUpdate := w.rollout.GetPhase() == rollout.Rolling && !rollout.IsRollback(w.rollout)
+	if len(live) != 1 || !w.ranBefore(s, old) || !rollingUpdate {
 		return
 	}
 	fresh := live[0]
-	if w.dirty(fresh) || !w.startsFirst(fresh) || fresh.GetStatus().GetState() == api.TaskState_RUNNING || completedTask(fresh) {
+	cameUp := fresh.running() || completedTask(fresh)
+	if w.dirty(fresh) || !w.startsFirst(fresh) || cameUp {
 		return
 	}
 	t := w.add(s).Task

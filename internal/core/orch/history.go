@@ -31,8 +31,8 @@ func (w *work) reap() {
 	w.homes = w.findHomes()
 	for _, i := range w.tasks {
 		state := i.GetStatus().GetState()
-		nowhere := state < api.TaskState_ASSIGNED || state >= api.TaskState_COMPLETE ||
-			i.GetNodeId() != "" && w.Nodes[i.GetNodeId()] == nil
+		nodeRemoved := i.GetNodeId() != "" && w.Nodes[i.GetNodeId()] == nil
+		nowhere := !i.assigned() || state >= api.TaskState_COMPLETE || nodeRemoved
 		if i.GetDesiredState() == api.TaskState_REMOVE && nowhere && !slices.Contains(w.homes, i) {
 			i.gone = true
 		}
@@ -144,7 +144,8 @@ func (w *work) needed(s *slot, newest *item) []*item {
 		if i.live() && i.GetDesiredState() == api.TaskState_READY {
 			needed = append(needed, s.before(i), restarts.before(i))
 		}
-		if before := s.before(i); before != nil && w.updating() && w.inRollout(i) && !w.inRollout(before) {
+		inCurrentUpdate := w.updating() && w.inRollout(i)
+		if before := s.before(i); before != nil && inCurrentUpdate && !w.inRollout(before) {
 			needed = append(needed, before) // determines whether the update waits for the slot
 		}
 		if target := model.MoveFailed(i.Task); target != "" && target != model.AnyNode && !w.due(w.changed(i).Add(TargetCooldown)) {
@@ -169,6 +170,7 @@ func countedAttempts(s *slot, last *item) (list []*item) {
 
 // over reports whether a task has terminated, or was shut down before it reached a node.
 func (i *item) over() bool {
-	unborn := i.GetStatus().GetState() < api.TaskState_ASSIGNED && i.GetDesiredState() > api.TaskState_COMPLETE
-	return !i.gone && !i.live() && (i.stopped() || unborn)
+	canceled := !i.assigned() && i.GetDesiredState() > api.TaskState_COMPLETE
+	ended := i.stopped() || canceled
+	return !i.gone && !i.live() && ended
 }

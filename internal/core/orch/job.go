@@ -116,7 +116,7 @@ func (w *work) startJob(s *slot) {
 func completedTask(i *item) bool { return i.GetStatus().GetState() == api.TaskState_COMPLETE }
 
 func wantedJobTask(i *item) bool {
-	return !i.gone && !i.excluded && i.GetDesiredState() <= api.TaskState_COMPLETE && !completedTask(i)
+	return i.inSlot() && i.GetDesiredState() <= api.TaskState_COMPLETE && !completedTask(i)
 }
 
 // restartJob replaces a slot's failed tasks and starts held ones. Once a task has completed, it stops any duplicates,

@@ -49,8 +49,8 @@ func reconcileRun(v View, now time.Time) (w *work, kept []*api.Task) {
 	active := v.Runs.Active
 	v.Tasks = slices.DeleteFunc(slices.Clone(v.Tasks), func(t *api.Task) bool {
 		run := t.GetJobIteration().GetIndex()
-		keep := slices.Contains(v.Runs.Kept, run) && t.GetDesiredState() < api.TaskState_REMOVE &&
-			(active == nil || run != active.GetJobStatus().GetJobIteration().GetIndex())
+		inProgress := active != nil && run == active.GetJobStatus().GetJobIteration().GetIndex()
+		keep := slices.Contains(v.Runs.Kept, run) && t.GetDesiredState() < api.TaskState_REMOVE && !inProgress
 		if keep {
 			kept = append(kept, t)
 		}
@@ -89,13 +89,13 @@ func OutcomeOf(v View, now time.Time) RunOutcome {
 	w, _ := reconcileRun(v, now)
 	var o RunOutcome
 	for _, s := range w.slots(w.service.GetSpec().GetGlobalJob() != nil) {
+		awaitsRestart := func(i *item) bool { return wantedJobTask(i) && i.heldBack() && w.restartable(s, i) }
 		switch {
 		case slices.ContainsFunc(s.tasks, completedTask):
 			o.Completed++
 		case slices.ContainsFunc(s.tasks, func(i *item) bool { return wantedJobTask(i) && !i.stopped() && !w.nodeLost(i) }):
 			return RunOutcome{}
-		case slices.ContainsFunc(s.tasks, func(i *item) bool { return wantedJobTask(i) && i.heldBack() && w.restartable(s, i) }) &&
-			!w.nodeLost(s.newest()):
+		case slices.ContainsFunc(s.tasks, awaitsRestart) && !w.nodeLost(s.newest()):
 			return RunOutcome{} // it failed while it was held, and is replaced after the restart delay
 		default:
 			o.Failed = s.newest().Task

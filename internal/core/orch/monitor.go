@@ -73,8 +73,9 @@ func (w *work) monitored(slots []*slot) bool {
 		}
 	}
 	return works || !slices.ContainsFunc(w.tasks, func(i *item) bool {
-		return w.inRollout(i) && i.mayRun() && i.GetDesiredState() <= api.TaskState_RUNNING &&
-			w.Nodes[i.GetNodeId()].GetStatus().GetState() == api.NodeStatus_DOWN
+		active := i.mayRun() && i.GetDesiredState() <= api.TaskState_RUNNING
+		nodeDown := w.Nodes[i.GetNodeId()].GetStatus().GetState() == api.NodeStatus_DOWN
+		return w.inRollout(i) && active && nodeDown
 	})
 }
 
@@ -104,6 +105,7 @@ func notReadyText(i *item) string {
 
 // neverReady reports whether a task's readiness probe has not succeeded in time.
 func (w *work) neverReady(i *item) bool {
-	return i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING &&
-		i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != "" && w.due(later(w.changed(i), w.Began).Add(startTimeout))
+	starting := i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING
+	hasProbe := i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+	return starting && hasProbe && w.due(later(w.changed(i), w.Began).Add(startTimeout))
 }

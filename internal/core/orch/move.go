@@ -67,15 +67,16 @@ func (w *work) findMove(s *slot) {
 	}
 	for _, i := range slices.Clone(s.tasks) {
 		from := s.find(model.Moves(i.Task))
+		sourceLive := from != nil && from.live()
 		switch {
 		case model.MoveFailed(i.Task) != "":
 			s.forgetEnded(i)
 		case !i.live() || model.Moves(i.Task) == "":
-		case from != nil && from.live() && !w.mustMove(from):
+		case sourceLive && !w.mustMove(from):
 			s.move = &move{from, i}
 			s.setAside(i)
 		case i.GetNodeId() != "" && i.GetStatus().GetState() < api.TaskState_ASSIGNED, // its target may never accept it
-			from != nil && from.live() && from.endedItself() && !w.restartable(s, from):
+			sourceLive && from.endedItself() && !w.restartable(s, from):
 			w.discard(s, i)
 		}
 	}
@@ -165,7 +166,11 @@ func (w *work) updates(s *slot) bool {
 	present := slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
 		return i.gone || i.GetDesiredState() > api.TaskState_RUNNING || w.away(i)
 	})
-	return !w.paused() && w.canary == nil && (len(present) > 1 || slices.ContainsFunc(present, w.dirty)) && !w.exhausted(s)
+	if w.paused() || w.canary != nil {
+		return false
+	}
+	outdated := len(present) > 1 || slices.ContainsFunc(present, w.dirty)
+	return outdated && !w.exhausted(s)
 }
 
 // beginMoves adds replacements for displaced tasks, as many as the parallelism allows.
@@ -245,7 +250,8 @@ func (w *work) inMove(s *slot) bool {
 			return !w.due(w.changed(i).Add(w.moveConfig().GetDelay().AsDuration()))
 		default:
 			// A task that was shut down has been replaced by an update or another move, which count by themselves.
-			return (i.live() || i.endedItself()) && !w.ready(s) && !w.due(w.made(i).Add(startTimeout))
+			shutDown := !i.live() && !i.endedItself()
+			return !shutDown && !w.ready(s) && !w.due(w.made(i).Add(startTimeout))
 		}
 	}
 	return false

@@ -85,8 +85,9 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 	}
 	for _, t := range sorted(v.Tasks) {
 		state, desired := t.GetStatus().GetState(), t.GetDesiredState()
-		if state < api.TaskState_ASSIGNED || state > api.TaskState_RUNNING ||
-			desired < api.TaskState_ASSIGNED || desired > api.TaskState_COMPLETE {
+		onNode := state >= api.TaskState_ASSIGNED && state <= api.TaskState_RUNNING
+		wanted := desired >= api.TaskState_ASSIGNED && desired <= api.TaskState_COMPLETE
+		if !onNode || !wanted {
 			continue
 		}
 		// If only the service's constraints have changed, the update moves the task once another node can take it.
@@ -139,7 +140,9 @@ type claims struct {
 // take claims a task's reservations and reports whether they were available.
 func (c *claims) take(t *api.Task) bool {
 	want := t.GetSpec().GetResources().GetReservations()
-	if want.GetNanoCpus() > 0 && want.GetNanoCpus() > c.cpu || want.GetMemoryBytes() > 0 && want.GetMemoryBytes() > c.memory {
+	lacksCPU := want.GetNanoCpus() > 0 && want.GetNanoCpus() > c.cpu
+	lacksMemory := want.GetMemoryBytes() > 0 && want.GetMemoryBytes() > c.memory
+	if lacksCPU || lacksMemory {
 		return false
 	}
 	for _, g := range want.GetGeneric() {

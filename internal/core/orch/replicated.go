@@ -70,7 +70,8 @@ func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 // replaceable reports whether a slot's last task gets a replacement: either the restart policy allows one, or a user
 // requested a rollback after the task was created.
 func (w *work) replaceable(s *slot, i *item) bool {
-	return w.restartable(s, i) || w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
+	predatesRollback := w.rollout.GetKind() == rollout.Rollback && w.updating() && !w.inRollout(i)
+	return w.restartable(s, i) || predatesRollback
 }
 
 // grow fills n more slots and returns them: KeptSlot first, and then the lowest free numbers.

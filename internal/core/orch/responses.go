@@ -18,7 +18,9 @@ func (w *work) judgeRoutes(slots []*slot) (rolledBack bool) {
 	config := w.config()
 	// A rollout that was resumed, or whose verdict was deferred, must not replace another task while its route still fails.
 	again := w.rollout.GetCause().GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED
-	if !again && !w.monitors(slots) || config.GetFailureAction() == api.UpdateConfig_CONTINUE || config.GetMaxFailureRatio() >= 1 {
+	watched := again || w.monitors(slots)
+	ignoresFailures := config.GetFailureAction() == api.UpdateConfig_CONTINUE || config.GetMaxFailureRatio() >= 1
+	if !watched || ignoresFailures {
 		return false
 	}
 	why := w.failedRoute(again)
@@ -51,7 +53,8 @@ func (w *work) monitors(slots []*slot) bool {
 // an earlier revision is never judged.
 func (w *work) failedRoute(again bool) string {
 	r := w.rollout
-	if w.Responses == nil || !w.updating() || r.GetKind() != rollout.Update || r.GetForced() {
+	ordinaryUpdate := r.GetKind() == rollout.Update && !r.GetForced()
+	if w.Responses == nil || !w.updating() || !ordinaryUpdate {
 		return ""
 	}
 	w.due(w.now.Add(responses.Every))

@@ -24,8 +24,8 @@ func fenced(s *api.Service) bool { return model.Fenced(s.GetSpec().GetAnnotation
 
 // fenced reports whether the service is fenced by its label, or by a cluster volume of one of its tasks.
 func (w *work) fenced() bool {
-	return fenced(w.service) || model.HasClusterMount(w.service.GetSpec().GetTask()) &&
-		slices.ContainsFunc(w.tasks, func(i *item) bool { return len(i.GetVolumes()) > 0 && !i.stopped() && model.FencedTask(i.Task) })
+	fencedByVolume := func(i *item) bool { return len(i.GetVolumes()) > 0 && !i.stopped() && model.FencedTask(i.Task) }
+	return fenced(w.service) || model.HasClusterMount(w.service.GetSpec().GetTask()) && slices.ContainsFunc(w.tasks, fencedByVolume)
 }
 
 // nodeLost reports whether what runs on the task's node must be considered dead.
@@ -36,10 +36,16 @@ func (w *work) nodeLost(i *item) bool {
 	return Lost(w.Nodes[i.GetNodeId()])
 }
 
+// keepsRunning reports whether a task runs, and need not be replaced at once.
+func (w *work) keepsRunning(i *item) bool { return i.running() && !w.mustMove(i) }
+
 // mustMove reports whether a task that should run must be replaced at once: it terminated, or its node is lost, or
 // drained without pacing.
 func (w *work) mustMove(i *item) bool {
-	return i.stopped() || w.nodeLost(i) || w.nodeDrained(i) && !w.paced(i)
+	if i.stopped() || w.nodeLost(i) {
+		return true
+	}
+	return w.nodeDrained(i) && !w.paced(i)
 }
 
 func (w *work) restartDelay() time.Duration {
@@ -96,8 +102,8 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 			continue
 		}
 		// The first task is not a restart, and nor is one that follows a voluntary stop.
-		if before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId() &&
-			!w.createdAtSkewAdjusted(t).Before(since) {
+		isRestart := before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId()
+		if isRestart && !w.createdAtSkewAdjusted(t).Before(since) {
 			count++
 		}
 		before = t

@@ -65,7 +65,8 @@ func (r retries) pending() bool { return len(r.slots) > 0 || r.missing != nil }
 // skipsSlot reports whether a resumed rollout leaves a slot alone for now. It risks a running task only in a failed slot,
 // and only if it is not being retried in one with no running task to lose.
 func (w *work) skipsSlot(s *slot) bool {
-	return s.running() && (w.retries.exposed || w.retries.pending() && !slices.Contains(w.retries.slots, s))
+	othersRetry := w.retries.pending() && !slices.Contains(w.retries.slots, s)
+	return s.running() && (w.retries.exposed || othersRetry)
 }
 
 // resumesIn reports whether the rollout has been resumed, and a slot has yet to show that it no longer fails there.

@@ -43,12 +43,14 @@ func Lost(n *api.Node) bool {
 // away reports whether a task that should run is on an unresponsive node that may return. Such a task keeps its
 // desired state while a replacement takes its place.
 func (w *work) away(i *item) bool {
-	return i.GetNodeId() != "" && !i.stopped() && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i) && !w.nodeDrained(i)
+	unresponsive := i.GetNodeId() != "" && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i)
+	return unresponsive && !i.stopped() && !w.nodeDrained(i)
 }
 
 // returned reports whether a task serves again after its node's outage, while a replacement still has its slot.
 func (w *work) returned(i *item) bool {
-	return i.excluded && i.GetDesiredState() == api.TaskState_RUNNING && model.Ready(i.Task) && !w.mustMove(i)
+	serves := i.GetDesiredState() == api.TaskState_RUNNING && model.Ready(i.Task)
+	return i.excluded && serves && !w.mustMove(i)
 }
 
 // release gives up a task that must be replaced, either permanently or until its node returns.
@@ -72,7 +74,9 @@ func (w *work) leave(s *slot, i *item) {
 		return
 	}
 	if slices.ContainsFunc(s.tasks, func(o *item) bool {
-		return o != i && !o.excluded && !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE && w.proven(s, o, i)
+		replacement := o != i && !o.excluded
+		active := !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE
+		return replacement && active && w.proven(s, o, i)
 	}) && w.due(w.nodeSince(i.GetNodeId()).Add(keepWanted)) {
 		w.desire(i, api.TaskState_SHUTDOWN)
 	}
@@ -102,8 +106,8 @@ func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).A
 // running. The update then reaches the slot in the normal order.
 func (w *work) dropStandIns(s *slot) {
 	for _, i := range s.live() {
-		if model.Replaces(i.Task) != "" && i.GetDesiredState() == api.TaskState_RUNNING &&
-			i.GetStatus().GetState() < api.TaskState_RUNNING && !w.dirty(i) {
+		starting := i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() < api.TaskState_RUNNING
+		if model.Replaces(i.Task) != "" && starting && !w.dirty(i) {
 			w.withdraw(s, i)
 		}
 	}
@@ -115,8 +119,9 @@ func (w *work) diverged(s *slot, old, replacement *item) bool {
 	if model.StartsBeside(old.Task) == model.Replaces(replacement.Task) || w.inRollout(old) && w.dirty(replacement) {
 		return false // old is the new task of an update, such as a promoted canary, and the task beside it was replaced
 	}
-	return model.HasLocalVolume(old.GetSpec()) && model.Replaces(replacement.Task) != "" && replacement.GetNodeId() != old.GetNodeId() &&
-		replacement.GetStatus().GetState() == api.TaskState_RUNNING && !s.crashedAfter(old)
+	onOtherCopy := model.HasLocalVolume(old.GetSpec()) && replacement.GetNodeId() != old.GetNodeId()
+	tookOver := model.Replaces(replacement.Task) != "" && replacement.running()
+	return onOtherCopy && tookOver && !s.crashedAfter(old)
 }
 
 // reunite resolves duplicate tasks in a slot, which occur when an unresponsive node returns. The original keeps

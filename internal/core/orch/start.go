@@ -20,7 +20,8 @@ const (
 // promote starts a slot's held tasks once they are allowed to start.
 func (w *work) promote(s *slot, to api.TaskState) {
 	for _, i := range s.live() {
-		if i.GetDesiredState() == api.TaskState_READY && !i.stopped() && !w.enginePrepares(i) && w.startable(s, i) && w.fitsQuota(i) {
+		awaitsStart := i.heldBack() && !i.stopped() && !w.enginePrepares(i)
+		if awaitsStart && w.startable(s, i) && w.fitsQuota(i) {
 			w.desire(i, to)
 		}
 	}
@@ -113,7 +114,8 @@ func (w *work) rivals(s *slot, i *item) []*item {
 	var list []*item
 	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
 		for _, t := range tasks {
-			if t != i && !t.heldBack() && (t.live() && !t.stopped() || t.mayRun()) {
+			active := t.live() && !t.stopped() || t.mayRun()
+			if t != i && !t.heldBack() && active {
 				list = append(list, t)
 			}
 		}
@@ -178,6 +180,9 @@ func (s *slot) before(i *item) *item {
 // outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is checked too: a
 // task that is shut down may stop at the very instant its successor is created.
 func (w *work) endedBefore(i, successor *item) bool {
-	return i.endedItself() && !w.changed(i).After(w.made(successor)) &&
-		!w.nodeDrained(i) && !w.nodeLost(i) && (!w.dirty(i) || w.dirty(successor))
+	exitedFirst := i.endedItself() && !w.changed(i).After(w.made(successor))
+	if !exitedFirst || w.nodeDrained(i) || w.nodeLost(i) {
+		return false
+	}
+	return !w.dirty(i) || w.dirty(successor)
 }

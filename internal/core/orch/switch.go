@@ -64,18 +64,23 @@ func (w *work) settle(s *slot, keep *item) {
 // an old task needlessly or wait for it forever.
 func (w *work) wrongOrder(s *slot, fresh, old *item) bool {
 	if !w.startsFirst(fresh) && fresh.heldBack() { // the old task did not serve when the new one was created
-		return w.serves(old) && !fresh.stopped() && w.updating() && w.startFirst() &&
-			w.rollout.GetStopFirst() == skepv1.Rollout_STOP_FIRST_UNSPECIFIED
+		return w.serves(old) && !fresh.stopped() && w.updatesStartFirst()
 	}
-	return old == s.serving() && besideAnother(fresh, old) || w.startsFirst(fresh) && w.blocksSuccessor(s, old, fresh)
+	deadlocked := old == s.serving() && besideAnother(fresh, old)
+	return deadlocked || w.startsFirst(fresh) && w.blocksSuccessor(s, old, fresh)
+}
+
+// updatesStartFirst reports whether a start-first update is in progress, and has not fallen back to stop-first.
+func (w *work) updatesStartFirst() bool {
+	return w.updating() && w.startFirst() && w.rollout.GetStopFirst() == skepv1.Rollout_STOP_FIRST_UNSPECIFIED
 }
 
 // besideAnother reports whether a writer was to start beside another task than old, which has since returned with its
 // node. That node would hold it until old stops, while old waits for it to run.
 func besideAnother(fresh, old *item) bool {
 	beside := model.StartsBeside(fresh.Task)
-	return beside != "" && beside != old.GetId() && model.HasWritableMount(fresh.GetSpec()) &&
-		fresh.GetStatus().GetState() < api.TaskState_STARTING
+	namesAnother := beside != "" && beside != old.GetId()
+	return namesAnother && model.HasWritableMount(fresh.GetSpec()) && fresh.GetStatus().GetState() < api.TaskState_STARTING
 }
 
 // takesOver reports whether the old task of a slot may stop in favour of the new one.
@@ -117,14 +122,20 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 	}
 	fresh = live[0]
 	old = s.find(model.Replaces(fresh.Task))
-	if old == nil || fresh.GetStatus().GetState() >= api.TaskState_READY || fresh.GetStatus().GetErr() == "" || w.dirty(fresh) {
+	cannotPrepare := fresh.GetStatus().GetState() < api.TaskState_READY && fresh.GetStatus().GetErr() != ""
+	if old == nil || !cannotPrepare || w.dirty(fresh) {
 		return nil, nil
 	}
-	if fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh) || w.lacksPayloads(old) {
+	sameObstacle := fresh.because(reason.VolumesHeld) || fresh.because(reason.NodeDown) && sameNeeds(old, fresh)
+	if sameObstacle || w.lacksPayloads(old) {
 		return nil, nil // the old revision could not run either
 	}
 	since := w.lostSince(old, fresh)
-	if since.IsZero() || !w.dirty(old) || !model.Started(old.Task) || !w.restartable(s, old) || !w.due(since.Add(strandedAfter)) {
+	if since.IsZero() {
+		return nil, nil
+	}
+	oldCanRestart := w.dirty(old) && model.Started(old.Task) && w.restartable(s, old)
+	if !oldCanRestart || !w.due(since.Add(strandedAfter)) {
 		return nil, nil
 	}
 	return fresh, old
@@ -184,7 +195,7 @@ func (w *work) halt(slots []*slot) {
 // outdatedBeside returns a running task of an older revision in the slot, other than fresh, or nil if there is none.
 func (w *work) outdatedBeside(s *slot, fresh *item) *item {
 	for _, i := range s.live() {
-		if i != fresh && i.GetStatus().GetState() == api.TaskState_RUNNING && !w.mustMove(i) && w.dirty(i) {
+		if i != fresh && w.keepsRunning(i) && w.dirty(i) {
 			return i
 		}
 	}

@@ -114,8 +114,13 @@ func (w *work) outdated(s *slot) bool {
 // restart attempts.
 func (w *work) exhausted(s *slot) bool {
 	last := w.lastAttempt(s)
-	return len(s.live()) > 0 && w.keeper(s) == nil && last != nil && last.stopped() && !completedTask(last) && !w.restartable(s, last) &&
-		(!counted(last.Task) || !w.resumesIn(s))
+	onlyOldTasks := len(s.live()) > 0 && w.keeper(s) == nil
+	lastFailed := last != nil && last.stopped() && !completedTask(last)
+	if !onlyOldTasks || !lastFailed || w.restartable(s, last) {
+		return false
+	}
+	retried := counted(last.Task) && w.resumesIn(s)
+	return !retried
 }
 
 // lastAttempt returns the newest task that the current update has created in a slot, or nil.
@@ -188,10 +193,11 @@ func (w *work) advance(slots, dirty []*slot) {
 		// A retry next to a still-running old task belongs to a step that is already in progress. A slot that is not
 		// serving has no availability to protect. Neither needs a free place in the batch.
 		started := slices.ContainsFunc(s.tasks, w.inRollout) || w.idle(s)
+		batchFull := !started && free <= 0
 		switch {
 		case w.finished(s):
 			w.shutdown(s)
-		case !started && free <= 0, !first && !w.mayStopFirst(s), !started && w.skipsSlot(s):
+		case batchFull, !first && !w.mayStopFirst(s), !started && w.skipsSlot(s):
 		case started:
 			w.replace(s, first)
 		default:

@@ -46,7 +46,8 @@ func (w *work) converge(slots []*slot) {
 		return
 	}
 	w.noteFirstFailure(slots)
-	if impaired && !w.rollout.GetStable() && !first.IsZero() && w.due(first) {
+	mayBecomeStable := impaired && !w.rollout.GetStable()
+	if mayBecomeStable && !first.IsZero() && w.due(first) {
 		rollout.MarkStable(w.rollout)
 	}
 }
@@ -83,7 +84,10 @@ func (w *work) noteFirstFailure(slots []*slot) {
 	once := model.RunsOnce(w.service.GetSpec()) || model.IsJob(w.service.GetSpec())
 	for _, s := range slots {
 		for _, i := range s.tasks {
-			if w.inRollout(i) && i.broke() && (once && !diedWithNode(i) || w.failed(i)) {
+			if !w.inRollout(i) || !i.broke() {
+				continue
+			}
+			if failedItsRun := once && !diedWithNode(i); failedItsRun || w.failed(i) {
 				rollout.NoteFailure(w.rollout, w.cause(skepv1.RolloutCause_CODE_TASK_FAILED, i, ""))
 				return
 			}

@@ -47,6 +47,15 @@ func (i *item) heldBack() bool { return i.GetDesiredState() == api.TaskState_REA
 // stopped reports whether the task has ended.
 func (i *item) stopped() bool { return model.Terminal(i.GetStatus().GetState()) }
 
+// running reports whether the task's observed state is RUNNING.
+func (i *item) running() bool { return i.GetStatus().GetState() == api.TaskState_RUNNING }
+
+// assigned reports whether the task has reached the state ASSIGNED, or a later one.
+func (i *item) assigned() bool { return i.GetStatus().GetState() >= api.TaskState_ASSIGNED }
+
+// inSlot reports whether the task has its slot: the plan neither deletes nor excludes it.
+func (i *item) inSlot() bool { return !i.gone && !i.excluded }
+
 // because reports whether the status of the task has a reason.
 func (i *item) because(code reason.Code) bool { return reason.OfTask(i.Task).Has(code) }
 
@@ -170,7 +179,8 @@ func (w *work) editService() *api.Service {
 func (w *work) create(s *slot) *item {
 	var earlier *item
 	for _, t := range s.tasks {
-		if t.mayRun() && !t.heldBack() && (earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()) {
+		preferred := earlier == nil || t.GetDesiredState() <= earlier.GetDesiredState()
+		if t.mayRun() && !t.heldBack() && preferred {
 			earlier = t
 		}
 	}
