@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -62,7 +63,7 @@ func sameProject(stack *compose.Stack, running []swarm.Service) bool {
 	})
 	for _, s := range stack.Services {
 		i := slices.IndexFunc(running, func(r swarm.Service) bool { return r.Spec.Name == s.Spec.Name })
-		if i < 0 || !sameSettings(running[i].Spec, s.Spec) {
+		if i < 0 || !sameSettings(running[i].Spec, s) {
 			return false
 		}
 		have, want := running[i].Spec.Labels[compose.LabelImage], s.Spec.Labels[compose.LabelImage]
@@ -73,10 +74,25 @@ func sameProject(stack *compose.Stack, running []swarm.Service) bool {
 	return true
 }
 
-// sameSettings compares two specs, apart from their images and what the swarm or an operator sets.
-func sameSettings(have, want swarm.ServiceSpec) bool {
-	a, errA := convert.StoreServiceSpec(have, nil)
-	b, errB := convert.StoreServiceSpec(want, nil)
+// withoutGeneratedNames returns a spec without the host name and the alias that addHostname and addAlias may add.
+func withoutGeneratedNames(spec swarm.ServiceSpec, containerName string) swarm.ServiceSpec {
+	task := &spec.TaskTemplate
+	if c := task.ContainerSpec; c != nil && c.Hostname == model.StableHostname(spec.Name) {
+		unnamed := *c
+		unnamed.Hostname = ""
+		task.ContainerSpec = &unnamed
+	}
+	task.Networks = slices.Clone(task.Networks)
+	for i, a := range task.Networks {
+		task.Networks[i].Aliases = slices.DeleteFunc(slices.Clone(a.Aliases), func(alias string) bool { return alias == containerName })
+	}
+	return spec
+}
+
+// sameSettings compares a deployed spec with the files, apart from images and what a deployment, the swarm or an operator sets.
+func sameSettings(have swarm.ServiceSpec, want compose.Service) bool {
+	a, errA := convert.StoreServiceSpec(withoutGeneratedNames(have, want.ContainerName), nil)
+	b, errB := convert.StoreServiceSpec(withoutGeneratedNames(want.Spec, want.ContainerName), nil)
 	if errA != nil || errB != nil {
 		return false
 	}

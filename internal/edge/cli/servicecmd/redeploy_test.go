@@ -123,18 +123,22 @@ func TestPruneSparesInactiveProfiles(t *testing.T) {
 // TestFormerStackName: a stack that runs under the name of older versions is neither duplicated nor replaced.
 func TestFormerStackName(t *testing.T) {
 	for name, c := range map[string]struct {
-		ports, env string
-		kept       bool
+		ports, env      string
+		kept, generated bool
 	}{
 		"the same":                {kept: true},
+		"generated names":         {generated: true, kept: true},
 		"another variable":        {env: "ROLE=staging"},
 		"another tag":             {env: "TAG=2"},
 		"another tag, fixed port": {env: "TAG=2", ports: "'80:80'", kept: true},
 	} {
 		f, host := fakeswarm.Start(t)
+		keys := "ports: [" + c.ports + "]"
+		if f.ProtectsVolumes = c.generated; c.generated {
+			keys += ", container_name: sql"
+		}
 		file := clitest.WriteCompose(t,
-			"name: old\nservices: {db: {image: 'db:${TAG:-1}', environment: [ROLE], volumes: ['data:/data'], ports: ["+c.ports+
-				"]}}\nvolumes: {data: {}}\n")
+			"name: old\nservices: {db: {image: 'db:${TAG:-1}', environment: [ROLE], volumes: ['data:/data'], "+keys+"}}\nvolumes: {data: {}}\n")
 		clitest.Must(t, host, "deploy", "--resolve-image=never", file)
 		if err := os.WriteFile(filepath.Join(filepath.Dir(file), ".env"), []byte("COMPOSE_PROJECT_NAME=new\n"+c.env), 0o600); err != nil {
 			t.Fatal(err)
