@@ -27,8 +27,7 @@ func convertible(b compose.Bind, state projectfiles.State, found hostPaths) bool
 	if b.Relative {
 		return state.BoundAt(b) == ""
 	}
-	creatable := b.Create && hostpath.Creatable(b.Source) && !slices.Contains(found.used, b.Source)
-	return creatable && !found.denied
+	return slices.Contains(found.creatable, b.Source)
 }
 
 // mustFail reports whether a deployment cannot succeed without the source of a bind mount. A service may have no task, or

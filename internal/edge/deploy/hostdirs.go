@@ -32,7 +32,32 @@ func (p *Deployment) planHostDirs(
 			return nil, err
 		}
 	}
-	plan := hostDirPlan{binds: binds, found: found, services: p.stack.Services}
+	plan, err := p.newHostDirPlan(ctx, binds, found)
+	if err != nil {
+		return nil, err
+	}
+	create, warnings := plan.apply(deployed)
+	p.warn(warnings...)
+	return create, nil
+}
+
+// creatableDirs returns the sources that planHostDirs would create if the stack copied its files.
+func (p *Deployment) creatableDirs(ctx context.Context, deployed []swarm.Service, found hostPaths) ([]string, error) {
+	plan, err := p.newHostDirPlan(ctx, p.absoluteBinds(), found)
+	if err != nil {
+		return nil, err
+	}
+	create, _ := plan.choose(deployed)
+	return create, nil
+}
+
+// absoluteBinds returns the bind mounts whose source is not in the project.
+func (p *Deployment) absoluteBinds() []compose.Bind {
+	return slices.DeleteFunc(slices.Clone(p.stack.Binds), func(b compose.Bind) bool { return b.Relative })
+}
+
+func (p *Deployment) newHostDirPlan(ctx context.Context, binds []compose.Bind, found hostPaths) (*hostDirPlan, error) {
+	plan := &hostDirPlan{binds: binds, found: found, services: p.stack.Services}
 	if slices.ContainsFunc(binds, plan.isNew) {
 		nodes, err := p.docker.NodeList(ctx, client.NodeListOptions{})
 		if err != nil {
@@ -40,12 +65,10 @@ func (p *Deployment) planHostDirs(
 		}
 		plan.nodes = len(nodes.Items)
 	}
-	create, warnings := plan.apply(deployed)
-	p.warn(warnings...)
-	return create, nil
+	return plan, nil
 }
 
-// hostDirPlan is one call of planHostDirs.
+// hostDirPlan is one decision on the directories of a stack.
 type hostDirPlan struct {
 	binds    []compose.Bind
 	found    hostPaths
@@ -56,7 +79,17 @@ type hostDirPlan struct {
 	dirs []string
 }
 
+// apply is choose, and labels the services.
 func (h *hostDirPlan) apply(deployed []swarm.Service) (create, warnings []string) {
+	create, warnings = h.choose(deployed)
+	for i := range h.services {
+		h.label(&h.services[i])
+	}
+	return create, warnings
+}
+
+// choose returns the sources to create, and why other new ones are not created.
+func (h *hostDirPlan) choose(deployed []swarm.Service) (create, warnings []string) {
 	for _, s := range deployed { // which also holds if the nodes could not be asked
 		h.dirs = append(h.dirs, model.HostDirs(s.Spec.Labels)...)
 	}
@@ -74,9 +107,6 @@ func (h *hostDirPlan) apply(deployed []swarm.Service) (create, warnings []string
 		} else if !slices.Contains(h.dirs, dir) {
 			warnings = append(warnings, "directory "+dir+" is not created, because "+why)
 		}
-	}
-	for i := range h.services {
-		h.label(&h.services[i])
 	}
 	return slices.Compact(create), warnings
 }

@@ -29,6 +29,8 @@ type hostPaths struct {
 	createdOn map[string]string
 	// used are the paths that the swarm has created, or on which a task of the stack has run. They are never created.
 	used []string
+	// creatable are the paths that copying files would create. It is set only for a stack that does not copy them yet.
+	creatable []string
 }
 
 // findHostPaths asks the nodes which of some paths they have. None has a path that is not absolute on Linux.

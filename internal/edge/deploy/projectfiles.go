@@ -44,6 +44,9 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err := p.keepHostDirs(ctx, state.Services, found); err != nil {
 		return err
 	}
+	if found.creatable, err = p.creatableDirs(ctx, state.Services, found); err != nil {
+		return err
+	}
 	helped := slices.DeleteFunc(p.absentBinds(found), func(b compose.Bind) bool { return !convertible(b, state, found) })
 	if len(helped) == 0 || p.o.NoCopyFiles || len(found.unanswered) > 0 {
 		return p.reportAbsent(state, found, nil)
@@ -109,8 +112,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	conversions := plan.Conversions()
 	plan.Apply()
 	warnings = append(warnings, p.exposedFiles()...)
-	absolute := slices.DeleteFunc(slices.Clone(p.stack.Binds), func(b compose.Bind) bool { return b.Relative })
-	created, err := p.planHostDirs(ctx, absolute, state.Services, found)
+	created, err := p.planHostDirs(ctx, p.absoluteBinds(), state.Services, found)
 	if err != nil {
 		return err
 	}
