@@ -42,8 +42,8 @@ type Options struct {
 	Resolve Resolve
 	// KeepImages skips the resolution for services whose spec has exactly their current image, including its digest.
 	KeepImages bool
-	// ImagesLoaded is set if the caller has just loaded images onto the node.
-	ImagesLoaded bool
+	// LoadImages, if not nil, loads images onto the node. Prepare calls it once it has checked the sources of bind mounts.
+	LoadImages func(context.Context) error
 	// Build also builds services that name an image. NoBuild builds nothing.
 	Build, NoBuild bool
 	// DryRun is set if the deployment is only planned. Images are then built only with Build.
@@ -126,11 +126,16 @@ func (p *Deployment) BuildPending() bool {
 	return len(p.built) > 0 && p.o.DryRun && !p.o.Build && !p.o.NoBuild
 }
 
-// Prepare converts bind mounts, builds images, inspects the existing services and resolves image digests. It does not
-// change the swarm.
+// Prepare converts bind mounts, loads and builds images, inspects the existing services and resolves image digests. It
+// does not change the swarm.
 func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.resolveBinds(ctx); err != nil {
 		return err
+	}
+	if p.o.LoadImages != nil {
+		if err := p.o.LoadImages(ctx); err != nil {
+			return err
+		}
 	}
 	if err := p.build(ctx); err != nil {
 		return err

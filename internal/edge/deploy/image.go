@@ -142,7 +142,7 @@ func (p *Deployment) resolves(ctx context.Context, image string) bool {
 		return false
 	case p.o.Resolve != ResolveAuto:
 		return p.o.Resolve != ResolveNever
-	case !p.o.ImagesLoaded:
+	case p.o.LoadImages == nil:
 		return true
 	}
 	_, err := p.docker.ImageInspect(ctx, image)

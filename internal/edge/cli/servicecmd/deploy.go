@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -152,12 +153,10 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if err != nil {
 		return err
 	}
-	for _, file := range o.load {
-		if err := a.LoadImages(ctx, d, file); err != nil {
-			return err
-		}
+	if len(o.load) > 0 {
+		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, d, o.load) }
 	}
-	o.ImagesLoaded, o.Err, o.NewProgress = len(o.load) > 0, a.Err, func() deploy.Progress { return a.Live().Show }
+	o.Err, o.NewProgress = a.Err, func() deploy.Progress { return a.Live().Show }
 	if !a.JSON {
 		o.Out = a.Out
 	}
@@ -198,6 +197,15 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		return err
 	}
 	printRoutes(ctx, a, skepclient.New(d), stack)
+	return nil
+}
+
+func loadImages(ctx context.Context, a *cmdutil.App, d *client.Client, files []string) error {
+	for _, file := range files {
+		if err := a.LoadImages(ctx, d, file); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
