@@ -68,6 +68,10 @@ type NodeMove struct {
 	Job        bool `json:"job,omitempty"`
 	StartFirst bool `json:"startFirst,omitempty"`
 	Volumes    bool `json:"volumes,omitempty"`
+	// Disposable reports that the tasks leave local volumes behind, which the label skep.stay=false allows.
+	Disposable bool `json:"disposable,omitempty"`
+	// Anchors names the slots whose data keeps the tasks in Wait on the node, as `skep volume move` takes them.
+	Anchors []string `json:"anchors,omitempty"`
 	// Data reports that a drain moves the service's volumes with its tasks.
 	Data bool `json:"data,omitempty"`
 	// Outage reports that even a paced drain stops all tasks of the service at once.

@@ -1011,6 +1011,8 @@ type RolloutProgress struct {
 	Starting uint32 `protobuf:"varint,23,opt,name=starting,proto3" json:"starting,omitempty"`
 	// What is wrong with the tasks, but does not fail the rollout.
 	Warnings []string `protobuf:"bytes,24,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What the last automatic rollback has undone that a user may not expect, while it is the current rollout.
+	RollbackWarnings []string `protobuf:"bytes,25,rep,name=rollback_warnings,json=rollbackWarnings,proto3" json:"rollback_warnings,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1182,6 +1184,13 @@ func (x *RolloutProgress) GetStarting() uint32 {
 func (x *RolloutProgress) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *RolloutProgress) GetRollbackWarnings() []string {
+	if x != nil {
+		return x.RollbackWarnings
 	}
 	return nil
 }
@@ -1395,7 +1404,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xfd\x06\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xaa\a\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1416,7 +1425,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\agave_up\x18\x0f \x01(\v2\x14.skep.v1.TaskFailureR\x06gaveUp\x122\n" +
 	"\trestarted\x18\x16 \x03(\v2\x14.skep.v1.TaskFailureR\trestarted\x12\x1a\n" +
 	"\bstarting\x18\x17 \x01(\rR\bstarting\x12\x1a\n" +
-	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12\x10\n" +
+	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12+\n" +
+	"\x11rollback_warnings\x18\x19 \x03(\tR\x10rollbackWarnings\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +

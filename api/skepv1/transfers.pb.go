@@ -178,7 +178,11 @@ type VolumeTransfer struct {
 	// True if the node of the old copy was down or removed when the transfer began. It takes no part then.
 	FromLost bool `protobuf:"varint,23,opt,name=from_lost,json=fromLost,proto3" json:"from_lost,omitempty"`
 	// Not stored: true if the old copy can be reverted to.
-	Retained      bool `protobuf:"varint,24,opt,name=retained,proto3" json:"retained,omitempty"`
+	Retained bool `protobuf:"varint,24,opt,name=retained,proto3" json:"retained,omitempty"`
+	// Only in the response that plans or starts a restore: why the backup may not have the data that the user expects.
+	Warnings []string `protobuf:"bytes,25,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Only in that response, and unset if the leader is older than 0.27.0.
+	SinceBackup   *ChangesSinceBackup `protobuf:"bytes,26,opt,name=since_backup,json=sinceBackup,proto3" json:"since_backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +385,129 @@ func (x *VolumeTransfer) GetRetained() bool {
 	return false
 }
 
+func (x *VolumeTransfer) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *VolumeTransfer) GetSinceBackup() *ChangesSinceBackup {
+	if x != nil {
+		return x.SinceBackup
+	}
+	return nil
+}
+
+// ChangesSinceBackup lists what has happened in a stack that the data of a backup does not reflect.
+type ChangesSinceBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secrets that were created or got another value, by name.
+	Secrets []*StackChange `protobuf:"bytes,1,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	// The jobs and one-off commands that have run, by name.
+	Jobs          []*StackChange `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangesSinceBackup) Reset() {
+	*x = ChangesSinceBackup{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangesSinceBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangesSinceBackup) ProtoMessage() {}
+
+func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangesSinceBackup.ProtoReflect.Descriptor instead.
+func (*ChangesSinceBackup) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ChangesSinceBackup) GetSecrets() []*StackChange {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *ChangesSinceBackup) GetJobs() []*StackChange {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+type StackChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the secret or the job.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// When it last changed or ran.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackChange) Reset() {
+	*x = StackChange{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackChange) ProtoMessage() {}
+
+func (x *StackChange) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackChange.ProtoReflect.Descriptor instead.
+func (*StackChange) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StackChange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StackChange) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // Slot is one replica of a service, which may have been removed.
 type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -392,7 +519,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +531,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +544,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Slot) GetService() string {
@@ -449,7 +576,7 @@ type TransferredVolume struct {
 
 func (x *TransferredVolume) Reset() {
 	*x = TransferredVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -461,7 +588,7 @@ func (x *TransferredVolume) String() string {
 func (*TransferredVolume) ProtoMessage() {}
 
 func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -474,7 +601,7 @@ func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferredVolume.ProtoReflect.Descriptor instead.
 func (*TransferredVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TransferredVolume) GetName() string {
@@ -530,7 +657,7 @@ type BackupLocator struct {
 
 func (x *BackupLocator) Reset() {
 	*x = BackupLocator{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +669,7 @@ func (x *BackupLocator) String() string {
 func (*BackupLocator) ProtoMessage() {}
 
 func (x *BackupLocator) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +682,7 @@ func (x *BackupLocator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupLocator.ProtoReflect.Descriptor instead.
 func (*BackupLocator) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BackupLocator) GetTarget() string {
@@ -603,7 +730,7 @@ type VolumeSelector struct {
 
 func (x *VolumeSelector) Reset() {
 	*x = VolumeSelector{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +742,7 @@ func (x *VolumeSelector) String() string {
 func (*VolumeSelector) ProtoMessage() {}
 
 func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +755,7 @@ func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSelector.ProtoReflect.Descriptor instead.
 func (*VolumeSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *VolumeSelector) GetName() string {
@@ -654,7 +781,7 @@ type MoveVolumeRequest struct {
 
 func (x *MoveVolumeRequest) Reset() {
 	*x = MoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +793,7 @@ func (x *MoveVolumeRequest) String() string {
 func (*MoveVolumeRequest) ProtoMessage() {}
 
 func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +806,7 @@ func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*MoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MoveVolumeRequest) GetName() string {
@@ -718,7 +845,7 @@ type ListTransfersRequest struct {
 
 func (x *ListTransfersRequest) Reset() {
 	*x = ListTransfersRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +857,7 @@ func (x *ListTransfersRequest) String() string {
 func (*ListTransfersRequest) ProtoMessage() {}
 
 func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +870,7 @@ func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersRequest.ProtoReflect.Descriptor instead.
 func (*ListTransfersRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
 }
 
 type ListTransfersResponse struct {
@@ -755,7 +882,7 @@ type ListTransfersResponse struct {
 
 func (x *ListTransfersResponse) Reset() {
 	*x = ListTransfersResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -767,7 +894,7 @@ func (x *ListTransfersResponse) String() string {
 func (*ListTransfersResponse) ProtoMessage() {}
 
 func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -780,7 +907,7 @@ func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersResponse.ProtoReflect.Descriptor instead.
 func (*ListTransfersResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListTransfersResponse) GetTransfers() []*VolumeTransfer {
@@ -798,7 +925,7 @@ type ListNodeVolumesRequest struct {
 
 func (x *ListNodeVolumesRequest) Reset() {
 	*x = ListNodeVolumesRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +937,7 @@ func (x *ListNodeVolumesRequest) String() string {
 func (*ListNodeVolumesRequest) ProtoMessage() {}
 
 func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +950,7 @@ func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
 }
 
 type ListNodeVolumesResponse struct {
@@ -837,7 +964,7 @@ type ListNodeVolumesResponse struct {
 
 func (x *ListNodeVolumesResponse) Reset() {
 	*x = ListNodeVolumesResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +976,7 @@ func (x *ListNodeVolumesResponse) String() string {
 func (*ListNodeVolumesResponse) ProtoMessage() {}
 
 func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +989,7 @@ func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListNodeVolumesResponse) GetVolumes() []*NodeVolume {
@@ -908,7 +1035,7 @@ type NodeVolume struct {
 
 func (x *NodeVolume) Reset() {
 	*x = NodeVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1047,7 @@ func (x *NodeVolume) String() string {
 func (*NodeVolume) ProtoMessage() {}
 
 func (x *NodeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1060,7 @@ func (x *NodeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVolume.ProtoReflect.Descriptor instead.
 func (*NodeVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeVolume) GetName() string {
@@ -1031,7 +1158,7 @@ var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\n" +
-	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb7\a\n" +
+	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x93\b\n" +
 	"\x0eVolumeTransfer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.skep.v1.VolumeTransfer.KindR\x04kind\x120\n" +
@@ -1060,7 +1187,9 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\fcopied_bytes\x18\x15 \x01(\x04R\vcopiedBytes\x12\x1a\n" +
 	"\bprogress\x18\x16 \x01(\tR\bprogress\x12\x1b\n" +
 	"\tfrom_lost\x18\x17 \x01(\bR\bfromLost\x12\x1a\n" +
-	"\bretained\x18\x18 \x01(\bR\bretained\")\n" +
+	"\bretained\x18\x18 \x01(\bR\bretained\x12\x1a\n" +
+	"\bwarnings\x18\x19 \x03(\tR\bwarnings\x12>\n" +
+	"\fsince_backup\x18\x1a \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\")\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04MOVE\x10\x00\x12\v\n" +
 	"\aRESTORE\x10\x01\x12\n" +
@@ -1074,7 +1203,13 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x04DONE\x10\x03\x12\v\n" +
 	"\aUNDOING\x10\x04\x12\n" +
 	"\n" +
-	"\x06FAILED\x10\x05\"4\n" +
+	"\x06FAILED\x10\x05\"n\n" +
+	"\x12ChangesSinceBackup\x12.\n" +
+	"\asecrets\x18\x01 \x03(\v2\x14.skep.v1.StackChangeR\asecrets\x12(\n" +
+	"\x04jobs\x18\x02 \x03(\v2\x14.skep.v1.StackChangeR\x04jobs\"Q\n" +
+	"\vStackChange\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"4\n" +
 	"\x04Slot\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xf1\x01\n" +
@@ -1157,56 +1292,62 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
 	(*VolumeTransfer)(nil),          // 2: skep.v1.VolumeTransfer
-	(*Slot)(nil),                    // 3: skep.v1.Slot
-	(*TransferredVolume)(nil),       // 4: skep.v1.TransferredVolume
-	(*BackupLocator)(nil),           // 5: skep.v1.BackupLocator
-	(*VolumeSelector)(nil),          // 6: skep.v1.VolumeSelector
-	(*MoveVolumeRequest)(nil),       // 7: skep.v1.MoveVolumeRequest
-	(*ListTransfersRequest)(nil),    // 8: skep.v1.ListTransfersRequest
-	(*ListTransfersResponse)(nil),   // 9: skep.v1.ListTransfersResponse
-	(*ListNodeVolumesRequest)(nil),  // 10: skep.v1.ListNodeVolumesRequest
-	(*ListNodeVolumesResponse)(nil), // 11: skep.v1.ListNodeVolumesResponse
-	(*NodeVolume)(nil),              // 12: skep.v1.NodeVolume
-	nil,                             // 13: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 14: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 15: google.protobuf.Timestamp
+	(*ChangesSinceBackup)(nil),      // 3: skep.v1.ChangesSinceBackup
+	(*StackChange)(nil),             // 4: skep.v1.StackChange
+	(*Slot)(nil),                    // 5: skep.v1.Slot
+	(*TransferredVolume)(nil),       // 6: skep.v1.TransferredVolume
+	(*BackupLocator)(nil),           // 7: skep.v1.BackupLocator
+	(*VolumeSelector)(nil),          // 8: skep.v1.VolumeSelector
+	(*MoveVolumeRequest)(nil),       // 9: skep.v1.MoveVolumeRequest
+	(*ListTransfersRequest)(nil),    // 10: skep.v1.ListTransfersRequest
+	(*ListTransfersResponse)(nil),   // 11: skep.v1.ListTransfersResponse
+	(*ListNodeVolumesRequest)(nil),  // 12: skep.v1.ListNodeVolumesRequest
+	(*ListNodeVolumesResponse)(nil), // 13: skep.v1.ListNodeVolumesResponse
+	(*NodeVolume)(nil),              // 14: skep.v1.NodeVolume
+	nil,                             // 15: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 16: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 17: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
 	1,  // 1: skep.v1.VolumeTransfer.step:type_name -> skep.v1.VolumeTransfer.Step
-	3,  // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
-	4,  // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
-	5,  // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	15, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	15, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	15, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
-	13, // 8: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
-	3,  // 9: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	15, // 10: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
-	2,  // 11: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	12, // 12: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	14, // 13: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	15, // 14: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	7,  // 15: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	6,  // 16: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	6,  // 17: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	8,  // 18: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	10, // 19: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	2,  // 20: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 21: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 22: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	9,  // 23: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	11, // 24: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	20, // [20:25] is the sub-list for method output_type
-	15, // [15:20] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	5,  // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
+	6,  // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
+	7,  // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
+	17, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	17, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	17, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	3,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
+	4,  // 9: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
+	4,  // 10: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
+	17, // 11: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	15, // 12: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	5,  // 13: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
+	17, // 14: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	2,  // 15: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
+	14, // 16: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	16, // 17: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	17, // 18: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	9,  // 19: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	8,  // 20: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	8,  // 21: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	10, // 22: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	12, // 23: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	2,  // 24: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 25: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 26: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	11, // 27: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	13, // 28: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	24, // [24:29] is the sub-list for method output_type
+	19, // [19:24] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -1221,7 +1362,7 @@ func file_skep_v1_transfers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -347,7 +347,7 @@ type BackupStatus struct {
 	AcceptSize       bool   `protobuf:"varint,10,opt,name=accept_size,json=acceptSize,proto3" json:"accept_size,omitempty"`
 	// When the backup that is in progress began.
 	RunningSince *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=running_since,json=runningSince,proto3" json:"running_since,omitempty"`
-	// The schedule with its time zone; empty if a version before 0.14.0 wrote the status.
+	// The schedule with its time zone; empty if a user has accepted its end, or a version before 0.14.0 wrote the status.
 	Schedule string `protobuf:"bytes,12,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// When the schedule last changed. No backup is due for an earlier time.
 	ScheduleSince *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=schedule_since,json=scheduleSince,proto3" json:"schedule_since,omitempty"`
@@ -692,7 +692,11 @@ type VolumeBackup struct {
 	// True if the last restore test was of this backup, and has failed.
 	TestFailed bool `protobuf:"varint,11,opt,name=test_failed,json=testFailed,proto3" json:"test_failed,omitempty"`
 	// The primary slot that its service had; 0 if it had none, or a version before 0.24.0 made the backup.
-	PrimarySlot   uint64 `protobuf:"varint,12,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
+	PrimarySlot uint64 `protobuf:"varint,12,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
+	// True if another service has made later backups of the same data, as after a rename.
+	Superseded bool `protobuf:"varint,13,opt,name=superseded,proto3" json:"superseded,omitempty"`
+	// The slot that has made them, as SERVICE.SLOT; empty if the user may not see it.
+	Successor     string `protobuf:"bytes,14,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -809,6 +813,20 @@ func (x *VolumeBackup) GetPrimarySlot() uint64 {
 		return x.PrimarySlot
 	}
 	return 0
+}
+
+func (x *VolumeBackup) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
+}
+
+func (x *VolumeBackup) GetSuccessor() string {
+	if x != nil {
+		return x.Successor
+	}
+	return ""
 }
 
 type RequestBackupRequest struct {
@@ -1127,7 +1145,9 @@ type ListVolumeBackupsResponse struct {
 	Slot   *Slot                  `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Target string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
 	// Oldest first.
-	Backups       []*VolumeBackup `protobuf:"bytes,3,rep,name=backups,proto3" json:"backups,omitempty"`
+	Backups []*VolumeBackup `protobuf:"bytes,3,rep,name=backups,proto3" json:"backups,omitempty"`
+	// True if the leader refuses to choose a backup that may lack the data of another swarm. Those before 0.27.0 do not.
+	ChecksOrigin  bool `protobuf:"varint,4,opt,name=checks_origin,json=checksOrigin,proto3" json:"checks_origin,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1181,6 +1201,13 @@ func (x *ListVolumeBackupsResponse) GetBackups() []*VolumeBackup {
 		return x.Backups
 	}
 	return nil
+}
+
+func (x *ListVolumeBackupsResponse) GetChecksOrigin() bool {
+	if x != nil {
+		return x.ChecksOrigin
+	}
+	return false
 }
 
 type RestoreVolumeRequest struct {
@@ -1434,7 +1461,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	" \x01(\bR\x04dump\x12\x18\n" +
 	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
 	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
-	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xeb\x02\n" +
+	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xa9\x03\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1449,7 +1476,11 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	" \x01(\bR\brecorded\x12\x1f\n" +
 	"\vtest_failed\x18\v \x01(\bR\n" +
 	"testFailed\x12!\n" +
-	"\fprimary_slot\x18\f \x01(\x04R\vprimarySlot\"_\n" +
+	"\fprimary_slot\x18\f \x01(\x04R\vprimarySlot\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\r \x01(\bR\n" +
+	"superseded\x12\x1c\n" +
+	"\tsuccessor\x18\x0e \x01(\tR\tsuccessor\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +
@@ -1467,11 +1498,12 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12*\n" +
-	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x87\x01\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xac\x01\n" +
 	"\x19ListVolumeBackupsResponse\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12/\n" +
-	"\abackups\x18\x03 \x03(\v2\x15.skep.v1.VolumeBackupR\abackups\"\x84\x01\n" +
+	"\abackups\x18\x03 \x03(\v2\x15.skep.v1.VolumeBackupR\abackups\x12#\n" +
+	"\rchecks_origin\x18\x04 \x01(\bR\fchecksOrigin\"\x84\x01\n" +
 	"\x14RestoreVolumeRequest\x12/\n" +
 	"\x06backup\x18\x01 \x01(\v2\x17.skep.v1.BackupSelectorR\x06backup\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x0e\n" +

@@ -33,6 +33,10 @@ type NodeMove struct {
 	Job        bool `json:"job,omitempty"`
 	StartFirst bool `json:"startFirst,omitempty"`
 	Volumes    bool `json:"volumes,omitempty"`
+	// Disposable reports that the tasks leave local volumes behind, which the label skep.stay=false allows.
+	Disposable bool `json:"disposable,omitempty"`
+	// Anchors names the slots whose data keeps the tasks in Wait on the node, as `skep volume move` takes them.
+	Anchors []string `json:"anchors,omitempty"`
 	// Data reports that a drain moves the service's volumes with its tasks.
 	Data bool `json:"data,omitempty"`
 	// Outage reports that even a paced drain stops all tasks of the service at once.
@@ -111,7 +115,8 @@ func newMove(s *store.Snapshot, service *api.Service) *NodeMove {
 	if spec.GetReplicated() == nil {
 		return m
 	}
-	m.StartFirst, m.Volumes = model.MovesStartFirst(spec), model.HasLocalVolume(spec.GetTask())
+	local, optsOut := model.HasLocalVolume(spec.GetTask()), model.OptsOutOfStay(spec.GetAnnotations())
+	m.StartFirst, m.Volumes, m.Disposable = model.MovesStartFirst(spec), local && !optsOut, local && optsOut
 	remedy := "set the update order to start-first, or add replicas"
 	if most := limits.MaxTasks(s, service); m.StartFirst && most != nil && *most <= spec.GetReplicated().GetReplicas() {
 		m.StartFirst, remedy = false, "raise the stack's limit, which has no room for a new task beside the old one"
@@ -168,6 +173,9 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 			m := moves[heir.GetServiceId()]
 			m.Wait++
 			m.Why = why
+			if slot := anchor(s, heir, updated); slot != "" {
+				m.Anchors = slices.Compact(slices.Sorted(slices.Values(append(m.Anchors, slot))))
+			}
 		}
 	}
 }

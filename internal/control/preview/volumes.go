@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -22,7 +23,8 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 			continue
 		}
 		m := cmp.Or(moves[service.GetId()], newMove(s, service))
-		moves[service.GetId()], m.Data, m.Volumes, m.StartFirst = m, true, false, false
+		moves[service.GetId()] = m
+		m.takeData()
 		if orch.Lost(drained) {
 			m.Blocked = "its data cannot move while the node is down"
 		}
@@ -41,10 +43,30 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 		}
 		for _, slot := range t.GetSlots() { // the other users of its volumes go with it
 			if other := moves[volumes.Service(s, slot).GetId()]; other != nil && err == nil {
-				other.Data, other.Volumes, other.StartFirst = true, false, false
+				other.takeData()
 			}
 		}
 	}
+}
+
+// takeData records that a drain moves the service's volumes with its tasks.
+func (m *NodeMove) takeData() {
+	m.Data, m.Volumes, m.Disposable, m.StartFirst = true, false, false, false
+}
+
+// anchor returns the name of the slot whose local volumes keep an unscheduled task on a node, or "". Slots that share a
+// volume get the same name, because one move takes them all.
+func anchor(s *store.Snapshot, t *api.Task, node *api.Node) string {
+	record := volumes.Find(s, t.GetServiceAnnotations().GetName(), t.GetSlot())
+	current := record.GetCurrent()
+	hasVolumesThere := current.GetNodeId() == node.GetId() && len(current.GetVolumes()) > 0
+	if !hasVolumesThere || !reason.OfTask(t).Has(reason.VolumeNodeRequired) {
+		return ""
+	}
+	if owner, err := volumes.Resolve(s, current.GetVolumes()[0].GetName()); err == nil && owner.GetCurrent().GetNodeId() == node.GetId() {
+		return volumes.SlotName(owner)
+	}
+	return volumes.SlotName(record)
 }
 
 // drainingData returns the slots whose data has not left a node, or whose tasks are still starting on the new one.
