@@ -34,9 +34,10 @@ func drainCommand(a *cmdutil.App) *cobra.Command {
 and delay of its update_config, and keeps the number of ready tasks that its label skep.min-ready asks for.
 Running jobs may finish, and global services stop last.
 
-Nothing changes if a task has nowhere to go, or would leave its data behind. At the timeout, the command
-fails and names the tasks that are left; they keep running, and the drain goes on. With --force, the node
-is drained anyway, and the tasks that cannot move, or are left at the timeout, are stopped.
+Nothing changes if a task has nowhere to go, or would leave its data behind without the label
+skep.stay=false. At the timeout, the command fails and names the tasks that are left; they keep running, and
+the drain goes on. With --force, the node is drained anyway, and the tasks that cannot move, or are left at
+the timeout, are stopped.
 
 --undo cancels a drain, or puts the node back into service, as docker node update --availability active does.`,
 		Example: `  skep drain w1 --plan
