@@ -15,32 +15,45 @@ import (
 
 // This file advises on the data of a slot whose node is lost.
 
-// ifLost returns a sentence on how a slot can start without its node and lose the least data. The backups of volume,
-// which may be "", may be those of another service.
+// ifLost says how a slot can start without its node and lose the least data. It advises a restore only if a backup is known.
+// The backups of volume, which may be "", may be those of another service.
 func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string {
-	backedUp := func(slot volumes.Slot) bool {
-		return backups.Labeled(volumes.Service(s, slot)) || backups.Status(s, slot).GetGood() != nil
-	}
 	owner := record
-	if !backedUp(owner) {
-		owner, _ = volumes.Resolve(s, volume) // nil after an error
-	}
-	steps, madeAt := []string{"start without the data with `skep volume release " + volumes.SlotName(record) + "`"}, time.Time{}
-	if owner != nil && backedUp(owner) {
-		steps[0] = backups.RestoreAdvice(s, owner)
-		if good := backups.Status(s, owner).GetGood(); good != nil {
-			madeAt = good.GetStartedAt().AsTime()
+	if record.GetCurrent() == nil { // it has not started on the volume yet
+		if resolved, err := volumes.Resolve(s, volume); err == nil {
+			owner = resolved
 		}
 	}
+	known := backups.LastKnown(s, owner)
+	steps, madeAt := []string{"start without the data with `skep volume release " + volumes.SlotName(record) + "`"}, time.Time{}
+	if known != nil {
+		steps[0], madeAt = backups.RestoreAdvice(s, record, known), known.GetGood().GetStartedAt().AsTime()
+	}
 	if revert, usedAt := revertAdvice(s, record); revert != "" {
-		if !madeAt.IsZero() {
+		if known != nil {
 			steps[0] += ", which is from " + madeAt.Format(time.RFC3339)
 		}
 		if steps = append(steps, revert); usedAt.After(madeAt) {
 			slices.Reverse(steps)
 		}
 	}
-	return "If it is lost for good, " + strings.Join(steps, ", or ")
+	advice := "If it is lost for good, " + strings.Join(steps, ", or ")
+	if known == nil {
+		advice += ". " + noBackupKnown(s, owner)
+	}
+	return advice
+}
+
+// noBackupKnown says that the state has no backup of a slot. The target may still have one that is newer than a restored
+// state, or that another swarm has made.
+func noBackupKnown(s *store.Snapshot, record *skepv1.SlotVolumes) string {
+	const text = "No backup of the data is known"
+	service := volumes.Service(s, record)
+	if _, err := backups.TargetOf(s, service, backups.Status(s, record)); err != nil {
+		return text
+	}
+	return fmt.Sprintf("%s; on a new or restored swarm, first look for one to restore with `skep volume backups %s`",
+		text, volumes.SlotName(record))
 }
 
 // revertAdvice offers the old copy of a slot's last transfer, and says when that was replaced. It is "" if there is none.

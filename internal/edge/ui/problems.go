@@ -168,7 +168,8 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 func (v *view) offerRestores(p *problem, services []string, offered map[string]bool) {
 	for _, service := range services {
 		for _, record := range volumes.List(v.s, service) {
-			good, slot := backups.Status(v.s, record).GetGood(), volumes.SlotName(record)
+			status := backups.Status(v.s, record)
+			good, slot := status.GetGood(), volumes.SlotName(record)
 			if good == nil || v.volumeAvailable(record) || offered[slot] {
 				continue
 			}
@@ -179,7 +180,7 @@ func (v *view) offerRestores(p *problem, services []string, offered map[string]b
 			}
 			switch n := v.s.Node(record.GetCurrent().GetNodeId()); {
 			case good.GetDump(): // the application's own tool restores it
-				backup = append(backup, prose(". It is a dump: if the node does not come back, "+backups.RestoreAdvice(v.s, record)+".")...)
+				backup = append(backup, prose(". It is a dump: if the node does not come back, "+backups.RestoreAdvice(v.s, record, status)+".")...)
 			case n != nil && transfers.MayRunOn(v.s, record, n.GetId()):
 				backup = append(backup, text(". If "+model.NodeName(n)+" does not come back, remove it, and then restore the backup."))
 				if n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()] {
