@@ -94,11 +94,11 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 		spec.GetAnnotations().GetName(), strings.Join(shared, " and "), during)}
 }
 
-// DataWarnings warns of changes by which a service would run without its data. Old is nil for a new service.
+// DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new service.
 func DataWarnings(old, spec *api.ServiceSpec) []string {
 	name, stays := spec.GetAnnotations().GetName(), model.Stays(spec.GetAnnotations())
 	mounts := spec.GetTask().GetContainer().GetMounts()
-	var list []string
+	list := backups.EndWarnings(old, spec)
 	if model.Stays(old.GetAnnotations()) && !stays {
 		list = append(list,
 			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, model.StayLabel))

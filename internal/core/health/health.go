@@ -65,7 +65,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 func noteSources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		addressNotes,
+		addressNotes, endedBackupNotes,
 	}
 }
 

@@ -31,6 +31,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		IgnoresFailures: spec.GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE,
 		Warnings:        v.addressWarnings(),
 	}
+	r.RollbackWarnings = rollbackWarnings(state, record, v.rollout)
 	var exits []*api.Task
 	var slowest *api.Task
 	var slowestSlot *slot

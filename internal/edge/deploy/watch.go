@@ -139,9 +139,9 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 	w.unfinished = w.unfinished || !rollout.Finished(r)
 	switch phase := r.GetPhase(); {
 	case w.ownsRollback && r.GetKind() == rollout.AutomaticRollback && !r.GetDismissed():
-		return true, w.observeRollback(name, r)
+		return true, w.observeRollback(p, r)
 	case phase > rollout.Succeeded && next.GetKind() == rollout.AutomaticRollback:
-		return true, w.observeRollback(name, next)
+		return true, w.observeRollback(p, next)
 	case phase > rollout.Succeeded:
 		return true, fmt.Errorf("service %s: another update or rollback has replaced this deployment\n`skep history %[1]s` shows it", name)
 	case r.GetPaused():
@@ -167,17 +167,23 @@ func (w *watch) began(r *skepv1.Rollout) bool {
 	return w.begun || w.changed && version != 0 && r.GetServiceVersion() == version
 }
 
-// observeRollback waits for the end of an automatic rollback, and then reports its cause.
-func (w *watch) observeRollback(name string, r *skepv1.Rollout) error {
+// observeRollback waits for the end of an automatic rollback, and then reports its cause and its warnings.
+func (w *watch) observeRollback(p *skepv1.RolloutProgress, r *skepv1.Rollout) error {
+	name := p.GetServiceName()
+	var err error
 	switch w.done = false; {
 	case r.GetPaused() && !rollout.Finished(r):
-		return pausedError(name, r)
+		err = pausedError(name, r)
 	case rollout.Replacing(r):
 		w.progress.state = "rolling back"
 		return nil
 	default:
-		return fmt.Errorf("service %s was rolled back: %s", name, withCause(rollout.Message(r), r.GetTrigger()))
+		err = fmt.Errorf("service %s was rolled back: %s", name, withCause(rollout.Message(r), r.GetTrigger()))
 	}
+	for _, text := range p.GetRollbackWarnings() {
+		err = fmt.Errorf("%w\nwarning: %s", err, text)
+	}
+	return err
 }
 
 func pausedError(name string, r *skepv1.Rollout) error {

@@ -101,7 +101,8 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
 on its node: remove it there with docker volume rm.
 
-For a whole service, status also stops noting the anonymous volumes that its tasks have written to.`,
+Status also stops noting that the backups of the service have ended, and, for a whole service, the anonymous
+volumes that its tasks have written to.`,
 		Example: `  skep volume dismiss shop_cache`,
 	}, func(record *skepv1.SlotVolumes) {
 		for _, c := range record.GetOthers() {

@@ -1,0 +1,79 @@
+package health_test
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// TestAdviceOnBackups gives the service web a volume that the removed service old has used before it.
+func TestAdviceOnBackups(t *testing.T) {
+	status := func(service string, dump bool) *skepv1.BackupStatus {
+		return &skepv1.BackupStatus{
+			Slot: &skepv1.Slot{Service: service, Slot: 1}, Target: "nas", Schedule: "@daily",
+			Good: &skepv1.BackupResult{StartedAt: timestamppb.New(at(0)), Dump: dump},
+		}
+	}
+	const ended = "no longer backed up"
+	for name, c := range map[string]struct {
+		node, schedule string
+		status         *skepv1.BackupStatus
+		accepted       bool
+		want, not      string
+	}{
+		"no backup":   {node: "gone", schedule: "@daily", want: "release web.1`. No backup of the data is known", not: "skep volume restore"},
+		"own backup":  {node: "gone", schedule: "@daily", status: status("web", false), want: "`skep volume restore web.1`", not: "former"},
+		"former name": {node: "gone", schedule: "@daily", status: status("old", false), want: "`skep volume restore old.1`", not: ended},
+		"former dump": {
+			node: "gone", schedule: "@daily", status: status("old", true),
+			want: "`skep volume dump old.1 -o FILE` and load it after `skep volume release web.1`", not: ended,
+		},
+		"label removed":         {node: "n1", status: status("web", false), want: ended, not: "lost for good"},
+		"renamed without label": {node: "n1", status: status("old", false), want: "`skep volume dismiss web`", not: "lost for good"},
+		"accepted":              {node: "n1", status: status("old", false), accepted: true, not: ended},
+	} {
+		w := newWorld(t, func(spec *api.ServiceSpec) {
+			spec.Annotations.Labels = map[string]string{model.StayLabel: "true", model.BackupLabel: c.schedule}
+			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
+		})
+		w.node(0, "n1", func(*api.Node) {})
+		tx := store.Begin(w.state, w.state.Index()+1, at(0))
+		errs := []error{
+			tx.RaiseLevel(rand.Reader, feature.LevelStorage, ""), backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),
+		}
+		for _, service := range []string{"old", "web"} {
+			errs = append(errs, volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: service, Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{
+				NodeId: c.node, Hostname: c.node, Volumes: []*skepv1.LocalVolume{{Source: "data", Name: "data", Id: "a"}},
+			}}))
+		}
+		if c.status != nil {
+			errs = append(errs, backups.Put(tx, rand.Reader, c.status))
+		}
+		if c.accepted {
+			errs = append(errs, backups.AcceptEnd(tx, rand.Reader, &skepv1.Slot{Service: "web", Slot: 1}))
+		}
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+		w.state = tx.Commit(w.state.Index() + 1)
+		overview, text := evaluate(t, w.input(100), at(100)), ""
+		for _, p := range append(overview.GetDetails(), overview.GetNotes()...) {
+			text += fmt.Sprintln(p.GetText())
+		}
+		if !strings.Contains(text, c.want) || strings.Contains(text, c.not) {
+			t.Errorf("%s: want %q and not %q in:\n%s", name, c.want, c.not, text)
+		}
+	}
+}

@@ -1,0 +1,51 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// endedBackupNotes notes the services whose volumes had a backup schedule, and have none now.
+func endedBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
+	for _, ended := range backups.EndedSchedules(e.State) {
+		noted := slices.ContainsFunc(notes, func(p *skepv1.Problem) bool { return p.GetNames()[0] == ended.Service })
+		if noted || len(notes) == maxGroups {
+			continue
+		}
+		last := "it has no backup"
+		if good := ended.Status.GetGood(); good != nil {
+			last = fmt.Sprintf("the last backup, of %s, is from %s", volumes.SlotName(ended.Status.GetSlot()),
+				good.GetStartedAt().AsTime().Format(time.RFC3339))
+		}
+		notes = append(notes, &skepv1.Problem{
+			Code: "backup-ended", Severity: Soon, Kind: OfServices, Names: []string{ended.Service},
+			Text: fmt.Sprintf("volume %s of service %s is no longer backed up, and %s: deploy the service with the label %s again. "+
+				"If this is intended, run `skep volume dismiss %[2]s`", strings.Join(ended.Volumes, ", "), ended.Service, last, model.BackupLabel),
+		})
+	}
+	return notes
+}
+
+// rollbackWarnings warns if the current rollout of a service is an automatic rollback that has ended its backups.
+func rollbackWarnings(s *store.Snapshot, service *api.Service, current *skepv1.Rollout) []string {
+	if current.GetKind() != rollout.AutomaticRollback {
+		return nil
+	}
+	revisions := history.Of(s, service.GetId())
+	i := slices.IndexFunc(revisions, func(r history.Revision) bool { return r.Who == history.AutomaticRollback })
+	if i < 0 || i+1 == len(revisions) {
+		return nil
+	}
+	return backups.EndWarnings(revisions[i+1].Spec, service.GetSpec())
+}
