@@ -87,8 +87,8 @@ var mutants = []mutant{
 		[]edit{{"core/sched/home.go", "const OutageLimit = time.Minute", "const OutageLimit = 0"}},
 	},
 	{"a replacement stays", "no empty volume:", []edit{
-		{"core/orch/silence.go", "w.diverged(s, same[0], newest) {", "false && w.diverged(s, same[0], newest) {"},
-		{"core/orch/silence.go", "keepWanted = time.Minute", "keepWanted = time.Hour"},
+		{"core/orch/unreachable.go", "w.diverged(s, same[0], newest) {", "false && w.diverged(s, same[0], newest) {"},
+		{"core/orch/unreachable.go", "shutdownDelay = time.Minute", "shutdownDelay = time.Hour"},
 	}},
 	{"a stopped task has not completed", "the global service runs on", []edit{stoppedCompletes}},
 	{"a stopped job has not completed", "the job counts as complete", []edit{

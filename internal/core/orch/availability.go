@@ -34,9 +34,9 @@ const (
 // countAvailability sets w.available, and updates the switching slots in the service's record.
 func (w *work) countAvailability(slots []*slot) {
 	w.available = availability{}
-	recorded := make(map[place]bool, len(w.rollouts.GetSwitching()))
+	recorded := make(map[slotKey]bool, len(w.rollouts.GetSwitching()))
 	for _, ref := range w.rollouts.GetSwitching() {
-		recorded[place{ref.GetNumber(), ref.GetNodeId()}] = true
+		recorded[slotKey{ref.GetNumber(), ref.GetNodeId()}] = true
 	}
 	rollout.SetSwitching(w.rollouts, nil)
 	for _, s := range slots {

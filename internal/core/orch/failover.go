@@ -13,8 +13,8 @@ import (
 // This file decides the revision of the task that replaces one which crashed or lost its node during an update: it is
 // the old one until the new one has run.
 
-// succeed creates the replacement of a task.
-func (w *work) succeed(s *slot, i *item) {
+// createReplacement creates the replacement of a task.
+func (w *work) createReplacement(s *slot, i *item) {
 	t := w.create(s).Task
 	if w.ranBefore(s, i) && w.unproven() {
 		inherit(t, i)
@@ -48,9 +48,9 @@ func (w *work) unproven() bool {
 	return *w.pending
 }
 
-// bridge replaces an old task beside the new one of a start-first update, if that is not running yet. The slot then
+// restartBeside replaces an old task beside the new one of a start-first update, if that is not running yet. The slot then
 // serves again even if the new task never does.
-func (w *work) bridge(s *slot, old *item) {
+func (w *work) restartBeside(s *slot, old *item) {
 	live := s.live()
 	rollingUpdate := w.rollout.GetPhase() == rollout.Rolling && !rollout.IsRollback(w.rollout)
 	if len(live) != 1 || !w.ranBefore(s, old) || !rollingUpdate {
@@ -66,11 +66,11 @@ func (w *work) bridge(s *slot, old *item) {
 	model.SetTaskLabel(t, model.StartsBesideLabel, fresh.GetId())
 }
 
-// expendable reports whether an update stops a slot's old task at once, because it does not serve and was not created by
-// bridge in order to.
-func (w *work) expendable(i *item) bool {
-	bridges := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.rollout.GetStarted().AsTime())
-	return w.notServing(i) && (!bridges || w.nodeLost(i))
+// stopsAtOnce reports whether an update stops a slot's old task at once, because it does not serve and was not created by
+// restartBeside in order to.
+func (w *work) stopsAtOnce(i *item) bool {
+	restartedBeside := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.rollout.GetStarted().AsTime())
+	return w.notServing(i) && (!restartedBeside || w.nodeLost(i))
 }
 
 // inherit gives a new task the revision of an earlier one.

@@ -67,7 +67,7 @@ func (w *work) global() {
 		return
 	}
 	for _, s := range updatable {
-		w.promote(s, api.TaskState_RUNNING)
+		w.startHeld(s, api.TaskState_RUNNING)
 	}
 }
 

@@ -47,7 +47,7 @@ func (w *work) reap() {
 		return
 	}
 	limit := w.historyLimit()
-	if limit < 0 || !slices.ContainsFunc(w.tasks, (*item).over) {
+	if limit < 0 || !slices.ContainsFunc(w.tasks, (*item).terminated) {
 		return
 	}
 	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {
@@ -79,7 +79,7 @@ func (w *work) trim(s *slot, limit int64) {
 	}
 	excess := 1 - limit
 	for _, i := range s.tasks {
-		if i != newest && i.over() {
+		if i != newest && i.terminated() {
 			excess++
 		}
 	}
@@ -91,7 +91,7 @@ func (w *work) trim(s *slot, limit int64) {
 		if excess <= 0 {
 			return
 		}
-		if i.over() && !slices.Contains(needed, i) {
+		if i.terminated() && !slices.Contains(needed, i) {
 			i.gone = true
 			excess--
 		}
@@ -168,8 +168,8 @@ func countedAttempts(s *slot, last *item) (list []*item) {
 	return list
 }
 
-// over reports whether a task has terminated, or was shut down before it reached a node.
-func (i *item) over() bool {
+// terminated reports whether a task has terminated, or was shut down before it reached a node.
+func (i *item) terminated() bool {
 	canceled := !i.assigned() && i.GetDesiredState() > api.TaskState_COMPLETE
 	ended := i.stopped() || canceled
 	return !i.gone && !i.live() && ended

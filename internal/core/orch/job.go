@@ -110,7 +110,7 @@ func (w *work) globalJob() {
 // startJob adds a task to a slot and starts it unless it has to wait.
 func (w *work) startJob(s *slot) {
 	w.create(s)
-	w.promote(s, api.TaskState_COMPLETE)
+	w.startHeld(s, api.TaskState_COMPLETE)
 }
 
 func completedTask(i *item) bool { return i.GetStatus().GetState() == api.TaskState_COMPLETE }
@@ -130,7 +130,7 @@ func (w *work) restartJob(s *slot) {
 		}
 		return
 	}
-	w.reunite(s, wantedJobTask)
+	w.resolveDuplicates(s, wantedJobTask)
 	for _, i := range s.tasks {
 		if !wantedJobTask(i) || !w.mustMove(i) {
 			continue
@@ -144,5 +144,5 @@ func (w *work) restartJob(s *slot) {
 	if newest := s.newest(); !slices.ContainsFunc(s.tasks, wantedJobTask) && w.restartable(s, newest) {
 		w.create(s)
 	}
-	w.promote(s, api.TaskState_COMPLETE)
+	w.startHeld(s, api.TaskState_COMPLETE)
 }

@@ -28,7 +28,7 @@ func (w *work) failed(i *item) bool {
 	}
 	// The leader never saw the task running. If it has already been replaced, it was evaluated at that time.
 	handled := i.old != nil && i.old.GetDesiredState() > api.TaskState_RUNNING
-	return !handled || end.Sub(w.made(i)) <= w.monitor()
+	return !handled || end.Sub(w.createdAt(i)) <= w.monitor()
 }
 
 // diedWithNode reports whether a task ended because its node restarted or lost its lease, and is certain to be
@@ -52,7 +52,7 @@ func (w *work) conclusive(i *item) bool {
 	case counted(i.Task), w.failed(i), model.Finished(i.Task):
 		return true
 	default:
-		return !diedWithNode(i) && !w.nodeSince(i.GetNodeId()).After(w.made(i))
+		return !diedWithNode(i) && !w.nodeSince(i.GetNodeId()).After(w.createdAt(i))
 	}
 }
 

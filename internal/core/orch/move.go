@@ -164,7 +164,7 @@ func (w *work) failMove(s *slot) {
 // depend on which tasks restart has excluded: a move would be begun after that, and canceled before it, forever.
 func (w *work) updates(s *slot) bool {
 	present := slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
-		return i.gone || i.GetDesiredState() > api.TaskState_RUNNING || w.away(i)
+		return i.gone || i.GetDesiredState() > api.TaskState_RUNNING || w.unreachable(i)
 	})
 	if w.paused() || w.canary != nil {
 		return false
@@ -251,7 +251,7 @@ func (w *work) inMove(s *slot) bool {
 		default:
 			// A task that was shut down has been replaced by an update or another move, which count by themselves.
 			shutDown := !i.live() && !i.endedItself()
-			return !shutDown && !w.ready(s) && !w.due(w.made(i).Add(startTimeout))
+			return !shutDown && !w.ready(s) && !w.due(w.createdAt(i).Add(startTimeout))
 		}
 	}
 	return false

@@ -76,7 +76,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 		return p
 	}
 	have := v.Node.GetDescription().GetResources()
-	left := &claims{cpu: have.GetNanoCpus(), memory: have.GetMemoryBytes(), generic: make(map[string]int64)}
+	left := &freeResources{cpu: have.GetNanoCpus(), memory: have.GetMemoryBytes(), generic: make(map[string]int64)}
 	for _, g := range have.GetGeneric() {
 		left.generic[g.GetDiscreteResourceSpec().GetKind()] += g.GetDiscreteResourceSpec().GetValue()
 		if n := g.GetNamedResourceSpec(); n != nil {
@@ -131,14 +131,14 @@ func (v NodeView) needsPolicies(t *api.Task) bool {
 		slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return v.Closed[a.GetNetwork().GetId()] })
 }
 
-// claims holds a node's unclaimed resources.
-type claims struct {
+// freeResources holds a node's unreserved resources.
+type freeResources struct {
 	cpu, memory int64
 	generic     map[string]int64
 }
 
-// take claims a task's reservations and reports whether they were available.
-func (c *claims) take(t *api.Task) bool {
+// take subtracts a task's reservations and reports whether they were available.
+func (c *freeResources) take(t *api.Task) bool {
 	want := t.GetSpec().GetResources().GetReservations()
 	lacksCPU := want.GetNanoCpus() > 0 && want.GetNanoCpus() > c.cpu
 	lacksMemory := want.GetMemoryBytes() > 0 && want.GetMemoryBytes() > c.memory

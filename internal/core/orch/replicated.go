@@ -20,7 +20,7 @@ func (w *work) replicated() {
 		w.restart(s)
 	}
 	want := w.service.GetSpec().GetReplicated().GetReplicas()
-	if want > 0 && slices.ContainsFunc(dead, w.kept) { // no other slot may take its place
+	if want > 0 && slices.ContainsFunc(dead, w.hasData) { // no other slot may take its place
 		occupied = append(occupied, w.grow(occupied, dead, 1)...)
 	}
 	switch have := uint64(len(occupied)); {
@@ -47,7 +47,7 @@ func (w *work) replicated() {
 	}
 	w.beginMoves(occupied)
 	for _, s := range occupied {
-		w.promote(s, api.TaskState_RUNNING)
+		w.startHeld(s, api.TaskState_RUNNING)
 	}
 }
 
@@ -117,7 +117,7 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	} else {
 		occupied = w.bestFirst(occupied)
 	}
-	if i := slices.IndexFunc(occupied, w.kept); i > 0 {
+	if i := slices.IndexFunc(occupied, w.hasData); i > 0 {
 		occupied = slices.Concat(occupied[i:i+1], occupied[:i], occupied[i+1:])
 	}
 	for _, s := range occupied[n:] {
@@ -126,8 +126,8 @@ func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	return slices.SortedFunc(slices.Values(occupied[:n]), byNumber)
 }
 
-// kept reports whether a slot has the service's data.
-func (w *work) kept(s *slot) bool { return s.number == w.KeptSlot }
+// hasData reports whether a slot has the service's data.
+func (w *work) hasData(s *slot) bool { return s.number == w.KeptSlot }
 
 // bestFirst orders slots by preference for keeping them: by how reliably they serve, and then so that the tasks are spread
 // most evenly over the nodes.
@@ -159,7 +159,7 @@ func (w *work) bestFirst(occupied []*slot) []*slot {
 // reliability classifies a slot, from 0 if a task serves it that is known to run, to 3 if no task runs.
 func (w *work) reliability(s *slot) int {
 	switch {
-	case slices.ContainsFunc(s.tasks, func(i *item) bool { return w.serves(i) && !w.onTrial(i) }):
+	case slices.ContainsFunc(s.tasks, func(i *item) bool { return w.serves(i) && !w.inUnfinishedRollout(i) }):
 		return 0
 	case w.ready(s), slices.ContainsFunc(s.tasks, w.returned):
 		return 1
@@ -170,8 +170,8 @@ func (w *work) reliability(s *slot) int {
 	}
 }
 
-// onTrial reports whether a running task belongs to a rollout that has not succeeded, and may be about to fail.
-func (w *work) onTrial(i *item) bool {
+// inUnfinishedRollout reports whether a running task belongs to a rollout that has not succeeded, and may be about to fail.
+func (w *work) inUnfinishedRollout(i *item) bool {
 	for _, r := range w.rollouts.GetRollouts() {
 		if rollout.Owns(r, i.Task) && !r.GetStable() && r.GetKind() != rollout.Create {
 			return r != w.rollout || r.GetCause() != nil || w.now.Sub(w.changed(i)) < w.monitor()

@@ -119,8 +119,8 @@ func sameRevision(a, b *item) bool {
 
 // restart replaces the tasks of a slot that ended or must move.
 func (w *work) restart(s *slot) {
-	w.reunite(s, (*item).live)
-	w.dropStandIns(s)
+	w.resolveDuplicates(s, (*item).live)
+	w.dropPendingReplacements(s)
 	for _, i := range s.live() {
 		if !w.mustMove(i) {
 			continue
@@ -130,7 +130,7 @@ func (w *work) restart(s *slot) {
 		if i.GetDesiredState() == api.TaskState_READY && i.stopped() && !w.delayOver(s, i) {
 			continue
 		}
-		if last := s.newest(); w.away(i) && completedTask(last) && !w.replaceable(s, last) { // its replacement has done the work
+		if last := s.newest(); w.unreachable(i) && completedTask(last) && !w.replaceable(s, last) { // its replacement has done the work
 			w.desire(i, api.TaskState_SHUTDOWN)
 			continue
 		}
@@ -138,13 +138,13 @@ func (w *work) restart(s *slot) {
 		switch {
 		case !w.replaceable(s, i):
 		case len(s.live()) > 0:
-			w.bridge(s, i)
+			w.restartBeside(s, i)
 		default:
-			w.succeed(s, i)
+			w.createReplacement(s, i)
 		}
 	}
 	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
-		w.succeed(s, newest)
+		w.createReplacement(s, newest)
 		w.markSwitching(s)
 	}
 }

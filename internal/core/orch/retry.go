@@ -72,6 +72,6 @@ func (w *work) skipsSlot(s *slot) bool {
 // resumesIn reports whether the rollout has been resumed, and a slot has yet to show that it no longer fails there.
 func (w *work) resumesIn(s *slot) bool {
 	return w.updating() && slices.ContainsFunc(w.rollout.GetFailedSlots(), func(ref *skepv1.RolloutSlot) bool {
-		return s.key() == place{ref.GetNumber(), ref.GetNodeId()}
+		return s.key() == slotKey{ref.GetNumber(), ref.GetNodeId()}
 	})
 }

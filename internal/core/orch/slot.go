@@ -21,13 +21,13 @@ type slot struct {
 	canary *item // may be nil
 }
 
-// place identifies a slot.
-type place struct {
+// slotKey identifies a slot.
+type slotKey struct {
 	number uint64
 	node   string
 }
 
-func (s *slot) key() place { return place{s.number, s.node} }
+func (s *slot) key() slotKey { return slotKey{s.number, s.node} }
 
 // ref identifies the slot in a rollout record.
 func (s *slot) ref() *skepv1.RolloutSlot {
@@ -37,25 +37,25 @@ func (s *slot) ref() *skepv1.RolloutSlot {
 // slots groups the tasks by slot and returns the slots in order. Tasks that are being removed are left out; those that
 // may still be running are recorded in w.leaving.
 func (w *work) slots(byNode bool) []*slot {
-	w.leaving = make(map[place][]*item)
-	placeOf := func(i *item) place {
+	w.leaving = make(map[slotKey][]*item)
+	keyOf := func(i *item) slotKey {
 		if byNode {
-			return place{node: i.GetNodeId()}
+			return slotKey{node: i.GetNodeId()}
 		}
-		return place{number: i.GetSlot()}
+		return slotKey{number: i.GetSlot()}
 	}
 	for _, t := range w.Former {
 		if i := (&item{Task: t, old: t}); i.mayRun() {
-			w.leaving[placeOf(i)] = append(w.leaving[placeOf(i)], i)
+			w.leaving[keyOf(i)] = append(w.leaving[keyOf(i)], i)
 		}
 	}
 	type placed struct {
-		place
+		slotKey
 		age int // its index in w.tasks
 	}
 	staying := make([]placed, 0, len(w.tasks))
 	for age, i := range w.tasks {
-		switch k := placeOf(i); {
+		switch k := keyOf(i); {
 		case !i.gone && i.GetDesiredState() < api.TaskState_REMOVE:
 			staying = append(staying, placed{k, age})
 		case i.mayRun():
@@ -70,7 +70,7 @@ func (w *work) slots(byNode bool) []*slot {
 	})
 	list := make([]*slot, 0, len(staying))
 	for _, p := range staying {
-		if len(list) == 0 || list[len(list)-1].key() != p.place {
+		if len(list) == 0 || list[len(list)-1].key() != p.slotKey {
 			list = append(list, &slot{number: p.number, node: p.node})
 		}
 		s := list[len(list)-1]

@@ -17,8 +17,8 @@ const (
 	sharedStorageDelay = 11 * time.Second
 )
 
-// promote starts a slot's held tasks once they are allowed to start.
-func (w *work) promote(s *slot, to api.TaskState) {
+// startHeld starts a slot's held tasks once they are allowed to start.
+func (w *work) startHeld(s *slot, to api.TaskState) {
 	for _, i := range s.live() {
 		awaitsStart := i.heldBack() && !i.stopped() && !w.enginePrepares(i)
 		if awaitsStart && w.startable(s, i) && w.fitsQuota(i) {
@@ -88,7 +88,7 @@ func (w *work) startable(s *slot, i *item) bool {
 		return false
 	}
 	if w.fenced() {
-		return w.alone(s, i)
+		return w.exclusiveInSlot(s, i)
 	}
 	for _, t := range s.tasks {
 		switch {
@@ -108,9 +108,9 @@ func (w *work) delayOver(s *slot, i *item) bool {
 	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
 }
 
-// rivals returns the other tasks of i's slot that have not terminated. They include tasks that are being removed, and
+// conflictingTasks returns the other tasks of i's slot that have not terminated. They include tasks that are being removed, and
 // those of a removed service with the same name.
-func (w *work) rivals(s *slot, i *item) []*item {
+func (w *work) conflictingTasks(s *slot, i *item) []*item {
 	var list []*item
 	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {
 		for _, t := range tasks {
@@ -123,16 +123,16 @@ func (w *work) rivals(s *slot, i *item) []*item {
 	return list
 }
 
-// alone reports whether no other task of a fenced slot, and no command of its service, runs or is meant to. That
+// exclusiveInSlot reports whether no other task of a fenced slot, and no command of its service, runs or is meant to. That
 // includes tasks on lost nodes, until their leases have expired.
-func (w *work) alone(s *slot, i *item) bool {
-	rivals := w.rivals(s, i)
+func (w *work) exclusiveInSlot(s *slot, i *item) bool {
+	conflicting := w.conflictingTasks(s, i)
 	for _, t := range w.Commands {
 		if c := (&item{Task: t, old: t}); c.mayRun() || !c.stopped() && t.GetDesiredState() <= api.TaskState_COMPLETE {
-			rivals = append(rivals, c)
+			conflicting = append(conflicting, c)
 		}
 	}
-	for _, t := range rivals {
+	for _, t := range conflicting {
 		if !w.expired(t) {
 			w.note(i.GetId(), "waits until task %s on node %s is known to have stopped", t.GetId(), t.GetNodeId())
 			return false
@@ -145,7 +145,7 @@ func (w *work) alone(s *slot, i *item) bool {
 // timeout after which it starts next to a writer on the same node. Nodes enforce this too, but Docker Engines and
 // older versions do not.
 func (w *work) onlyWriter(s *slot, i *item) bool {
-	for _, t := range w.rivals(s, i) {
+	for _, t := range w.conflictingTasks(s, i) {
 		switch {
 		case t.live() && w.startsFirst(i):
 		case i.GetNodeId() == "": // it may be placed on the node of t
@@ -180,7 +180,7 @@ func (s *slot) before(i *item) *item {
 // outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is checked too: a
 // task that is shut down may stop at the very instant its successor is created.
 func (w *work) endedBefore(i, successor *item) bool {
-	exitedFirst := i.endedItself() && !w.changed(i).After(w.made(successor))
+	exitedFirst := i.endedItself() && !w.changed(i).After(w.createdAt(successor))
 	if !exitedFirst || w.nodeDrained(i) || w.nodeLost(i) {
 		return false
 	}

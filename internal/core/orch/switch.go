@@ -26,7 +26,7 @@ func (w *work) startsFirst(fresh *item) bool {
 func (w *work) replace(s *slot, startFirst bool) {
 	serving := s.serving()
 	for _, i := range s.live() {
-		if i != serving || w.expendable(i) {
+		if i != serving || w.stopsAtOnce(i) {
 			w.stop(s, i, model.StoppedForUpdate)
 		}
 	}
@@ -34,15 +34,15 @@ func (w *work) replace(s *slot, startFirst bool) {
 		model.SetTaskLabel(w.add(s).Task, model.StartsBesideLabel, serving.GetId())
 		return
 	}
-	w.settle(s, w.create(s))
+	w.stopOthers(s, w.create(s))
 }
 
-// settle stops the other tasks of a slot, each once keep can take over from it.
-func (w *work) settle(s *slot, keep *item) {
+// stopOthers stops the other tasks of a slot, each once keep can take over from it.
+func (w *work) stopOthers(s *slot, keep *item) {
 	for _, i := range s.live() {
 		switch {
 		case i == keep:
-		case !w.dirty(i) || w.dirty(keep) || w.expendable(i):
+		case !w.dirty(i) || w.dirty(keep) || w.stopsAtOnce(i):
 			w.stop(s, i, model.StoppedForUpdate)
 		case w.wrongOrder(s, keep, i):
 			first := !w.startsFirst(keep) || besideAnother(keep, i) // a held task can be scheduled onto the old task's resources
@@ -162,32 +162,32 @@ func (w *work) lostSince(old, fresh *item) time.Time {
 	case old.GetStatus().GetState() == api.TaskState_SHUTDOWN: // as by a drain, which may be over
 		since = w.Seen[old.GetId()].Stopped
 	}
-	if !w.made(fresh).Before(since) {
+	if !w.createdAt(fresh).Before(since) {
 		return time.Time{}
 	}
 	return since
 }
 
-// halt reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
+// reduceWhilePaused reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
 // the new task next to it and the new task is stable.
-func (w *work) halt(slots []*slot) {
+func (w *work) reduceWhilePaused(slots []*slot) {
 	for _, s := range slots {
 		if fresh, old := w.stranded(s); fresh != nil {
 			w.desire(fresh, api.TaskState_SHUTDOWN)
-			w.succeed(s, old)
+			w.createReplacement(s, old)
 		}
 		if len(s.live()) < 2 {
 			continue
 		}
-		keep, serving := w.keeper(s), s.serving()
+		keep, serving := w.targetTask(s), s.serving()
 		switch {
 		case keep == nil && serving == nil:
 		case keep == nil:
-			w.settle(s, serving)
+			w.stopOthers(s, serving)
 		case !w.startsFirst(keep) && w.outdatedBeside(s, keep) != nil:
 			w.withdraw(s, keep)
 		default:
-			w.settle(s, keep)
+			w.stopOthers(s, keep)
 		}
 	}
 }

@@ -72,8 +72,8 @@ func sinceBefore(began, stamp time.Time) time.Time {
 	return began.Add(min(0, stamp.Sub(began)))
 }
 
-// made returns when the task was created, by the current leader's clock.
-func (w *work) made(i *item) time.Time {
+// createdAt returns when the task was created, by the current leader's clock.
+func (w *work) createdAt(i *item) time.Time {
 	switch seen := w.Seen[i.GetId()]; {
 	case i.old == nil:
 		return w.now
@@ -135,7 +135,7 @@ func (w *work) nodeSince(id string) time.Time {
 // preserves the intervals between them.
 func (w *work) createdAtSkewAdjusted(i *item) time.Time {
 	if i.old == nil || !w.Seen[i.GetId()].Made.IsZero() {
-		return w.made(i)
+		return w.createdAt(i)
 	}
 	return sinceBefore(w.Began, created(i.Task).Add(-w.ahead))
 }

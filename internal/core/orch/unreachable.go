@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// keepWanted is how long the tasks of an unresponsive node keep their desired state next to their replacements.
+	// shutdownDelay is how long the tasks of an unresponsive node keep their desired state next to their replacements.
 	// A dead host is indistinguishable from a network partition or a killed daemon.
-	keepWanted = time.Minute
+	shutdownDelay = time.Minute
 	// settleTime is how long a node must be back before the replacements of its tasks are removed. Within that time it
 	// reports which of its tasks are still running.
 	settleTime = 5 * time.Second
@@ -40,9 +40,9 @@ func Lost(n *api.Node) bool {
 	return n == nil || n.GetStatus().GetState() == api.NodeStatus_DOWN && !Held(n)
 }
 
-// away reports whether a task that should run is on an unresponsive node that may return. Such a task keeps its
+// unreachable reports whether a task that should run is on an unresponsive node that may return. Such a task keeps its
 // desired state while a replacement takes its place.
-func (w *work) away(i *item) bool {
+func (w *work) unreachable(i *item) bool {
 	unresponsive := i.GetNodeId() != "" && w.Nodes[i.GetNodeId()] != nil && w.nodeLost(i)
 	return unresponsive && !i.stopped() && !w.nodeDrained(i)
 }
@@ -55,8 +55,8 @@ func (w *work) returned(i *item) bool {
 
 // release gives up a task that must be replaced, either permanently or until its node returns.
 func (w *work) release(s *slot, i *item) {
-	if w.away(i) {
-		w.leave(s, i)
+	if w.unreachable(i) {
+		w.excludeUnreachable(s, i)
 		return
 	}
 	if !i.stopped() && w.nodeDrained(i) {
@@ -65,9 +65,9 @@ func (w *work) release(s *slot, i *item) {
 	w.desire(i, api.TaskState_SHUTDOWN)
 }
 
-// leave takes a task out of its slot without shutting it down, until its node has been down for keepWanted and its
+// excludeUnreachable takes a task out of its slot without shutting it down, until its node has been down for shutdownDelay and its
 // replacement is stable. If no replacement can run, the task keeps its desired state.
-func (w *work) leave(s *slot, i *item) {
+func (w *work) excludeUnreachable(s *slot, i *item) {
 	i.excluded = true
 	if w.expired(i) {
 		w.desire(i, api.TaskState_SHUTDOWN)
@@ -77,7 +77,7 @@ func (w *work) leave(s *slot, i *item) {
 		replacement := o != i && !o.excluded
 		active := !w.nodeLost(o) && o.GetDesiredState() <= api.TaskState_COMPLETE
 		return replacement && active && w.proven(s, o, i)
-	}) && w.due(w.nodeSince(i.GetNodeId()).Add(keepWanted)) {
+	}) && w.due(w.nodeSince(i.GetNodeId()).Add(shutdownDelay)) {
 		w.desire(i, api.TaskState_SHUTDOWN)
 	}
 }
@@ -87,7 +87,7 @@ func (w *work) leave(s *slot, i *item) {
 func (w *work) proven(s *slot, replacement, old *item) bool {
 	wait := proofTime
 	if s.crashedAfter(old) {
-		wait = keepWanted
+		wait = shutdownDelay
 	}
 	return replacement.GetStatus().GetState() == api.TaskState_RUNNING && w.due(w.changed(replacement).Add(wait))
 }
@@ -102,9 +102,9 @@ func (s *slot) crashedAfter(i *item) bool {
 // settled reports whether a task's node has been back for long enough to have reported on it.
 func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).Add(settleTime)) }
 
-// dropStandIns removes replacements of a newer revision that are not running yet if the old task turns out to be still
+// dropPendingReplacements removes replacements of a newer revision that are not running yet if the old task turns out to be still
 // running. The update then reaches the slot in the normal order.
-func (w *work) dropStandIns(s *slot) {
+func (w *work) dropPendingReplacements(s *slot) {
 	for _, i := range s.live() {
 		starting := i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() < api.TaskState_RUNNING
 		if model.Replaces(i.Task) != "" && starting && !w.dirty(i) {
@@ -124,9 +124,9 @@ func (w *work) diverged(s *slot, old, replacement *item) bool {
 	return onOtherCopy && tookOver && !s.crashedAfter(old)
 }
 
-// reunite resolves duplicate tasks in a slot, which occur when an unresponsive node returns. The original keeps
+// resolveDuplicates resolves duplicate tasks in a slot, which occur when an unresponsive node returns. The original keeps
 // running and its replacements are removed, unless a replacement's data has diverged from it.
-func (w *work) reunite(s *slot, wanted func(*item) bool) {
+func (w *work) resolveDuplicates(s *slot, wanted func(*item) bool) {
 	var same []*item
 	for _, i := range s.tasks {
 		if wanted(i) && !w.mustMove(i) {
@@ -153,21 +153,21 @@ func (w *work) reunite(s *slot, wanted func(*item) bool) {
 	if len(same) < 2 {
 		return
 	}
-	keep, standIn := same[0], same[len(same)-1]
+	keep, substitute := same[0], same[len(same)-1]
 	for _, i := range same[1:] {
 		if i.GetStatus().GetState() == api.TaskState_RUNNING && keep.GetStatus().GetState() != api.TaskState_RUNNING {
 			keep = i
 		}
 	}
-	if keep == standIn {
-		standIn = same[0]
+	if keep == substitute {
+		substitute = same[0]
 	}
 	settled := w.settled(keep)
 	for _, i := range same {
 		switch {
 		case settled && i != keep:
 			w.discard(s, i)
-		case !settled && i != standIn:
+		case !settled && i != substitute:
 			i.excluded = true
 		}
 	}

@@ -32,7 +32,7 @@ func (w *work) update(slots []*slot) (rolledBack bool) {
 	}
 	if w.paused() {
 		w.note(w.ServiceID, "%s", rollout.Message(w.rollout))
-		w.halt(slots)
+		w.reduceWhilePaused(slots)
 		return false
 	}
 	w.retry(slots, dirty)
@@ -114,7 +114,7 @@ func (w *work) outdated(s *slot) bool {
 // restart attempts.
 func (w *work) exhausted(s *slot) bool {
 	last := w.lastAttempt(s)
-	onlyOldTasks := len(s.live()) > 0 && w.keeper(s) == nil
+	onlyOldTasks := len(s.live()) > 0 && w.targetTask(s) == nil
 	lastFailed := last != nil && last.stopped() && !completedTask(last)
 	if !onlyOldTasks || !lastFailed || w.restartable(s, last) {
 		return false
@@ -161,8 +161,8 @@ func (w *work) advance(slots, dirty []*slot) {
 	// Slots that do not serve go first. Tasks that are to move follow, so that a drain does not wait for the whole update.
 	var down, displaced, others []*slot
 	for _, s := range dirty {
-		if keep := w.keeper(s); keep != nil && s.move == nil {
-			if w.settle(s, keep); w.keeper(s) != nil {
+		if keep := w.targetTask(s); keep != nil && s.move == nil {
+			if w.stopOthers(s, keep); w.targetTask(s) != nil {
 				continue
 			}
 		}
@@ -249,8 +249,8 @@ func (w *work) busy(s *slot) bool {
 	return mine && (slices.ContainsFunc(s.live(), w.inRollout) || w.slotDirty(s))
 }
 
-// keeper returns the task of the target revision that a slot should keep, if any.
-func (w *work) keeper(s *slot) *item {
+// targetTask returns the task of the target revision that a slot should keep, if any.
+func (w *work) targetTask(s *slot) *item {
 	var keep *item
 	for _, i := range s.live() {
 		if w.dirty(i) {

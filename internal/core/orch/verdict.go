@@ -36,7 +36,7 @@ func (w *work) converge(slots []*slot) {
 	all, impaired := true, false
 	for _, s := range slots {
 		if at := w.runAt(s); at.IsZero() {
-			all, impaired = false, impaired || refused(s.newest()) || slices.ContainsFunc(s.tasks, (*item).broke)
+			all, impaired = false, impaired || refused(s.newest()) || slices.ContainsFunc(s.tasks, (*item).failedOrRejected)
 		} else {
 			first, last = model.Earlier(first, at), later(last, at)
 		}
@@ -65,7 +65,7 @@ func (w *work) runAt(s *slot) time.Time {
 		case w.dirty(i):
 		case model.Finished(i.Task), completedTask(i) && w.restartDelay() >= model.PeriodicDelay:
 			return w.now
-		case i.broke():
+		case i.failedOrRejected():
 			return time.Time{}
 		case i.live() && model.Ready(i.Task) && !model.RunsOnce(w.service.GetSpec()):
 			return w.monitorEnd(i)
@@ -84,7 +84,7 @@ func (w *work) noteFirstFailure(slots []*slot) {
 	once := model.RunsOnce(w.service.GetSpec()) || model.IsJob(w.service.GetSpec())
 	for _, s := range slots {
 		for _, i := range s.tasks {
-			if !w.inRollout(i) || !i.broke() {
+			if !w.inRollout(i) || !i.failedOrRejected() {
 				continue
 			}
 			if failedItsRun := once && !diedWithNode(i); failedItsRun || w.failed(i) {
@@ -132,7 +132,7 @@ func (w *work) judgeJob() {
 		switch {
 		case slices.ContainsFunc(s.tasks, completedTask):
 			done++
-		case slices.ContainsFunc(s.tasks, wantedJobTask), s.newest().broke():
+		case slices.ContainsFunc(s.tasks, wantedJobTask), s.newest().failedOrRejected():
 			open = true
 		}
 	}

@@ -59,8 +59,8 @@ func (i *item) inSlot() bool { return !i.gone && !i.excluded }
 // because reports whether the status of the task has a reason.
 func (i *item) because(code reason.Code) bool { return reason.OfTask(i.Task).Has(code) }
 
-// broke reports whether a task failed or was rejected.
-func (i *item) broke() bool { return i.endedItself() && !completedTask(i) }
+// failedOrRejected reports whether a task failed or was rejected.
+func (i *item) failedOrRejected() bool { return i.endedItself() && !completedTask(i) }
 
 // mayRun reports whether the task is assigned to a node that has not reported it as terminated.
 func (i *item) mayRun() bool {
@@ -85,7 +85,7 @@ type work struct {
 	touched bool
 	tasks   []*item // oldest first
 	// leaving holds, by slot, the tasks marked for removal that may still be running. It includes View.Former.
-	leaving map[place][]*item
+	leaving map[slotKey][]*item
 	homes   []*item       // tasks that pin later tasks of their slots to a node
 	places  int           // number of slots with tasks that are meant to run
 	canary  *model.Canary // set in the canary phase of an update
@@ -175,7 +175,7 @@ func (w *work) editService() *api.Service {
 	return w.service
 }
 
-// create adds a held task to a slot. promote starts it, in the same plan unless it has to wait.
+// create adds a held task to a slot. startHeld starts it, in the same plan unless it has to wait.
 func (w *work) create(s *slot) *item {
 	var earlier *item
 	for _, t := range s.tasks {
