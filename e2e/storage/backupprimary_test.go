@@ -71,7 +71,7 @@ func TestRestoreOfPrimarySlot(t *testing.T) {
 		s := start(t, 0, "--key")
 		s.CreateService(t, "m1", "db", flags())
 		s.must(t, "volume backup db", "succeeded")
-		s.must(t, "volume restore db --plan", "never restored here, use --backup "+s.backups(t, "db")[0].GetSnapshot()[:8])
+		s.refused(t, "volume restore db --plan", "last backup with `skep volume restore db.1 --backup "+s.backups(t, "db")[0].GetSnapshot()[:8])
 		start(t, 0, "--key").refused(t, "volume restore db", "name the slot, as db.2")
 	})
 	t.Run("no backup of slot 1", func(t *testing.T) {

@@ -3,6 +3,7 @@ package volumebackups
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -40,6 +41,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 		return nil, err
 	}
 	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, named: named, clock: c.cfg.Clock()}
+	l.ChecksOrigin = true
 	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
 		return nil, err
 	}
@@ -69,6 +71,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 		status = nil
 	}
 	backups.Annotate(l.GetBackups(), s.Whole().Cluster().GetId(), status)
+	l.hideSuccessors()
 	last := cmp.Or(status.GetGood(), status.GetMissing())
 	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
 	// Only the node that makes the backups is known to see the right directory.
@@ -83,6 +86,15 @@ func (l *listing) inScope(kind, name string) error {
 		return l.user.OutsideError(kind, name)
 	}
 	return nil
+}
+
+// hideSuccessors removes the names of the successors that are outside the user's scope.
+func (l *listing) hideSuccessors() {
+	for _, b := range l.GetBackups() {
+		if service, _, _ := strings.Cut(b.GetSuccessor(), "."); service != "" && l.inScope("service", service) != nil {
+			b.Successor = ""
+		}
+	}
 }
 
 // read asks the first node that can use the target. Other workers than holder and named are not sent the password.

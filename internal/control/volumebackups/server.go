@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -135,6 +136,10 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	warnings, err := restores.Check(l.state, l.ListVolumeBackupsResponse, b, req)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
 	t, err := l.restoration(req, b, primary)
 	if err == nil {
 		t, err = c.cfg.Mover.Start(ctx, l.state, t, req.GetNode(), req.GetDryRun())
@@ -142,6 +147,8 @@ func (c *Controller) RestoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	t.Warnings = warnings
+	t.SinceBackup = restores.Since(l.state, t)
 	return t, nil
 }
 
@@ -209,6 +216,9 @@ func (c *Controller) readDump(ctx context.Context, selector *skepv1.BackupSelect
 		return model.Errorf(model.NotFound, "the backups of %s hold volumes, not dumps: use `skep volume restore`", volumes.SlotName(l.GetSlot()))
 	}
 	b, _, err := c.choose(ctx, l, selector)
+	if err == nil { // a stream has no place for the warnings
+		_, err = restores.Check(l.state, l.ListVolumeBackupsResponse, b, &skepv1.RestoreVolumeRequest{Backup: selector})
+	}
 	if err != nil {
 		return err
 	}

@@ -46,14 +46,23 @@ func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget)
 	return err
 }
 
-func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget, result *skepv1.BackupResult) (err error) {
+func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget, result *skepv1.BackupResult) error {
 	ctx, cancel := context.WithTimeout(ctx, swarmTimeout)
 	defer cancel()
 	sealed, err := c.sealSwarm(ctx, target.GetRecoveryKey())
 	if err != nil {
 		return err
 	}
-	spec, err := repository(c.cfg.State.View(), target, backups.SwarmPath)
+	return c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error {
+		return c.addSwarm(ctx, repo, sealed, result)
+	})
+}
+
+// withRepository opens a repository of a target on this manager, for the duration of f.
+func (c *Controller) withRepository(
+	ctx context.Context, target *skepv1.BackupTarget, path string, f func(*restic.Repository) error,
+) (err error) {
+	spec, err := repository(c.cfg.State.View(), target, path)
 	if err != nil {
 		return err
 	}
@@ -66,6 +75,11 @@ func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget
 	if err != nil {
 		return err
 	}
+	return f(repo)
+}
+
+// addSwarm stores a sealed backup of the swarm, and deletes the expired ones.
+func (c *Controller) addSwarm(ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, result *skepv1.BackupResult) error {
 	earlier, err := repo.Prepare(ctx)
 	if err != nil {
 		return err

@@ -66,6 +66,7 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 		if reply, err = c.backUp(ctx, slot); err == nil {
 			suspect = suspect && !reply.GetRepaired()
 			err = c.judge(ctx, slot, reply, result)
+			c.markPredecessors(ctx, slot.Record)
 		}
 	} else {
 		err = c.test(ctx, slot, result)

@@ -92,7 +92,11 @@ func planRestore(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	}
 	backup.Snapshot = t.GetBackup().GetSnapshot()
 	taken := t.GetBackup().GetTime().AsTime().UTC().Format(time.DateTime) + " UTC"
-	p.showTransfer(t, fmt.Sprintf("from backup %.8s of %s, %s", backup.GetSnapshot(), taken, sizeText(float64(t.GetBytes()))))
+	more := []string{fmt.Sprintf("from backup %.8s of %s, %s", backup.GetSnapshot(), taken, sizeText(float64(t.GetBytes())))}
+	for _, warning := range t.GetWarnings() {
+		more = append(more, "warning: "+warning)
+	}
+	p.showTransfer(t, append(more, planfmt.SinceBackup(t.GetSinceBackup())...)...)
 	p.Warning = "The service continues without the data that was written after " + taken + "."
 	p.Command = fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", quoted(slot), backup.GetSnapshot(), quoted(t.GetTo()))
 	p.Apply = func(ctx context.Context) (string, error) {

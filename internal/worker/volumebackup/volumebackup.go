@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/restic"
@@ -118,7 +119,23 @@ func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 			})
 		}
 	}
+	for _, s := range snapshots {
+		markSuperseded(list, value(s, backups.SupersedesTag), value(s, backups.SuccessorTag))
+	}
 	return list
+}
+
+// markSuperseded names the successor in the backup with an ID, if the list has it, and in the earlier ones of its swarm.
+func markSuperseded(list []*skepv1.VolumeBackup, id, successor string) {
+	if id == "" {
+		return
+	}
+	last := slices.IndexFunc(list, func(b *skepv1.VolumeBackup) bool { return b.GetSnapshot() == id })
+	for _, b := range list[:last+1] {
+		if b.GetSwarm() == list[last].GetSwarm() {
+			b.Superseded, b.Successor = true, successor
+		}
+	}
 }
 
 // Restore makes the new copies of a transfer from its backup.

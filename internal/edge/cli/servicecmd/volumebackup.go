@@ -135,6 +135,9 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 	if n := r.GetBackups()[len(r.GetBackups())-1].GetPrimarySlot(); n != 0 && n != r.GetSlot().GetSlot() {
 		defer a.Infof("These are the backups of %s. The primary slot was %s.%d.", volumes.SlotName(r.GetSlot()), r.GetSlot().GetService(), n)
 	}
+	if successor := r.GetBackups()[len(r.GetBackups())-1].GetSuccessor(); successor != "" {
+		defer a.Infof("Later backups of this data are those of %s.", successor)
+	}
 	header := []string{"BACKUP", "TIME", "MODE", "VOLUMES", "SIZE", "TESTED"}
 	if slices.ContainsFunc(r.GetBackups(), (*skepv1.VolumeBackup).GetForeign) {
 		header = append(header, "SWARM")

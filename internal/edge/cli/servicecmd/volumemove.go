@@ -145,7 +145,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 	if plan || detach {
 		return a.PrintResponse(t, nil)
 	}
-	live, switched := a.Live(), time.Time{}
+	live, switched, started := a.Live(), time.Time{}, t
 	err = poll(ctx, a, (*skepclient.Client).ListTransfers, func(list *skepv1.ListTransfersResponse) bool {
 		i := slices.IndexFunc(list.GetTransfers(), func(o *skepv1.VolumeTransfer) bool { return o.GetId() == t.GetId() })
 		if i < 0 {
@@ -165,6 +165,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 	if err != nil {
 		return fmt.Errorf("wait for the %s, which goes on: %w", transfers.Title(t), err)
 	}
+	t.Warnings, t.SinceBackup = started.GetWarnings(), started.GetSinceBackup() // only the first response has them
 	return errors.Join(a.PrintResponse(t, nil), transferOutcome(a, t))
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func volumeRestoreCommand(a *cmdutil.App) *cobra.Command {
@@ -31,7 +32,9 @@ beside the volume and verified. Only then do the tasks stop, and start on the re
 that it replaces is kept for a day, for skep volume revert.
 
 If the node with the volume is down and may still run the task, remove it first with skep nodes rm.
-On a new swarm, restore before you deploy, and name the service instead of the volume.`,
+On a new swarm, restore before you deploy, and name the service instead of the volume.
+
+The command lists the secrets that have changed and the jobs that have run in the stack since the backup.`,
 		Example: `  skep volume restore shop_data
   skep volume restore shop_data --at 2026-12-20 --node w2
   skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect`,
@@ -60,8 +63,15 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 				volumes.SlotName(status.GetSlot()))
 		}
 	}
-	b := t.GetBackup()
-	warnOfOtherSwarm(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
+	for _, text := range t.GetWarnings() {
+		a.Infof("warning: %s", text)
+	}
+	for _, line := range planfmt.SinceBackup(t.GetSinceBackup()) {
+		a.Infof("%s", line)
+	}
+	if b := t.GetBackup(); t.GetSinceBackup() == nil { // an older leader
+		warnOfOtherSwarm(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
+	}
 	if len(t.GetSlots()) > 0 {
 		warnOfNewerCopy(ctx, a, t)
 		return
@@ -75,10 +85,13 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 	}
 }
 
-// warnOfOtherSwarm points to the last backup of another swarm if one of this swarm is selected. That lacks the data of
-// a service that was deployed before it was restored.
+// warnOfOtherSwarm stands in for the check that leaders before 0.27.0 lack. It points to the last backup of another swarm
+// if one of this swarm is selected, which lacks the data of a service that was deployed before it was restored.
 func warnOfOtherSwarm(ctx context.Context, a *cmdutil.App, selector *skepv1.BackupSelector) {
 	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector))
+	if list.GetChecksOrigin() {
+		return
+	}
 	selected, err := backups.Select(list.GetBackups(), selector, time.Now())
 	if err != nil || selected.GetForeign() || selected.GetSwarm() == "" {
 		return
