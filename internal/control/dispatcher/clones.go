@@ -2,6 +2,7 @@ package dispatcher
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -17,6 +18,11 @@ import (
 const (
 	// heartbeatMargin is how late a heartbeat may be before another host gets its session.
 	heartbeatMargin = time.Second
+	// firstHeartbeatDelay is the time allowed between a registration and its first heartbeat. The node sends that as soon
+	// as it has the first message, which waits for a write. With the margin, it is below the 5 s that a second host waits.
+	firstHeartbeatDelay = 2 * time.Second
+	// resumeDelay is the time allowed for reopening a stream, as a node does when its description changes.
+	resumeDelay = 500 * time.Millisecond
 	// cloneMemory is how long a clone is reported after its last attempt.
 	cloneMemory = 30 * time.Second
 )
@@ -27,50 +33,91 @@ type sighting struct {
 	at   time.Time
 }
 
-// refuseClone fails if the caller has the identity of a node that runs on another host.
-func (d *Dispatcher) refuseClone(ctx context.Context, nodeID, session, addr string) error {
-	known := wire.CallerIsClone(ctx)
-	if !known && !d.hasLiveSession(ctx, nodeID, session) {
-		return ctx.Err()
+// errOccupied reports that a node has another session, whose host may still run.
+var errOccupied = errors.New("the node has another session")
+
+// admit registers the caller, unless it has the identity of a node that runs on another host.
+func (d *Dispatcher) admit(ctx context.Context, nodeID, session, addr string) (*term, *node, string, error) {
+	if wire.CallerIsClone(ctx) {
+		d.noteClone(nodeID, addr)
+		return nil, nil, "", d.cloneError(nodeID)
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if t := d.term; known && t != nil {
-		if time.Since(t.clones[nodeID].at) > cloneMemory {
-			d.cfg.Log.Warn("a second host has the identity of a node", slog.String("node_id", nodeID), slog.String("addr", addr))
+	for ctx.Err() == nil {
+		t, n, registered, err := d.register(nodeID, session, ctx.Done())
+		if !errors.Is(err, errOccupied) {
+			return t, n, registered, err
 		}
-		t.clones[nodeID] = sighting{addr, time.Now()}
+		if d.awaitHeartbeat(ctx, nodeID) {
+			return nil, nil, "", d.cloneError(nodeID)
+		}
 	}
+	return nil, nil, "", ctx.Err()
+}
+
+func (d *Dispatcher) cloneError(nodeID string) error {
 	return wire.CloneError(d.cfg.State.View().Node(nodeID).GetStatus().GetAddr())
 }
 
-// hasLiveSession reports whether a node has another session that still sends heartbeats. It waits for the next one,
-// unless that is overdue or the session's connection has ended, as after a reboot.
-func (d *Dispatcher) hasLiveSession(ctx context.Context, nodeID, session string) bool {
+// noteClone records the attempt of a host that knows that it is a clone.
+func (d *Dispatcher) noteClone(nodeID, addr string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t := d.term
+	if t == nil {
+		return
+	}
+	if time.Since(t.clones[nodeID].at) > cloneMemory {
+		d.cfg.Log.Warn("a second host has the identity of a node", slog.String("node_id", nodeID), slog.String("addr", addr))
+	}
+	t.clones[nodeID] = sighting{addr, time.Now()}
+}
+
+// mayBeLive reports whether the session's connection is open and its next heartbeat is not overdue. After a reboot, at
+// most one of these is true. Callers hold mu.
+func (n *node) mayBeLive(now time.Time) bool {
+	select {
+	case <-n.streamDone:
+		return false
+	default:
+		return now.Before(n.nextBeat.Add(heartbeatMargin))
+	}
+}
+
+// awaitHeartbeat waits for the next heartbeat of a node's session, and reports whether it came.
+func (d *Dispatcher) awaitHeartbeat(ctx context.Context, nodeID string) bool {
 	d.mu.Lock()
 	var n *node
 	if d.term != nil {
 		n = d.term.nodes[nodeID]
 	}
-	if n == nil || n.session == session {
+	if n == nil {
 		d.mu.Unlock()
 		return false
 	}
-	due, stream := n.nextBeat, n.streamDone
 	if n.beat == nil {
 		n.beat = make(chan struct{})
 	}
-	beat := n.beat
+	beat, stream, overdue := n.beat, n.streamDone, time.After(time.Until(n.nextBeat.Add(heartbeatMargin)))
 	d.mu.Unlock()
-	select {
-	case <-beat:
-		return true
-	case <-time.After(time.Until(due.Add(heartbeatMargin))):
-	case <-stream:
-	case <-n.ended:
-	case <-ctx.Done():
+	for {
+		select {
+		case <-beat:
+			return true
+		case <-stream:
+			stream, overdue = nil, time.After(resumeDelay)
+		case <-overdue:
+			return false
+		case <-n.ended:
+			return false
+		case <-ctx.Done():
+			return false
+		}
 	}
-	return false
+}
+
+// noteStream records that the session has a new stream, which ends with done. Callers hold mu.
+func (n *node) noteStream(now time.Time, done <-chan struct{}) {
+	n.streamDone, n.nextBeat = done, now.Add(firstHeartbeatDelay)
 }
 
 // noteHeartbeat records when the next heartbeat is due, and wakes the calls that wait for this one. Callers hold mu.

@@ -33,16 +33,13 @@ func (d *Dispatcher) Session(req *api.SessionRequest, stream api.Dispatcher_Sess
 	if err != nil {
 		return err
 	}
-	if err := d.refuseClone(ctx, nodeID, req.GetSessionId(), hostOf(addr)); err != nil {
-		return err
-	}
-	t, n, session, err := d.register(nodeID, req.GetSessionId())
+	t, n, session, err := d.admit(ctx, nodeID, req.GetSessionId(), hostOf(addr))
 	if err != nil {
 		return err
 	}
 	d.mu.Lock()
 	t.relyOn(nodeID, req.GetDescription(), time.Now())
-	n.via, n.reprieve, n.streamDone = wire.CallerForwarder(ctx), time.Time{}, ctx.Done()
+	n.via, n.reprieve = wire.CallerForwarder(ctx), time.Time{}
 	d.mu.Unlock()
 	if nodeID == d.cfg.NodeID { // a local call: use the address at which other nodes reach it
 		for _, m := range d.cfg.Members() {
@@ -103,8 +100,9 @@ func (d *Dispatcher) whyEnded(t *term, n *node, nodeID string) error {
 	return status.Error(codes.Aborted, "node must disconnect")
 }
 
-// register finds or makes the session of a node.
-func (d *Dispatcher) register(nodeID, session string) (*term, *node, string, error) {
+// register finds or makes the session of a node, for a stream that ends with streamDone. It returns errOccupied instead
+// of replacing a session that may be live.
+func (d *Dispatcher) register(nodeID, session string, streamDone <-chan struct{}) (*term, *node, string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.term
@@ -118,7 +116,11 @@ func (d *Dispatcher) register(nodeID, session string) (*term, *node, string, err
 	n := t.nodes[nodeID]
 	if n != nil && session != "" && n.session == session {
 		n.lastSeen, n.deadline = now, now.Add(d.grace(d.period()))
+		n.noteStream(now, streamDone)
 		return t, n, session, nil
+	}
+	if n != nil && n.mayBeLive(now) {
+		return nil, nil, "", errOccupied
 	}
 	fresh := &node{changed: make(chan struct{}), ended: make(chan struct{}), registrations: rate.NewLimiter(rate.Every(ratePause), rateLimit)}
 	if n != nil {
@@ -134,6 +136,7 @@ func (d *Dispatcher) register(nodeID, session string) (*term, *node, string, err
 		return nil, nil, "", err
 	}
 	fresh.lastSeen, fresh.deadline = now, now.Add(d.grace(d.period()))
+	fresh.noteStream(now, streamDone)
 	t.nodes[nodeID] = fresh
 	t.found(nodeID)
 	delete(t.clones, nodeID) // one that still runs calls again

@@ -107,6 +107,7 @@ func TestNewRegistrationReplacesTheOld(t *testing.T) {
 		old, oldID := r.register("n1")
 		feed := r.assignments("n1", oldID)
 		feed.next()
+		time.Sleep(firstHeartbeatDelay + heartbeatMargin)
 		_, id := r.register("n1")
 		if id == oldID {
 			t.Fatal("the session id did not change")
@@ -148,14 +149,18 @@ func TestRefusals(t *testing.T) {
 
 func TestRegistrationsAreLimited(t *testing.T) {
 	inTerm(t, func(r *rig) {
+		restart := func() {
+			c, _ := r.register("n1")
+			c.end()
+		}
 		for range 1 + rateLimit { // the first does not count
-			r.register("n1")
+			restart()
 		}
 		r.session("n1", "").ended(codes.Unavailable, "node n1 exceeded rate limit count of registrations")
 		r.register("n2") // others are not concerned
 		for range 20 {
 			time.Sleep(ratePause)
-			r.register("n1")
+			restart()
 		}
 		r.session("n1", "").ended(codes.Unavailable, "node n1 exceeded rate limit count of registrations")
 	})
