@@ -152,7 +152,7 @@ func (r *managerRole) register(m *member) {
 	dispatch := dispatcher.New(dispatcher.Config{
 		State: r.replica, Members: r.replica.Members, MembersChanged: r.replica.MembersChanged,
 		NodeID: m.creds.NodeID(), Addr: m.saved.IP(), FormerLeader: r.replica.FormerLeader, Caller: wire.CallerNode, Secret: plugins.Secret,
-		Log: r.log, Registerer: registerer,
+		Withdraw: authority.Withdraw, Log: r.log, Registerer: registerer,
 	})
 	broker := logbroker.New(logbroker.Config{State: r.replica, Caller: wire.CallerNode, Allow: scope.AuthorizeLogs(r.replica), Log: r.log})
 	images := copier.New(copier.Config{

@@ -238,6 +238,7 @@ func TestRenewal(t *testing.T) {
 	inRig(t, func(r *rig) {
 		id := r.mustJoin("worker token")
 		old := r.issued(id)
+		r.hadSession(id)
 		time.Sleep(50 * 24 * time.Hour)
 		// The token of a renewal counts for nothing, nor does what is asked for.
 		resp, err := r.s.IssueNodeCertificate(r.as(id, pki.WorkerRole), &api.IssueNodeCertificateRequest{

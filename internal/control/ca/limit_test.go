@@ -171,6 +171,7 @@ func (r *rig) enroll(token string) enrolled {
 		r.Fatal(err)
 	}
 	r.issued(resp.GetNodeId())
+	r.hadSession(resp.GetNodeId())
 	return enrolled{id: resp.GetNodeId(), key: key, chain: r.state.View().Node(resp.GetNodeId()).GetCertificate().GetCertificate()}
 }
 

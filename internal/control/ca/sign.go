@@ -29,11 +29,12 @@ const (
 	signParallel = 16
 )
 
-// Run issues certificates and rotates the root, for one term of leadership, until ctx ends.
+// Run issues certificates, rotates the root and removes failed joins, for one term of leadership, until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.runSigning(ctx) })
 	group.Go(func() error { return s.runRotation(ctx) })
+	group.Go(func() error { return s.runJoinExpiry(ctx) })
 	return group.Wait()
 }
 

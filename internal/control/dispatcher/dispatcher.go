@@ -38,6 +38,8 @@ type Config struct {
 	FormerLeader func() string
 	// Caller returns the node that made a call, and its address.
 	Caller func(ctx context.Context) (nodeID, addr string, err error)
+	// Withdraw removes a node whose join has failed.
+	Withdraw func(ctx context.Context, nodeID string) error
 	// Secret fetches a secret's value for a task from its driver, and reports whether the node's
 	// other tasks may reuse it. Nil means that there are no drivers.
 	Secret     func(ctx context.Context, secret *api.Secret, task *api.Task) (data []byte, reuse bool, err error)

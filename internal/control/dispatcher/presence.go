@@ -315,12 +315,16 @@ type presence struct {
 	d *Dispatcher
 }
 
-// Leave records a planned shutdown of the calling node's daemon, and returns once that is committed.
+// Leave records a planned shutdown of the calling node's daemon, and returns once that is committed. A node
+// whose join has failed has no session, and withdraws instead.
 func (p *presence) Leave(ctx context.Context, req *skepv1.LeaveRequest) (*skepv1.LeaveResponse, error) {
 	d := p.d
 	nodeID, _, err := d.cfg.Caller(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if wire.CallerWithdraws(ctx) {
+		return new(skepv1.LeaveResponse), d.cfg.Withdraw(ctx, nodeID)
 	}
 	t, n, err := d.check(nodeID, req.GetSessionId())
 	if err != nil {
