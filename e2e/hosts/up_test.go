@@ -26,7 +26,7 @@ func TestManagerJoinsBehindFirewall(t *testing.T) {
 	first.run(t, "skep net allow")
 
 	token, rules := managerToken(t, first), second.run(t, "iptables -S")
-	out := second.run(t, "! echo "+token+" | skep up --join - 10.114.0.11", "this host's firewall blocks")
+	out := second.run(t, "! echo "+token+" | skep up --open-firewall=false --join - 10.114.0.11", "this host's firewall blocks")
 	t.Log(out)
 	if strings.Contains(out, token) || strings.Contains(out, "may still list") {
 		t.Error("the error shows the token, or a remaining node")
@@ -39,6 +39,24 @@ func TestManagerJoinsBehindFirewall(t *testing.T) {
 	if harness.Full() { // a node repeats a failed check only every 30 s
 		first.await(t, `s=$(skep status); echo "$s"; [[ $s == *"2 of 2 reachable"* && $s != *"skep net allow"* ]]`)
 	}
+}
+
+// A manager behind its own firewall works as a worker until the command that it prints has opened that.
+func TestManagerJoinsBeforeFirewallOpens(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, publicNetwork)
+	first, second := s.server(t, 1, droplet+linkSkep), s.server(t, 2, droplet+rejectRules+linkSkep)
+	first.run(t, "skep up")
+
+	rules := second.run(t, "iptables -S")
+	join := "skep up --join " + managerToken(t, first) + " 10.114.0.11"
+	t.Log(second.run(t, join, "worker for now", "run `skep net allow`", "worker server2 is up"))
+	if now := second.run(t, "iptables -S"); now != rules {
+		t.Errorf("the firewall was changed:\n%s", now)
+	}
+	second.run(t, "skep net allow")
+	first.await(t, `s=$(skep status || true); echo "$s"; [[ $s == *"2 of 2 reachable"* ]]`)
+	first.run(t, `[ "$(docker node ls -q | wc -l)" = 2 ]`)
 }
 
 func TestClosedSecurityGroup(t *testing.T) {

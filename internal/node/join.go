@@ -20,7 +20,7 @@ import (
 )
 
 // Join implements dockerapi.Swarm.
-func (s *membership) Join(ctx context.Context, req swarm.JoinRequest) error {
+func (s *membership) Join(ctx context.Context, req swarm.JoinRequest, stayUnreachable bool) error {
 	end, err := s.begin(ctx)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (s *membership) Join(ctx context.Context, req swarm.JoinRequest) error {
 	s.state, s.pending, s.cancel, s.done = swarm.LocalNodeStatePending, saved, cancel, done
 	s.mu.Unlock()
 	result := make(chan error, 1)
-	go func() { result <- s.join(join, done, saved, req.JoinToken, availability) }()
+	go func() { result <- s.join(join, done, saved, req.JoinToken, availability, stayUnreachable) }()
 	timer := time.NewTimer(activateTimeout)
 	defer timer.Stop()
 	select {
@@ -86,7 +86,7 @@ func (s *membership) joinAddresses(ctx context.Context, req swarm.JoinRequest, r
 
 // join enrolls this node and starts its member. It owns the pending state.
 func (s *membership) join(
-	ctx context.Context, done chan struct{}, saved address.Saved, token string, availability api.NodeSpec_Availability,
+	ctx context.Context, done chan struct{}, saved address.Saved, token string, availability api.NodeSpec_Availability, stayUnreachable bool,
 ) error {
 	fail := func(err error) error {
 		s.mu.Lock()
@@ -124,6 +124,9 @@ func (s *membership) join(
 	close(done)
 	s.start(m)
 	err = s.active(ctx, m)
+	if stayUnreachable && unreachable(err) {
+		err = s.awaitSession(ctx, m) // it is then a promoted worker, which keeps trying
+	}
 	m.joining.Store(false)
 	if err != nil {
 		if ctx.Err() == nil {
@@ -133,6 +136,21 @@ func (s *membership) join(
 	}
 	s.cfg.Log.Info("joined swarm", slog.String("node_id", m.creds.NodeID()), slog.String("role", m.creds.Role()))
 	return nil
+}
+
+// awaitSession waits for the member's first session.
+func (s *membership) awaitSession(ctx context.Context, m *member) error {
+	s.mu.Lock()
+	done := s.done
+	s.mu.Unlock()
+	select {
+	case <-m.joined:
+		return nil
+	case <-done:
+		return errLeft()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // saveJoined persists the identity obtained by a join.

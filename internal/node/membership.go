@@ -85,6 +85,8 @@ func errInSwarm() error {
 		`This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.`)
 }
 
+func errLeft() error { return model.Errorf(model.Unavailable, "this node left the swarm meanwhile") }
+
 // faultOf returns why a member is not running, or nil if no fault is known. The member keeps
 // retrying; the caller decides whether to wait.
 func (s *membership) faultOf(m *member) error {
@@ -110,7 +112,7 @@ func (s *membership) active(ctx context.Context, m *member) error {
 	for {
 		select {
 		case <-done:
-			return model.Errorf(model.Unavailable, "this node left the swarm meanwhile")
+			return errLeft()
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-poll.C:

@@ -21,8 +21,9 @@ type Swarm interface {
 	// with its manager status.
 	Init(ctx context.Context, req swarm.InitRequest) (nodeID string, err error)
 	// Join enters an existing swarm. It returns when the node is active; after 20 s it
-	// returns Unavailable and goes on in the background.
-	Join(ctx context.Context, req swarm.JoinRequest) error
+	// returns Unavailable and goes on in the background. A manager that the leader cannot
+	// reach fails, unless stayUnreachable is set: it is then a worker until it is reachable.
+	Join(ctx context.Context, req swarm.JoinRequest, stayUnreachable bool) error
 	// Leave stops this node's tasks and forgets the swarm. Without force a manager refuses.
 	Leave(ctx context.Context, force bool) error
 	// Unlock gives a locked manager its key.

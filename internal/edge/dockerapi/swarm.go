@@ -56,7 +56,7 @@ func (a *API) joinSwarm(w http.ResponseWriter, r *http.Request) error {
 	for i, addr := range req.RemoteAddrs {
 		req.RemoteAddrs[i] = httpapi.TrimPasted(addr)
 	}
-	if err := a.swarm.Join(r.Context(), req); err != nil {
+	if err := a.swarm.Join(r.Context(), req, r.Header.Get(model.StayUnreachableHeader) != ""); err != nil {
 		return err
 	}
 	a.history.restart(a.follow)

@@ -136,7 +136,7 @@ func node(id, hostname string, role api.NodeRole, availability api.NodeSpec_Avai
 	}
 }
 
-func (d *daemon) Join(_ context.Context, req swarm.JoinRequest) error {
+func (d *daemon) Join(_ context.Context, req swarm.JoinRequest, _ bool) error {
 	d.asked = append(d.asked, req.JoinToken, strings.Join(req.RemoteAddrs, " "))
 	return model.Errorf(model.Invalid, "at least 1 RemoteAddr is required to join")
 }

@@ -86,8 +86,8 @@ run skep down and then skep up again.
 Without --advertise-addr, a new swarm uses this host's private network, or else the address of the
 default route. A node that joins uses the address from which it reaches the manager.
 
-The command changes this host's firewall only with --open-firewall. A manager cannot join while a
-firewall blocks its TCP port 2377.`,
+The command changes this host's firewall only with --open-firewall. A manager whose own firewall
+blocks TCP port 2377 joins as a worker, and becomes a manager after skep net allow.`,
 		Example: `  # Create a swarm with this host as its first manager
   skep up
 
@@ -367,15 +367,7 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 		return fmt.Errorf("the node cannot take part in its swarm, but keeps trying: %s", s.Error)
 	}
 	if o.join != "" {
-		a.Infof("joining the swarm at %s", strings.Join(managers, ", "))
-		_, err := c.SwarmJoin(ctx, client.SwarmJoinOptions{
-			ListenAddr: o.daemon.ListenAddr, AdvertiseAddr: o.daemon.AdvertiseAddr, RemoteAddrs: managers,
-			JoinToken: o.token, Availability: swarm.NodeAvailabilityActive,
-		})
-		if err == nil && o.daemon.AdvertiseAddr == "" {
-			return printJoinAddress(ctx, a, c)
-		}
-		return firewallHint(ctx, a, o, advertiseHint(err, "join the swarm"))
+		return join(ctx, a, c, o, managers)
 	}
 	a.Infof("creating a swarm")
 	if _, err := c.SwarmInit(ctx, client.SwarmInitOptions{

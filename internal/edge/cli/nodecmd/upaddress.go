@@ -1,13 +1,10 @@
 package nodecmd
 
 import (
-	"context"
 	"errors"
 	"net/netip"
 	"path/filepath"
 	"strings"
-
-	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
@@ -68,16 +65,11 @@ func advertiseAddr(a *cmdutil.App, o upOptions) (string, error) {
 }
 
 // printJoinAddress prints the address that the daemon chose when it joined.
-func printJoinAddress(ctx context.Context, a *cmdutil.App, c *client.Client) error {
-	info, err := c.Info(ctx, client.InfoOptions{})
-	if err != nil {
-		return cmdutil.Unreachable(c, err)
-	}
-	if ip, err := netip.ParseAddr(info.Info.Swarm.NodeAddr); err == nil {
+func printJoinAddress(a *cmdutil.App, addr string) {
+	if ip, err := netip.ParseAddr(addr); err == nil {
 		a.Infof("advertising %s to other nodes, because this host reaches the manager from it", ip)
 		warnIfPublic(a, ip)
 	}
-	return nil
 }
 
 func warnIfPublic(a *cmdutil.App, ip netip.Addr) {

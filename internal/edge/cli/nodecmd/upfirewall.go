@@ -61,9 +61,20 @@ func firewallFindings(ctx context.Context, a *cmdutil.App, dataRoot string) []ch
 	})
 }
 
+// portsClosed reports whether this host's firewall drops packets to the swarm's ports.
+func portsClosed(ctx context.Context, a *cmdutil.App, dataRoot string) bool {
+	return slices.ContainsFunc(firewallFindings(ctx, a, dataRoot), func(r checks.Result) bool { return r.Name == "firewall-ports" })
+}
+
+// firewallDecided reports whether the user has set --open-firewall, to either value.
+func (o upOptions) firewallDecided() bool { return o.line.flags.Changed(openFirewallFlag) }
+
+// saysUnreachable reports whether a daemon's error is that the leader cannot reach it.
+func saysUnreachable(message string) bool { return strings.Contains(message, "cannot be reached at") }
+
 // warnOfFirewall reports what this host's firewall drops, unless the user has decided with --open-firewall.
 func warnOfFirewall(ctx context.Context, a *cmdutil.App, o upOptions) {
-	if o.line.flags.Changed(openFirewallFlag) {
+	if o.firewallDecided() {
 		return
 	}
 	for _, r := range firewallFindings(ctx, a, o.daemon.DataRoot) {
@@ -73,11 +84,7 @@ func warnOfFirewall(ctx context.Context, a *cmdutil.App, o upOptions) {
 
 // firewallHint adds the command that opens this host's firewall to the error of a join, if that may be the cause.
 func firewallHint(ctx context.Context, a *cmdutil.App, o upOptions, err error) error {
-	if err == nil || !strings.Contains(err.Error(), "cannot be reached at") {
-		return err
-	}
-	closed := func(r checks.Result) bool { return r.Name == "firewall-ports" }
-	if !slices.ContainsFunc(firewallFindings(ctx, a, o.daemon.DataRoot), closed) {
+	if !saysUnreachable(err.Error()) || !portsClosed(ctx, a, o.daemon.DataRoot) {
 		return err
 	}
 	run := "run"
