@@ -124,7 +124,7 @@ func TestDevSwarmHints(t *testing.T) {
 	s := newSite(t, "")
 	host, name := s.server(t, 1, linkSkep), strings.ToLower(s.name)
 	defer host.run(t, "skep dev down --name "+name)
-	host.run(t, "skep dev up --workers 0 --name "+name, "This host has no route to these addresses")
+	host.run(t, "skep dev up --workers 0 --daemon-arg=--ui-addr=0.0.0.0:8443 --name "+name, "This host has no route to these addresses")
 	skep := "skep -H unix:///var/lib/skep-dev/" + name + "/m1/skep.sock "
 	if out := host.run(t, skep+"token;"+skep+"token create", "SWMTKN-"); strings.Contains(out, ":2377") {
 		t.Errorf("a hint has the manager's address:\n%s", out)
@@ -134,4 +134,11 @@ func TestDevSwarmHints(t *testing.T) {
 		host.await(t, command)
 	}
 	host.run(t, strings.TrimSuffix(advised(t, out), "ls")+"user renew")
+
+	inNode := "skep dev exec --name " + name + " m1 -- "
+	for user, flag := range map[string]string{"bob": "", "carol": "--json "} {
+		out := host.run(t, skep+flag+"ui link add "+user, "https://localhost:8443/#")
+		code := regexp.MustCompile(`#([^\s"]+)`).FindStringSubmatch(out)[1]
+		host.await(t, inNode+"curl -fsSk --noproxy '*' --data-urlencode code="+code+" https://localhost:8443/")
+	}
 }

@@ -209,7 +209,7 @@ func reloads(ctx context.Context, cfg *Config, take func(*Settings, authz.RoleRu
 func (c *Config) forServer() server.Config {
 	return server.Config{
 		Hosts: c.Hosts, Group: c.Group, DockerSocket: c.DockerSocket, Listeners: c.Listeners, AnyClient: c.AnyClient, Clear: c.Clear,
-		UIAddr: c.UIAddr, Now: c.machine().Now, Audit: c.audit, Log: c.Log, ListenForUsers: c.listenReserved,
+		UIAddr: c.UIAddr, LinkHost: c.linkHost(), Now: c.machine().Now, Audit: c.audit, Log: c.Log, ListenForUsers: c.listenReserved,
 		Listen:        func(ctx context.Context, addr string) (net.Listener, error) { return c.listen(ctx, nil, addr) },
 		TLSFiles:      func() server.TLSFiles { return c.now().tlsFiles() },
 		SocketCreated: func(ctx context.Context, path string) { remount(ctx, c, path) },

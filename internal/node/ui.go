@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net"
 	"sync"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/swarmlogs"
 	"github.com/skep-dev/skep/internal/edge/ui"
+	"github.com/skep-dev/skep/internal/platform/devdir"
 )
 
 // uiConfig returns the configuration of the web UI, which reads this node's own copy of the state.
@@ -58,6 +60,17 @@ func (s *membership) uiConfig() *ui.Config {
 			return insight.Overview(ctx, state, seenMembers{s, state}, observed.get())
 		},
 	}
+}
+
+// linkHost returns the host that access links name instead of this node's address, or "". A link with the address of a
+// `skep dev` node would send the browser's packets to the host's gateway; localhost works inside the node.
+func (c *Config) linkHost() string {
+	host, _, _ := net.SplitHostPort(c.UIAddr) // the configuration was checked
+	servesLoopback := host == "" || net.ParseIP(host).IsUnspecified() || net.ParseIP(host).IsLoopback()
+	if servesLoopback && devdir.InNode(c.DataRoot) {
+		return "localhost"
+	}
+	return ""
 }
 
 // seenMembers lists the managers with reachability derived from node status, because a follower learns

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -131,9 +132,7 @@ func (b *browsers) Page(host string, port uint32, manager string) (page string, 
 		return "", nil, model.Errorf(model.Invalid, "the certificate of --tlscert is for %s, and not for %s",
 			strings.Join(namesOf(given.Leaf), ", "), host)
 	}
-	if host == "" {
-		host = manager
-	}
+	host = cmp.Or(host, b.users.cfg.LinkHost, manager)
 	_, at, _ := net.SplitHostPort(addr) // the configuration was checked
 	if port != 0 {
 		at = strconv.Itoa(int(port))

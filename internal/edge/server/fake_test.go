@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"io"
@@ -51,6 +52,8 @@ const (
 type daemon struct {
 	// principals makes calls to the leader carry their user.
 	principals bool
+	// dataRoot replaces the default one.
+	dataRoot string
 
 	state *replica.Memory
 	conn  grpc.ClientConnInterface
@@ -63,7 +66,7 @@ type daemon struct {
 
 func (d *daemon) Facts() dockerapi.Facts {
 	return dockerapi.Facts{
-		ID: "d4e1c0de-0000-4000-8000-000000000001", Name: "m1", RootDir: "/var/lib/skep", Version: "0.1.0-test",
+		ID: "d4e1c0de-0000-4000-8000-000000000001", Name: "m1", RootDir: cmp.Or(d.dataRoot, "/var/lib/skep"), Version: "0.1.0-test",
 		Commit: "0000000", BuildTime: "2026-01-01T00:00:00Z",
 	}
 }

@@ -49,8 +49,9 @@ type browser struct {
 
 	url, role string
 	// site is what a browser says about where a request comes from.
-	site  string
-	state *replica.Memory
+	site   string
+	state  *replica.Memory
+	daemon *daemon
 }
 
 // withPages serves the pages of a swarm that runs services at once, and returns what was recorded when stop is called.
@@ -103,7 +104,8 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 	if _, err := d.state.Update(t.Context(), func(tx *store.Tx) error { return tx.RaiseLevel(new(counter), feature.LevelNewest, "") }); err != nil {
 		t.Fatal(err)
 	}
-	return &browser{T: t, url: server.URL + "/skep/v1/ui/", role: "operator", site: "same-origin", state: d.state}, c, func() string {
+	b = &browser{T: t, url: server.URL + "/skep/v1/ui/", role: "operator", site: "same-origin", state: d.state, daemon: d}
+	return b, c, func() string {
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)

@@ -34,6 +34,8 @@ type Config struct {
 	AnyClient, Clear bool
 	// UIAddr serves the web UI over TLS; empty disables it.
 	UIAddr string
+	// LinkHost replaces the manager's address in access links; empty keeps that.
+	LinkHost string
 	// TLSFiles returns the certificate files that are in effect.
 	TLSFiles func() TLSFiles
 	// Listen binds a configured TCP address, and ListenForUsers one that the swarm has reserved for its users.

@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +26,20 @@ import (
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
+
+// The host of a dev swarm has no route to the manager's address, so the web UI prints no command with it.
+func TestJoinHintOfDevSwarm(t *testing.T) {
+	b, _, _ := withPages(t)
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "swarm.json"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.role, b.daemon.dataRoot = "admin", filepath.Join(dir, "m1", "data")
+	form, _ := b.plan(url.Values{"action": {"join"}, "role": {"worker"}, "uses": {"1"}, "hours": {"1"}})
+	if status, _, text := b.do("POST", "apply", form); !strings.Contains(text, "SWMTKN-") || strings.Contains(text, "--join") {
+		t.Errorf("the hint: %d %s", status, text)
+	}
+}
 
 // TestNodeActions: a plan for a node says which tasks it stops and moves, and is done by whom the API lets.
 func TestNodeActions(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/platform/devdir"
 )
 
 // nodeButtons returns the actions available for a node.
@@ -278,6 +279,9 @@ func planJoin(_ context.Context, c *caller, form url.Values) (*plan, error) {
 		answer, err := c.skep.CreateToken(ctx, &skepv1.CreateTokenRequest{Role: role, Ttl: ttl, Uses: uint32(n)})
 		if err != nil {
 			return "", err
+		}
+		if devdir.InNode(info.Info.DockerRootDir) {
+			return "Other hosts cannot reach a dev swarm. Its own nodes can join with this token:\n\n" + answer.GetToken(), nil
 		}
 		return fmt.Sprintf("Run this on the other host:\n\nskep up --join %s %s", answer.GetToken(), addr), nil
 	}

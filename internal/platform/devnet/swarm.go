@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/devdir"
 	"github.com/skep-dev/skep/internal/platform/process"
 )
 
@@ -112,7 +113,7 @@ func (c Config) runDir(name string) string {
 	sum := sha256.Sum256([]byte(c.dir(name)))
 	return filepath.Join("/run/skep-dev", hex.EncodeToString(sum[:4]))
 }
-func (c Config) file(name string) string { return filepath.Join(c.dir(name), "swarm.json") }
+func (c Config) file(name string) string { return filepath.Join(c.dir(name), devdir.SwarmFile) }
 
 // lock acquires the swarm's lock; the returned function releases it.
 func (c Config) lock(ctx context.Context, name string) (func(), error) {

@@ -81,7 +81,8 @@ to an attacker. The link is shown only once.`,
 			a.Infof("User %s is %s, until %s.\nGive this link to %s alone. It opens in one browser:\n\n    %s\n",
 				user.GetName(), describeAccess(user), ends.Local().Format("2006-01-02 15:04"), user.GetName(), link)
 			if inNode := a.DevExec(); inNode != "" {
-				a.Infof("This host has no route to a dev swarm. Open the link only inside a node: %sBROWSER", inNode)
+				a.Infof("This host has no route to a dev swarm, so the link opens only inside the node: %sBROWSER\n"+
+					"To see the web UI on this host, run skep ui.", inNode)
 			}
 			return nil
 		},

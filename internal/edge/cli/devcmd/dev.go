@@ -20,6 +20,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/devdir"
 	"github.com/skep-dev/skep/internal/platform/devnet"
 )
 
@@ -53,8 +54,8 @@ daemon.log.`,
   # Remove everything
   skep dev down`,
 	}
-	c.PersistentFlags().StringVar(&o.name, "name", cmdutil.DevName, "name of the dev swarm")
-	c.PersistentFlags().StringVar(&o.dir, "dir", cmdutil.DevDir,
+	c.PersistentFlags().StringVar(&o.name, "name", devdir.DefaultName, "name of the dev swarm")
+	c.PersistentFlags().StringVar(&o.dir, "dir", devdir.DefaultDir,
 		"directory of all dev swarms; keep it short, because the paths of sockets begin with it")
 	c.AddCommand(devUp(a, o), devLs(a, o), devExec(a, o), devKill(a, o), devStart(a, o), devCut(a, o), devHeal(a, o), devDown(a, o))
 	return c
@@ -139,7 +140,7 @@ func formSwarm(ctx context.Context, s *devnet.Swarm, encrypt bool) error {
 	}
 	defer c.Close() //nolint:errcheck // only idle connections
 	spec := cmdutil.SwarmSpec(encrypt)
-	if s.Name != cmdutil.DevName && model.CheckSwarmName(s.Name) == nil {
+	if s.Name != devdir.DefaultName && model.CheckSwarmName(s.Name) == nil {
 		spec.Labels = map[string]string{model.SwarmNameLabel: s.Name}
 		maps.Copy(spec.Labels, cmdutil.SwarmSpec(encrypt).Labels)
 	}
