@@ -1006,6 +1006,123 @@ func (x *ListNodeVolumesResponse) GetWarnings() []string {
 	return nil
 }
 
+type RemoveVolumeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a volume.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, the removal is checked and returned, but nothing is deleted.
+	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveVolumeRequest) Reset() {
+	*x = RemoveVolumeRequest{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveVolumeRequest) ProtoMessage() {}
+
+func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
+func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RemoveVolumeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RemoveVolumeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type RemoveVolumeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The copies that were deleted, or would be.
+	Copies []*NodeVolume `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
+	// The replicas whose backups may hold the volume, as SERVICE.SLOT.
+	BackedUp []string `protobuf:"bytes,2,rep,name=backed_up,json=backedUp,proto3" json:"backed_up,omitempty"`
+	// One line for each node that could not be asked, and is not known to have a copy.
+	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveVolumeResponse) Reset() {
+	*x = RemoveVolumeResponse{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveVolumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveVolumeResponse) ProtoMessage() {}
+
+func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveVolumeResponse.ProtoReflect.Descriptor instead.
+func (*RemoveVolumeResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *RemoveVolumeResponse) GetCopies() []*NodeVolume {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *RemoveVolumeResponse) GetBackedUp() []string {
+	if x != nil {
+		return x.BackedUp
+	}
+	return nil
+}
+
+func (x *RemoveVolumeResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // NodeVolume describes a volume on one node.
 type NodeVolume struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1035,7 +1152,7 @@ type NodeVolume struct {
 
 func (x *NodeVolume) Reset() {
 	*x = NodeVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1047,7 +1164,7 @@ func (x *NodeVolume) String() string {
 func (*NodeVolume) ProtoMessage() {}
 
 func (x *NodeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1060,7 +1177,7 @@ func (x *NodeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVolume.ProtoReflect.Descriptor instead.
 func (*NodeVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeVolume) GetName() string {
@@ -1242,7 +1359,14 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x16ListNodeVolumesRequest\"d\n" +
 	"\x17ListNodeVolumesResponse\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xc8\x03\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"B\n" +
+	"\x13RemoveVolumeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"|\n" +
+	"\x14RemoveVolumeResponse\x12+\n" +
+	"\x06copies\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\x06copies\x12\x1b\n" +
+	"\tbacked_up\x18\x02 \x03(\tR\bbackedUp\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xc8\x03\n" +
 	"\n" +
 	"NodeVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
@@ -1265,7 +1389,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"free_bytes\x18\r \x01(\x04R\tfreeBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\x81\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xe9\x04\n" +
 	"\tTransfers\x12\\\n" +
 	"\n" +
 	"MoveVolume\x12\x1a.skep.v1.MoveVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -1277,7 +1401,9 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\rListTransfers\x12\x1d.skep.v1.ListTransfersRequest\x1a\x1e.skep.v1.ListTransfersResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12o\n" +
 	"\x0fListNodeVolumes\x12\x1f.skep.v1.ListNodeVolumesRequest\x1a .skep.v1.ListNodeVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rswarm-manager\x18\x01 \x01\x12f\n" +
+	"\fRemoveVolume\x12\x1c.skep.v1.RemoveVolumeRequest\x1a\x1d.skep.v1.RemoveVolumeResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_transfers_proto_rawDescOnce sync.Once
@@ -1292,7 +1418,7 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
@@ -1308,10 +1434,12 @@ var file_skep_v1_transfers_proto_goTypes = []any{
 	(*ListTransfersResponse)(nil),   // 11: skep.v1.ListTransfersResponse
 	(*ListNodeVolumesRequest)(nil),  // 12: skep.v1.ListNodeVolumesRequest
 	(*ListNodeVolumesResponse)(nil), // 13: skep.v1.ListNodeVolumesResponse
-	(*NodeVolume)(nil),              // 14: skep.v1.NodeVolume
-	nil,                             // 15: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 16: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 17: google.protobuf.Timestamp
+	(*RemoveVolumeRequest)(nil),     // 14: skep.v1.RemoveVolumeRequest
+	(*RemoveVolumeResponse)(nil),    // 15: skep.v1.RemoveVolumeResponse
+	(*NodeVolume)(nil),              // 16: skep.v1.NodeVolume
+	nil,                             // 17: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 18: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
@@ -1319,35 +1447,38 @@ var file_skep_v1_transfers_proto_depIdxs = []int32{
 	5,  // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
 	6,  // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
 	7,  // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	17, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	17, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	17, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	19, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	19, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	19, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
 	3,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
 	4,  // 9: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
 	4,  // 10: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
-	17, // 11: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
-	15, // 12: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	19, // 11: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	17, // 12: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
 	5,  // 13: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	17, // 14: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	19, // 14: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
 	2,  // 15: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	14, // 16: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	16, // 17: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	17, // 18: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	9,  // 19: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	8,  // 20: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	8,  // 21: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	10, // 22: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	12, // 23: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	2,  // 24: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 25: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 26: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	11, // 27: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	13, // 28: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	24, // [24:29] is the sub-list for method output_type
-	19, // [19:24] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 16: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	16, // 17: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
+	18, // 18: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	19, // 19: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	9,  // 20: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	8,  // 21: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	8,  // 22: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	10, // 23: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	12, // 24: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	14, // 25: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
+	2,  // 26: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 27: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	2,  // 28: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	11, // 29: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	13, // 30: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	15, // 31: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
+	26, // [26:32] is the sub-list for method output_type
+	20, // [20:26] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -1362,7 +1493,7 @@ func file_skep_v1_transfers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	Transfers_CancelTransfer_FullMethodName  = "/skep.v1.Transfers/CancelTransfer"
 	Transfers_ListTransfers_FullMethodName   = "/skep.v1.Transfers/ListTransfers"
 	Transfers_ListNodeVolumes_FullMethodName = "/skep.v1.Transfers/ListNodeVolumes"
+	Transfers_RemoveVolume_FullMethodName    = "/skep.v1.Transfers/RemoveVolume"
 )
 
 // TransfersClient is the client API for Transfers service.
@@ -44,6 +45,8 @@ type TransfersClient interface {
 	ListTransfers(ctx context.Context, in *ListTransfersRequest, opts ...grpc.CallOption) (*ListTransfersResponse, error)
 	// ListNodeVolumes asks every node for its named volumes and their sizes.
 	ListNodeVolumes(ctx context.Context, in *ListNodeVolumesRequest, opts ...grpc.CallOption) (*ListNodeVolumesResponse, error)
+	// RemoveVolume deletes a local volume on all nodes, and its record. It keeps the backups.
+	RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*RemoveVolumeResponse, error)
 }
 
 type transfersClient struct {
@@ -104,6 +107,16 @@ func (c *transfersClient) ListNodeVolumes(ctx context.Context, in *ListNodeVolum
 	return out, nil
 }
 
+func (c *transfersClient) RemoveVolume(ctx context.Context, in *RemoveVolumeRequest, opts ...grpc.CallOption) (*RemoveVolumeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveVolumeResponse)
+	err := c.cc.Invoke(ctx, Transfers_RemoveVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TransfersServer is the server API for Transfers service.
 // All implementations must embed UnimplementedTransfersServer
 // for forward compatibility.
@@ -120,6 +133,8 @@ type TransfersServer interface {
 	ListTransfers(context.Context, *ListTransfersRequest) (*ListTransfersResponse, error)
 	// ListNodeVolumes asks every node for its named volumes and their sizes.
 	ListNodeVolumes(context.Context, *ListNodeVolumesRequest) (*ListNodeVolumesResponse, error)
+	// RemoveVolume deletes a local volume on all nodes, and its record. It keeps the backups.
+	RemoveVolume(context.Context, *RemoveVolumeRequest) (*RemoveVolumeResponse, error)
 	mustEmbedUnimplementedTransfersServer()
 }
 
@@ -144,6 +159,9 @@ func (UnimplementedTransfersServer) ListTransfers(context.Context, *ListTransfer
 }
 func (UnimplementedTransfersServer) ListNodeVolumes(context.Context, *ListNodeVolumesRequest) (*ListNodeVolumesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListNodeVolumes not implemented")
+}
+func (UnimplementedTransfersServer) RemoveVolume(context.Context, *RemoveVolumeRequest) (*RemoveVolumeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveVolume not implemented")
 }
 func (UnimplementedTransfersServer) mustEmbedUnimplementedTransfersServer() {}
 func (UnimplementedTransfersServer) testEmbeddedByValue()                   {}
@@ -256,6 +274,24 @@ func _Transfers_ListNodeVolumes_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Transfers_RemoveVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).RemoveVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_RemoveVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).RemoveVolume(ctx, req.(*RemoveVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Transfers_ServiceDesc is the grpc.ServiceDesc for Transfers service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -282,6 +318,10 @@ var Transfers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListNodeVolumes",
 			Handler:    _Transfers_ListNodeVolumes_Handler,
+		},
+		{
+			MethodName: "RemoveVolume",
+			Handler:    _Transfers_RemoveVolume_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

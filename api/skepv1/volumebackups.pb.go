@@ -1332,7 +1332,8 @@ type VolumeOverview struct {
 	Transfers []*VolumeTransfer      `protobuf:"bytes,3,rep,name=transfers,proto3" json:"transfers,omitempty"`
 	Backups   []*BackupStatus        `protobuf:"bytes,4,rep,name=backups,proto3" json:"backups,omitempty"`
 	// Why some nodes' volumes are missing.
-	Warnings      []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings      []string      `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Copies        []*ListedCopy `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1398,6 +1399,13 @@ func (x *VolumeOverview) GetBackups() []*BackupStatus {
 func (x *VolumeOverview) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *VolumeOverview) GetCopies() []*ListedCopy {
+	if x != nil {
+		return x.Copies
 	}
 	return nil
 }
@@ -1510,13 +1518,14 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x02as\x18\x03 \x01(\tR\x02as\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\x1e\n" +
 	"\bDumpPart\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\xef\x01\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x9c\x02\n" +
 	"\x0eVolumeOverview\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12-\n" +
 	"\avolumes\x18\x02 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x125\n" +
 	"\ttransfers\x18\x03 \x03(\v2\x17.skep.v1.VolumeTransferR\ttransfers\x12/\n" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings2\xc3\a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
+	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies2\xc3\a\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
@@ -1575,6 +1584,7 @@ var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*SlotVolumes)(nil),               // 21: skep.v1.SlotVolumes
 	(*NodeVolume)(nil),                // 22: skep.v1.NodeVolume
 	(*VolumeTransfer)(nil),            // 23: skep.v1.VolumeTransfer
+	(*ListedCopy)(nil),                // 24: skep.v1.ListedCopy
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	7,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
@@ -1604,29 +1614,30 @@ var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	22, // 24: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
 	23, // 25: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
 	6,  // 26: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	1,  // 27: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 28: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	5,  // 29: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	9,  // 30: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	10, // 31: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	12, // 32: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	14, // 33: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	16, // 34: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	14, // 35: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 36: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 37: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 38: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	6,  // 39: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	11, // 40: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	13, // 41: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	15, // 42: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	23, // 43: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	17, // 44: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	36, // [36:45] is the sub-list for method output_type
-	27, // [27:36] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	24, // 27: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
+	1,  // 28: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 29: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	5,  // 30: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	9,  // 31: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	10, // 32: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	12, // 33: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	14, // 34: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	16, // 35: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	14, // 36: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 37: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 38: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 39: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	6,  // 40: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	11, // 41: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	13, // 42: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	15, // 43: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	23, // 44: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	17, // 45: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	37, // [37:46] is the sub-list for method output_type
+	28, // [28:37] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }

@@ -68,6 +68,8 @@ const (
 	VolumeCall_PUSH VolumeCall_Action = 19
 	// Says which of the absolute paths in names exist on the node.
 	VolumeCall_FIND_PATHS VolumeCall_Action = 20
+	// Deletes the volumes in names, unless a container runs on one.
+	VolumeCall_REMOVE VolumeCall_Action = 21
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -94,6 +96,7 @@ var (
 		18: "AWAIT",
 		19: "PUSH",
 		20: "FIND_PATHS",
+		21: "REMOVE",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -117,6 +120,7 @@ var (
 		"AWAIT":              18,
 		"PUSH":               19,
 		"FIND_PATHS":         20,
+		"REMOVE":             21,
 	}
 )
 
@@ -1101,7 +1105,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xa3\x05\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xaf\x05\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1117,7 +1121,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12'\n" +
 	"\x04peer\x18\n" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
-	"\x04rate\x18\v \x01(\x04R\x04rate\"\x91\x02\n" +
+	"\x04rate\x18\v \x01(\x04R\x04rate\"\x9d\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1144,7 +1148,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05AWAIT\x10\x12\x12\b\n" +
 	"\x04PUSH\x10\x13\x12\x0e\n" +
 	"\n" +
-	"FIND_PATHS\x10\x14\"\xe5\x03\n" +
+	"FIND_PATHS\x10\x14\x12\n" +
+	"\n" +
+	"\x06REMOVE\x10\x15\"\xe5\x03\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +

@@ -25,6 +25,58 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ListedCopy_Role int32
+
+const (
+	// No replica uses it, and it is not the home.
+	ListedCopy_UNUSED ListedCopy_Role = 0
+	// It has the volume's data. New tasks start here.
+	ListedCopy_HOME ListedCopy_Role = 1
+	// Some replicas use it in place of the home.
+	ListedCopy_SEPARATE ListedCopy_Role = 2
+)
+
+// Enum value maps for ListedCopy_Role.
+var (
+	ListedCopy_Role_name = map[int32]string{
+		0: "UNUSED",
+		1: "HOME",
+		2: "SEPARATE",
+	}
+	ListedCopy_Role_value = map[string]int32{
+		"UNUSED":   0,
+		"HOME":     1,
+		"SEPARATE": 2,
+	}
+)
+
+func (x ListedCopy_Role) Enum() *ListedCopy_Role {
+	p := new(ListedCopy_Role)
+	*p = x
+	return p
+}
+
+func (x ListedCopy_Role) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ListedCopy_Role) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_volumes_proto_enumTypes[0].Descriptor()
+}
+
+func (ListedCopy_Role) Type() protoreflect.EnumType {
+	return &file_skep_v1_volumes_proto_enumTypes[0]
+}
+
+func (x ListedCopy_Role) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ListedCopy_Role.Descriptor instead.
+func (ListedCopy_Role) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{5, 0}
+}
+
 // SlotVolumes describes the volumes of one slot, which outlive its service. Below feature level 12,
 // it is the payload of a resource of kind skep.volumes, named skep.volumes/SERVICE/SLOT.
 type SlotVolumes struct {
@@ -396,8 +448,15 @@ type SlotVolumesResponse struct {
 	DismissedPaths []string `protobuf:"bytes,10,rep,name=dismissed_paths,json=dismissedPaths,proto3" json:"dismissed_paths,omitempty"`
 	// After DismissVolumes: the sources of the bind mounts that status no longer reports.
 	DismissedBinds []string `protobuf:"bytes,11,rep,name=dismissed_binds,json=dismissedBinds,proto3" json:"dismissed_binds,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// After ListSlotVolumes: the copies of the volumes of those slots, by volume, the home first. Leaders
+	// before 0.27.0 send none.
+	Copies []*ListedCopy `protobuf:"bytes,12,rep,name=copies,proto3" json:"copies,omitempty"`
+	// After AssignVolumes: the other replicas that now use the node too, as SERVICE.SLOT.
+	Switched []string `protobuf:"bytes,13,rep,name=switched,proto3" json:"switched,omitempty"`
+	// After AssignVolumes: the replicas that keep the former home as a separate copy.
+	Separated     []string `protobuf:"bytes,14,rep,name=separated,proto3" json:"separated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SlotVolumesResponse) Reset() {
@@ -451,6 +510,238 @@ func (x *SlotVolumesResponse) GetDismissedBinds() []string {
 	return nil
 }
 
+func (x *SlotVolumesResponse) GetCopies() []*ListedCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *SlotVolumesResponse) GetSwitched() []string {
+	if x != nil {
+		return x.Switched
+	}
+	return nil
+}
+
+func (x *SlotVolumesResponse) GetSeparated() []string {
+	if x != nil {
+		return x.Separated
+	}
+	return nil
+}
+
+// ListedCopy is a local volume on one node.
+type ListedCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The volume's name on the node.
+	Volume   string          `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	NodeId   string          `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Hostname string          `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Role     ListedCopy_Role `protobuf:"varint,4,opt,name=role,proto3,enum=skep.v1.ListedCopy_Role" json:"role,omitempty"`
+	// The replicas whose data it is.
+	Consumers []*CopyConsumer `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// True if a service mounts it with the label skep.copies=shared.
+	Shared bool `protobuf:"varint,6,opt,name=shared,proto3" json:"shared,omitempty"`
+	// True if it was deleted or replaced.
+	Lost bool `protobuf:"varint,7,opt,name=lost,proto3" json:"lost,omitempty"`
+	// True if its node is down, and if that is not in the swarm.
+	NodeDown    bool `protobuf:"varint,8,opt,name=node_down,json=nodeDown,proto3" json:"node_down,omitempty"`
+	NodeRemoved bool `protobuf:"varint,9,opt,name=node_removed,json=nodeRemoved,proto3" json:"node_removed,omitempty"`
+	// When a replica last left it for another copy; absent if none has, or if that was dismissed.
+	LeftAt        *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=left_at,json=leftAt,proto3" json:"left_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedCopy) Reset() {
+	*x = ListedCopy{}
+	mi := &file_skep_v1_volumes_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedCopy) ProtoMessage() {}
+
+func (x *ListedCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumes_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedCopy.ProtoReflect.Descriptor instead.
+func (*ListedCopy) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ListedCopy) GetVolume() string {
+	if x != nil {
+		return x.Volume
+	}
+	return ""
+}
+
+func (x *ListedCopy) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ListedCopy) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
+func (x *ListedCopy) GetRole() ListedCopy_Role {
+	if x != nil {
+		return x.Role
+	}
+	return ListedCopy_UNUSED
+}
+
+func (x *ListedCopy) GetConsumers() []*CopyConsumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+func (x *ListedCopy) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *ListedCopy) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
+func (x *ListedCopy) GetNodeDown() bool {
+	if x != nil {
+		return x.NodeDown
+	}
+	return false
+}
+
+func (x *ListedCopy) GetNodeRemoved() bool {
+	if x != nil {
+		return x.NodeRemoved
+	}
+	return false
+}
+
+func (x *ListedCopy) GetLeftAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LeftAt
+	}
+	return nil
+}
+
+// CopyConsumer is a replica that uses a copy, or has used it last.
+type CopyConsumer struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Service  string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	Slot     uint64                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
+	ReadOnly bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	// True if it waits for this copy while the node is down.
+	Protected bool `protobuf:"varint,4,opt,name=protected,proto3" json:"protected,omitempty"`
+	// True if it also waits after the node was removed. Otherwise it then starts without the data.
+	WaitsAfterNodeRemoval bool `protobuf:"varint,5,opt,name=waits_after_node_removal,json=waitsAfterNodeRemoval,proto3" json:"waits_after_node_removal,omitempty"`
+	// True if its service was removed or no longer mounts the volume, or if scaling has removed it.
+	Former        bool `protobuf:"varint,6,opt,name=former,proto3" json:"former,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyConsumer) Reset() {
+	*x = CopyConsumer{}
+	mi := &file_skep_v1_volumes_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyConsumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyConsumer) ProtoMessage() {}
+
+func (x *CopyConsumer) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumes_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyConsumer.ProtoReflect.Descriptor instead.
+func (*CopyConsumer) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CopyConsumer) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *CopyConsumer) GetSlot() uint64 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *CopyConsumer) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *CopyConsumer) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+func (x *CopyConsumer) GetWaitsAfterNodeRemoval() bool {
+	if x != nil {
+		return x.WaitsAfterNodeRemoval
+	}
+	return false
+}
+
+func (x *CopyConsumer) GetFormer() bool {
+	if x != nil {
+		return x.Former
+	}
+	return false
+}
+
 type SlotSelector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of a service, which may have been removed.
@@ -463,7 +754,7 @@ type SlotSelector struct {
 
 func (x *SlotSelector) Reset() {
 	*x = SlotSelector{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[5]
+	mi := &file_skep_v1_volumes_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +766,7 @@ func (x *SlotSelector) String() string {
 func (*SlotSelector) ProtoMessage() {}
 
 func (x *SlotSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[5]
+	mi := &file_skep_v1_volumes_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +779,7 @@ func (x *SlotSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlotSelector.ProtoReflect.Descriptor instead.
 func (*SlotSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SlotSelector) GetService() string {
@@ -507,7 +798,7 @@ func (x *SlotSelector) GetSlot() uint64 {
 
 type AssignVolumesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Must select one slot.
+	// Must select one slot, unless the service shares its volumes.
 	Selector *SlotSelector `protobuf:"bytes,1,opt,name=selector,proto3" json:"selector,omitempty"`
 	// A host name or a node ID.
 	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
@@ -517,7 +808,7 @@ type AssignVolumesRequest struct {
 
 func (x *AssignVolumesRequest) Reset() {
 	*x = AssignVolumesRequest{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[6]
+	mi := &file_skep_v1_volumes_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +820,7 @@ func (x *AssignVolumesRequest) String() string {
 func (*AssignVolumesRequest) ProtoMessage() {}
 
 func (x *AssignVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[6]
+	mi := &file_skep_v1_volumes_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +833,7 @@ func (x *AssignVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignVolumesRequest.ProtoReflect.Descriptor instead.
 func (*AssignVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AssignVolumesRequest) GetSelector() *SlotSelector {
@@ -569,7 +860,7 @@ type ClaimVolumesRequest struct {
 
 func (x *ClaimVolumesRequest) Reset() {
 	*x = ClaimVolumesRequest{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[7]
+	mi := &file_skep_v1_volumes_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +872,7 @@ func (x *ClaimVolumesRequest) String() string {
 func (*ClaimVolumesRequest) ProtoMessage() {}
 
 func (x *ClaimVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[7]
+	mi := &file_skep_v1_volumes_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +885,7 @@ func (x *ClaimVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ClaimVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClaimVolumesRequest) GetTaskId() string {
@@ -621,7 +912,7 @@ type ClaimVolumesResponse struct {
 
 func (x *ClaimVolumesResponse) Reset() {
 	*x = ClaimVolumesResponse{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[8]
+	mi := &file_skep_v1_volumes_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +924,7 @@ func (x *ClaimVolumesResponse) String() string {
 func (*ClaimVolumesResponse) ProtoMessage() {}
 
 func (x *ClaimVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[8]
+	mi := &file_skep_v1_volumes_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +937,7 @@ func (x *ClaimVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ClaimVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClaimVolumesResponse) GetWait() string {
@@ -668,7 +959,7 @@ type ReportVolumesRequest struct {
 
 func (x *ReportVolumesRequest) Reset() {
 	*x = ReportVolumesRequest{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[9]
+	mi := &file_skep_v1_volumes_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +971,7 @@ func (x *ReportVolumesRequest) String() string {
 func (*ReportVolumesRequest) ProtoMessage() {}
 
 func (x *ReportVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[9]
+	mi := &file_skep_v1_volumes_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +984,7 @@ func (x *ReportVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ReportVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReportVolumesRequest) GetVolumes() []*LocalVolume {
@@ -720,7 +1011,7 @@ type ReportVolumesResponse struct {
 
 func (x *ReportVolumesResponse) Reset() {
 	*x = ReportVolumesResponse{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[10]
+	mi := &file_skep_v1_volumes_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +1023,7 @@ func (x *ReportVolumesResponse) String() string {
 func (*ReportVolumesResponse) ProtoMessage() {}
 
 func (x *ReportVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[10]
+	mi := &file_skep_v1_volumes_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +1036,7 @@ func (x *ReportVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ReportVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReportVolumesResponse) GetRepeat() bool {
@@ -763,7 +1054,7 @@ type GetVolumeProtectionRequest struct {
 
 func (x *GetVolumeProtectionRequest) Reset() {
 	*x = GetVolumeProtectionRequest{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[11]
+	mi := &file_skep_v1_volumes_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +1066,7 @@ func (x *GetVolumeProtectionRequest) String() string {
 func (*GetVolumeProtectionRequest) ProtoMessage() {}
 
 func (x *GetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[11]
+	mi := &file_skep_v1_volumes_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,19 +1079,21 @@ func (x *GetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetVolumeProtectionRequest.ProtoReflect.Descriptor instead.
 func (*GetVolumeProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{13}
 }
 
 type SetVolumeProtectionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	On            bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	On    bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
+	// As in VolumeProtection; absent to keep the setting.
+	WaitAfterNodeRemoval *bool `protobuf:"varint,2,opt,name=wait_after_node_removal,json=waitAfterNodeRemoval,proto3,oneof" json:"wait_after_node_removal,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *SetVolumeProtectionRequest) Reset() {
 	*x = SetVolumeProtectionRequest{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[12]
+	mi := &file_skep_v1_volumes_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +1105,7 @@ func (x *SetVolumeProtectionRequest) String() string {
 func (*SetVolumeProtectionRequest) ProtoMessage() {}
 
 func (x *SetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[12]
+	mi := &file_skep_v1_volumes_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +1118,7 @@ func (x *SetVolumeProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVolumeProtectionRequest.ProtoReflect.Descriptor instead.
 func (*SetVolumeProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetVolumeProtectionRequest) GetOn() bool {
@@ -835,19 +1128,28 @@ func (x *SetVolumeProtectionRequest) GetOn() bool {
 	return false
 }
 
+func (x *SetVolumeProtectionRequest) GetWaitAfterNodeRemoval() bool {
+	if x != nil && x.WaitAfterNodeRemoval != nil {
+		return *x.WaitAfterNodeRemoval
+	}
+	return false
+}
+
 type VolumeProtection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if services without the label skep.stay wait for their data.
 	On bool `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
 	// The names of the services that this setting applies to.
-	Services      []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Services []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
+	// True if protected tasks keep waiting for their data after its node was removed.
+	WaitAfterNodeRemoval bool `protobuf:"varint,3,opt,name=wait_after_node_removal,json=waitAfterNodeRemoval,proto3" json:"wait_after_node_removal,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *VolumeProtection) Reset() {
 	*x = VolumeProtection{}
-	mi := &file_skep_v1_volumes_proto_msgTypes[13]
+	mi := &file_skep_v1_volumes_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +1161,7 @@ func (x *VolumeProtection) String() string {
 func (*VolumeProtection) ProtoMessage() {}
 
 func (x *VolumeProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumes_proto_msgTypes[13]
+	mi := &file_skep_v1_volumes_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +1174,7 @@ func (x *VolumeProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeProtection.ProtoReflect.Descriptor instead.
 func (*VolumeProtection) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_volumes_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *VolumeProtection) GetOn() bool {
@@ -887,6 +1189,13 @@ func (x *VolumeProtection) GetServices() []string {
 		return x.Services
 	}
 	return nil
+}
+
+func (x *VolumeProtection) GetWaitAfterNodeRemoval() bool {
+	if x != nil {
+		return x.WaitAfterNodeRemoval
+	}
+	return false
 }
 
 var File_skep_v1_volumes_proto protoreflect.FileDescriptor
@@ -924,12 +1233,40 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
 	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
-	"\aservice\x18\x01 \x01(\tR\aservice\"\x93\x01\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\"\xfa\x01\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12'\n" +
 	"\x0fdismissed_paths\x18\n" +
 	" \x03(\tR\x0edismissedPaths\x12'\n" +
-	"\x0fdismissed_binds\x18\v \x03(\tR\x0edismissedBinds\"J\n" +
+	"\x0fdismissed_binds\x18\v \x03(\tR\x0edismissedBinds\x12+\n" +
+	"\x06copies\x18\f \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12\x1a\n" +
+	"\bswitched\x18\r \x03(\tR\bswitched\x12\x1c\n" +
+	"\tseparated\x18\x0e \x03(\tR\tseparated\"\x89\x03\n" +
+	"\n" +
+	"ListedCopy\x12\x16\n" +
+	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x1a\n" +
+	"\bhostname\x18\x03 \x01(\tR\bhostname\x12,\n" +
+	"\x04role\x18\x04 \x01(\x0e2\x18.skep.v1.ListedCopy.RoleR\x04role\x123\n" +
+	"\tconsumers\x18\x05 \x03(\v2\x15.skep.v1.CopyConsumerR\tconsumers\x12\x16\n" +
+	"\x06shared\x18\x06 \x01(\bR\x06shared\x12\x12\n" +
+	"\x04lost\x18\a \x01(\bR\x04lost\x12\x1b\n" +
+	"\tnode_down\x18\b \x01(\bR\bnodeDown\x12!\n" +
+	"\fnode_removed\x18\t \x01(\bR\vnodeRemoved\x123\n" +
+	"\aleft_at\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\"*\n" +
+	"\x04Role\x12\n" +
+	"\n" +
+	"\x06UNUSED\x10\x00\x12\b\n" +
+	"\x04HOME\x10\x01\x12\f\n" +
+	"\bSEPARATE\x10\x02\"\xc8\x01\n" +
+	"\fCopyConsumer\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12\x1b\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x1c\n" +
+	"\tprotected\x18\x04 \x01(\bR\tprotected\x127\n" +
+	"\x18waits_after_node_removal\x18\x05 \x01(\bR\x15waitsAfterNodeRemoval\x12\x16\n" +
+	"\x06former\x18\x06 \x01(\bR\x06former\"J\n" +
 	"\fSlotSelector\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
 	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01B\a\n" +
@@ -947,12 +1284,15 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\"/\n" +
 	"\x15ReportVolumesResponse\x12\x16\n" +
 	"\x06repeat\x18\x01 \x01(\bR\x06repeat\"\x1c\n" +
-	"\x1aGetVolumeProtectionRequest\",\n" +
+	"\x1aGetVolumeProtectionRequest\"\x84\x01\n" +
 	"\x1aSetVolumeProtectionRequest\x12\x0e\n" +
-	"\x02on\x18\x01 \x01(\bR\x02on\">\n" +
+	"\x02on\x18\x01 \x01(\bR\x02on\x12:\n" +
+	"\x17wait_after_node_removal\x18\x02 \x01(\bH\x00R\x14waitAfterNodeRemoval\x88\x01\x01B\x1a\n" +
+	"\x18_wait_after_node_removal\"u\n" +
 	"\x10VolumeProtection\x12\x0e\n" +
 	"\x02on\x18\x01 \x01(\bR\x02on\x12\x1a\n" +
-	"\bservices\x18\x02 \x03(\tR\bservices2\x85\x05\n" +
+	"\bservices\x18\x02 \x03(\tR\bservices\x125\n" +
+	"\x17wait_after_node_removal\x18\x03 \x01(\bR\x14waitAfterNodeRemoval2\x85\x05\n" +
 	"\aVolumes\x12k\n" +
 	"\x0fListSlotVolumes\x12\x1f.skep.v1.ListSlotVolumesRequest\x1a\x1c.skep.v1.SlotVolumesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12g\n" +
@@ -989,60 +1329,68 @@ func file_skep_v1_volumes_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumes_proto_rawDescData
 }
 
-var file_skep_v1_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_skep_v1_volumes_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_skep_v1_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_skep_v1_volumes_proto_goTypes = []any{
-	(*SlotVolumes)(nil),                // 0: skep.v1.SlotVolumes
-	(*VolumeCopy)(nil),                 // 1: skep.v1.VolumeCopy
-	(*LocalVolume)(nil),                // 2: skep.v1.LocalVolume
-	(*ListSlotVolumesRequest)(nil),     // 3: skep.v1.ListSlotVolumesRequest
-	(*SlotVolumesResponse)(nil),        // 4: skep.v1.SlotVolumesResponse
-	(*SlotSelector)(nil),               // 5: skep.v1.SlotSelector
-	(*AssignVolumesRequest)(nil),       // 6: skep.v1.AssignVolumesRequest
-	(*ClaimVolumesRequest)(nil),        // 7: skep.v1.ClaimVolumesRequest
-	(*ClaimVolumesResponse)(nil),       // 8: skep.v1.ClaimVolumesResponse
-	(*ReportVolumesRequest)(nil),       // 9: skep.v1.ReportVolumesRequest
-	(*ReportVolumesResponse)(nil),      // 10: skep.v1.ReportVolumesResponse
-	(*GetVolumeProtectionRequest)(nil), // 11: skep.v1.GetVolumeProtectionRequest
-	(*SetVolumeProtectionRequest)(nil), // 12: skep.v1.SetVolumeProtectionRequest
-	(*VolumeProtection)(nil),           // 13: skep.v1.VolumeProtection
-	(*timestamppb.Timestamp)(nil),      // 14: google.protobuf.Timestamp
-	(*ClaimDirectoriesRequest)(nil),    // 15: skep.v1.ClaimDirectoriesRequest
-	(*ClaimDirectoriesResponse)(nil),   // 16: skep.v1.ClaimDirectoriesResponse
+	(ListedCopy_Role)(0),               // 0: skep.v1.ListedCopy.Role
+	(*SlotVolumes)(nil),                // 1: skep.v1.SlotVolumes
+	(*VolumeCopy)(nil),                 // 2: skep.v1.VolumeCopy
+	(*LocalVolume)(nil),                // 3: skep.v1.LocalVolume
+	(*ListSlotVolumesRequest)(nil),     // 4: skep.v1.ListSlotVolumesRequest
+	(*SlotVolumesResponse)(nil),        // 5: skep.v1.SlotVolumesResponse
+	(*ListedCopy)(nil),                 // 6: skep.v1.ListedCopy
+	(*CopyConsumer)(nil),               // 7: skep.v1.CopyConsumer
+	(*SlotSelector)(nil),               // 8: skep.v1.SlotSelector
+	(*AssignVolumesRequest)(nil),       // 9: skep.v1.AssignVolumesRequest
+	(*ClaimVolumesRequest)(nil),        // 10: skep.v1.ClaimVolumesRequest
+	(*ClaimVolumesResponse)(nil),       // 11: skep.v1.ClaimVolumesResponse
+	(*ReportVolumesRequest)(nil),       // 12: skep.v1.ReportVolumesRequest
+	(*ReportVolumesResponse)(nil),      // 13: skep.v1.ReportVolumesResponse
+	(*GetVolumeProtectionRequest)(nil), // 14: skep.v1.GetVolumeProtectionRequest
+	(*SetVolumeProtectionRequest)(nil), // 15: skep.v1.SetVolumeProtectionRequest
+	(*VolumeProtection)(nil),           // 16: skep.v1.VolumeProtection
+	(*timestamppb.Timestamp)(nil),      // 17: google.protobuf.Timestamp
+	(*ClaimDirectoriesRequest)(nil),    // 18: skep.v1.ClaimDirectoriesRequest
+	(*ClaimDirectoriesResponse)(nil),   // 19: skep.v1.ClaimDirectoriesResponse
 }
 var file_skep_v1_volumes_proto_depIdxs = []int32{
-	1,  // 0: skep.v1.SlotVolumes.current:type_name -> skep.v1.VolumeCopy
-	1,  // 1: skep.v1.SlotVolumes.others:type_name -> skep.v1.VolumeCopy
-	14, // 2: skep.v1.SlotVolumes.after:type_name -> google.protobuf.Timestamp
-	1,  // 3: skep.v1.SlotVolumes.unmounted:type_name -> skep.v1.VolumeCopy
-	2,  // 4: skep.v1.VolumeCopy.volumes:type_name -> skep.v1.LocalVolume
-	14, // 5: skep.v1.VolumeCopy.left_at:type_name -> google.protobuf.Timestamp
-	0,  // 6: skep.v1.SlotVolumesResponse.slots:type_name -> skep.v1.SlotVolumes
-	5,  // 7: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
-	2,  // 8: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	2,  // 9: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	3,  // 10: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
-	6,  // 11: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
-	5,  // 12: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
-	5,  // 13: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
-	11, // 14: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
-	12, // 15: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
-	7,  // 16: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
-	15, // 17: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
-	9,  // 18: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
-	4,  // 19: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 20: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 21: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
-	4,  // 22: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
-	13, // 23: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	13, // 24: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	8,  // 25: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
-	16, // 26: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
-	10, // 27: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	2,  // 0: skep.v1.SlotVolumes.current:type_name -> skep.v1.VolumeCopy
+	2,  // 1: skep.v1.SlotVolumes.others:type_name -> skep.v1.VolumeCopy
+	17, // 2: skep.v1.SlotVolumes.after:type_name -> google.protobuf.Timestamp
+	2,  // 3: skep.v1.SlotVolumes.unmounted:type_name -> skep.v1.VolumeCopy
+	3,  // 4: skep.v1.VolumeCopy.volumes:type_name -> skep.v1.LocalVolume
+	17, // 5: skep.v1.VolumeCopy.left_at:type_name -> google.protobuf.Timestamp
+	1,  // 6: skep.v1.SlotVolumesResponse.slots:type_name -> skep.v1.SlotVolumes
+	6,  // 7: skep.v1.SlotVolumesResponse.copies:type_name -> skep.v1.ListedCopy
+	0,  // 8: skep.v1.ListedCopy.role:type_name -> skep.v1.ListedCopy.Role
+	7,  // 9: skep.v1.ListedCopy.consumers:type_name -> skep.v1.CopyConsumer
+	17, // 10: skep.v1.ListedCopy.left_at:type_name -> google.protobuf.Timestamp
+	8,  // 11: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
+	3,  // 12: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	3,  // 13: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	4,  // 14: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
+	9,  // 15: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
+	8,  // 16: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
+	8,  // 17: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
+	14, // 18: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
+	15, // 19: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
+	10, // 20: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
+	18, // 21: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
+	12, // 22: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
+	5,  // 23: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 24: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 25: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 26: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
+	16, // 27: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	16, // 28: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	11, // 29: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
+	19, // 30: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
+	13, // 31: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumes_proto_init() }
@@ -1052,19 +1400,21 @@ func file_skep_v1_volumes_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_hostpaths_proto_init()
-	file_skep_v1_volumes_proto_msgTypes[5].OneofWrappers = []any{}
+	file_skep_v1_volumes_proto_msgTypes[7].OneofWrappers = []any{}
+	file_skep_v1_volumes_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumes_proto_rawDesc), len(file_skep_v1_volumes_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   14,
+			NumEnums:      1,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
 		GoTypes:           file_skep_v1_volumes_proto_goTypes,
 		DependencyIndexes: file_skep_v1_volumes_proto_depIdxs,
+		EnumInfos:         file_skep_v1_volumes_proto_enumTypes,
 		MessageInfos:      file_skep_v1_volumes_proto_msgTypes,
 	}.Build()
 	File_skep_v1_volumes_proto = out.File

@@ -52,9 +52,11 @@ const (
 	LevelPrimarySlots Level = 15
 	// LevelProjects adds the volumes and host directories that a deployment creates for the bind mounts of a compose project.
 	LevelProjects Level = 16
+	// LevelHomes adds the stored home of a volume, and volumes that all replicas share.
+	LevelHomes Level = 17
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelProjects
+	LevelNewest = LevelHomes
 )
 
 // LevelSpec lists what a level introduces.
@@ -133,6 +135,9 @@ func Levels() []LevelSpec {
 		}},
 		{Level: LevelPrimarySlots, Since: "0.24.0", Kinds: []string{model.PrimarySlotKind}},
 		{Level: LevelProjects, Since: "0.26.0", Kinds: []string{model.HostDirKind, model.BindUsesKind}},
+		{Level: LevelHomes, Since: "0.27.0", Settings: []protoreflect.FullName{
+			"skep.v1.VolumeRecord.home_node_id", "skep.v1.SetVolumeProtectionRequest.wait_after_node_removal",
+		}},
 	}
 }
 
