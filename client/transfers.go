@@ -30,3 +30,8 @@ func (c *Client) RevertVolume(ctx context.Context, req *skepv1.VolumeSelector) (
 func (c *Client) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) (*skepv1.VolumeTransfer, error) {
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/cancel", nil, req))
 }
+
+// RemoveVolume deletes a local volume on all nodes. Its backups are kept.
+func (c *Client) RemoveVolume(ctx context.Context, req *skepv1.RemoveVolumeRequest) (*skepv1.RemoveVolumeResponse, error) {
+	return call[skepv1.RemoveVolumeResponse](ctx, c, post("/volumes/remove", nil, req))
+}

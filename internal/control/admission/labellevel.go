@@ -12,9 +12,12 @@ import (
 )
 
 // AwaitLabelLevels waits for the level that a service's labels need, which a new swarm reaches within seconds.
-func AwaitLabelLevels(ctx context.Context, state replica.State, a *api.Annotations) {
+func AwaitLabelLevels(ctx context.Context, state replica.State, spec *api.ServiceSpec) {
 	level := feature.LevelBase
-	for key := range a.GetLabels() {
+	if model.HasSharedVolume(spec.GetTask()) {
+		level = feature.LevelHomes
+	}
+	for key := range spec.GetAnnotations().GetLabels() {
 		level = max(level, feature.LabelLevel(key))
 	}
 	if level > feature.LevelBase {
@@ -35,6 +38,11 @@ func CheckLabelLevels(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	a := spec.GetAnnotations()
 	if old == nil && model.PluginOf(spec.GetTask()) != nil {
 		if err := featurelevel.Require(s, feature.LevelStorage, "services with the runtime plugin"); err != nil {
+			return err
+		}
+	}
+	if model.HasSharedVolume(spec.GetTask()) && !model.HasSharedVolume(old.GetTask()) {
+		if err := featurelevel.Require(s, feature.LevelHomes, "the shared volume of service "+a.GetName()); err != nil {
 			return err
 		}
 	}

@@ -60,6 +60,9 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	if bad := labels.NewBadValues(labels.Service, old.GetAnnotations(), a); len(bad) > 0 {
 		return model.Invalidf("service %s: %s", a.GetName(), bad[0].Text)
 	}
+	if bad := labels.NewBadVolumeValues(old, spec); len(bad) > 0 {
+		return model.Invalidf("service %s: %s", a.GetName(), bad[0])
+	}
 	for _, entry := range model.ListOf(a.GetLabels()[model.NoRestartLabel]) {
 		names := func(r *api.SecretReference) bool { return model.NamesSecret(entry, r) }
 		if !slices.ContainsFunc(spec.GetTask().GetContainer().GetSecrets(), names) &&

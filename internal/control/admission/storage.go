@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// checkStorage refuses the labels for moves and backups of volumes where they cannot work. A fault that is already stored
+// checkStorage refuses the labels for sharing, moves and backups of volumes where they cannot work. A fault that is already stored
 // blocks no other change.
 func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	if why := storageFault(s, service); why != "" && !restores(ctx) && (old == nil || why != storageFault(s, old)) {
@@ -27,6 +27,10 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	if stays := model.Stays(spec.GetAnnotations()) && volumes.Tracked(spec); labels[model.HostDirsLabel] != "" && !stays {
 		return "label " + model.HostDirsLabel + " needs the label " + model.StayLabel + "=true and a service that is not global: remove it"
 	}
+	if why := volumes.CopiesFault(spec); why != "" {
+		return why
+	}
+	protected := model.Stays(spec.GetAnnotations()) || model.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
 	backup, label := backups.Labels(labels), model.BackupLabel
 	if len(backup) == 0 {
 		if label = model.MoveDataLabel; labels[label] != "true" {
@@ -36,7 +40,7 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	switch {
 	case spec.GetReplicated() == nil:
 		return "label " + label + " applies only to replicated services: remove it"
-	case model.OptsOutOfStay(spec.GetAnnotations()) || !model.Stays(spec.GetAnnotations()) && !volumes.Settings(s).GetProtect():
+	case model.OptsOutOfStay(spec.GetAnnotations()) || !protected:
 		return "label " + label + " needs the label " + model.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
 	case !model.HasLocalVolume(spec.GetTask()):
 		return "label " + label + " needs a named, writable volume on the node's disk; bind mounts and volumes with a driver do not count"

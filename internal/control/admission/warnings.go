@@ -76,22 +76,24 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 		return nil
 	}
 	var shared []string
+	var ifSafe string
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		source := m.GetSource()
 		switch {
-		case !model.PersistsWrites(m):
+		case !model.PersistsWrites(m), model.CopiesOf(m) == model.CopiesShared:
 		case m.GetType() == api.Mount_BIND && !strings.HasSuffix(source, ".sock"):
 			shared = append(shared, "bind mount "+source)
 		case m.GetType() == api.Mount_VOLUME: // the sharing mode of a cluster volume decides for itself
 			shared = append(shared, "volume "+source)
+			ifSafe = ". If several tasks may write to it, as with uploads, give the volume the label " + volumes.SharedLabel
 		}
 	}
 	if len(shared) == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("service %s has order start-first and a writable %s: during %s two tasks write to it at once, "+
-		"which corrupts a database. Use order stop-first, or mount it read-only",
-		spec.GetAnnotations().GetName(), strings.Join(shared, " and "), during)}
+		"which corrupts a database. Use order stop-first, or mount it read-only%s",
+		spec.GetAnnotations().GetName(), strings.Join(shared, " and "), during, ifSafe)}
 }
 
 // DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new service.

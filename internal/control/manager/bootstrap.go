@@ -86,6 +86,11 @@ func (m *Manager) found(tx *store.Tx) error {
 			return err
 		}
 	}
+	if !restored && m.level >= feature.LevelHomes {
+		if err := volumes.SetWaitAfterNodeRemoval(tx, m.random, true); err != nil {
+			return err
+		}
+	}
 	if tx.Snapshot().Node(m.self) != nil {
 		return nil
 	}

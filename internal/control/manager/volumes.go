@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -26,6 +27,9 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 		s := cursor.Snapshot()
 		if s.Allows(feature.LevelSafety) {
 			if all {
+				if err := m.saveVolumes(ctx, func(s *store.Snapshot, _ time.Time) volumes.Update { return volumes.SettleHomes(s) }); err != nil {
+					return fmt.Errorf("store the homes of volumes: %w", err)
+				}
 				for service := range s.Services() {
 					dirty[service.GetId()] = true
 				}
@@ -95,12 +99,18 @@ func movesVolumes(e model.Event) string {
 	return ""
 }
 
-// observeVolumes writes the records of one service that have changed, in as many entries as they need.
+// observeVolumes writes the records of one service that have changed.
 func (m *Manager) observeVolumes(ctx context.Context, serviceID string) error {
-	s := m.state.View()
-	for more := !volumes.Observe(s, s.Service(serviceID), m.clock()).Empty(); more; {
+	return m.saveVolumes(ctx, func(s *store.Snapshot, now time.Time) volumes.Update {
+		return volumes.Observe(s, s.Service(serviceID), now)
+	})
+}
+
+// saveVolumes stores the changes that decide returns, in as many entries as they need.
+func (m *Manager) saveVolumes(ctx context.Context, decide func(*store.Snapshot, time.Time) volumes.Update) error {
+	for more := !decide(m.state.View(), m.clock()).Empty(); more; {
 		_, err := m.state.Update(ctx, func(tx *store.Tx) (err error) {
-			more, err = volumes.Observe(tx.Snapshot(), tx.Snapshot().Service(serviceID), tx.Now()).Save(tx, m.random, replica.EntryObjects)
+			more, err = decide(tx.Snapshot(), tx.Now()).Save(tx, m.random, replica.EntryObjects)
 			return err
 		})
 		if err != nil {

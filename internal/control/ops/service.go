@@ -27,7 +27,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		return nil, wire.ToStatus(err)
 	}
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
-	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec)
 	if model.HasClusterMount(spec.GetTask()) {
 		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelStorage)
 	}
@@ -104,7 +104,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 	if err := admission.ValidateService(spec); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec.GetAnnotations())
+	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec)
 	if req.GetRollback() == api.UpdateServiceRequest_PREVIOUS {
 		ctx = admission.RollingBack(ctx)
 	}

@@ -215,13 +215,14 @@ func absentNodes(s *store.Snapshot, hidden func(service string) bool) (warnings 
 	return warnings
 }
 
-func (m *Mover) volumesOf(ctx context.Context, n *api.Node) ([]*skepv1.NodeVolume, error) {
+// volumesOf describes the volumes of a node that have one of some names, or all without any.
+func (m *Mover) volumesOf(ctx context.Context, n *api.Node, names ...string) ([]*skepv1.NodeVolume, error) {
 	if err := transfers.CheckNode(n); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	reply, err := m.call(ctx, n.GetId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE})
+	reply, err := m.call(ctx, n.GetId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: names})
 	return reply.GetVolumes(), err
 }
 

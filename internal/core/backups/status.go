@@ -71,16 +71,23 @@ type Slot struct {
 	Doubt string
 }
 
-// Slots returns the slots of a service that are backed up.
+// Slots returns the slots of a service that are backed up. Of those that share all their volumes, the first stands for the rest.
 func Slots(s *store.Snapshot, service *api.Service) []Slot {
 	if !Labeled(service) {
 		return nil
 	}
 	config, invalid := ParseConfig(Labels(service.GetSpec().GetAnnotations().GetLabels()))
 	var list []Slot
-	for _, record := range volumes.List(s, model.NameOf(service)) {
+	records, sharesAll := volumes.List(s, model.NameOf(service)), volumes.SharesAll(service.GetSpec())
+	if sharesAll {
+		records = volumes.Replicas(s, model.NameOf(service))
+	}
+	for _, record := range records {
 		slot := Slot{Service: service, Record: record, Status: Status(s, record), Config: config, Err: invalid}
-		if len(Volumes(slot)) == 0 {
+		isCovered := sharesAll && slices.ContainsFunc(list, func(o Slot) bool {
+			return o.Record.GetCurrent().GetNodeId() == record.GetCurrent().GetNodeId()
+		})
+		if len(Volumes(slot)) == 0 || isCovered {
 			continue
 		}
 		if started := slices.DeleteFunc(volumes.Tasks(s, record), func(t *api.Task) bool { return !model.Started(t) }); len(started) > 0 {

@@ -2,17 +2,28 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// splitProblems reports the services that mount the same volume and do not share its data.
-func splitProblems(e *evaluation) (list []*skepv1.Problem) {
+// isSplit reports whether a finding is about services that mount the same volume and do not share its data.
+func isSplit(f volumes.Finding) bool {
+	return f.Kind == volumes.Split || f.Kind == volumes.KeptApart || f.Kind == volumes.ReplicatedAndUsed
+}
+
+// splitProblems reports the findings for which isSplit holds, except for a shared volume whose service one of waits asks to
+// choose a copy.
+func splitProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Problem) {
 	for _, f := range e.findings {
-		if f.Kind == volumes.Split {
-			p := findingProblem(f)
+		isAsked := f.Shared && slices.ContainsFunc(waits, func(p *skepv1.Problem) bool {
+			return p.GetCode() == undecided && p.GetNames()[0] == f.Slot.GetService()
+		})
+		if isSplit(f) && !isAsked {
+			p := findingProblem(e.State, f)
 			p.Severity, list = Impaired, append(list, p)
 		}
 	}
@@ -22,10 +33,11 @@ func splitProblems(e *evaluation) (list []*skepv1.Problem) {
 // volumeFindingNotes notes the data that is apart from its users in a way that may be intended.
 func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, f := range e.findings {
-		if f.Kind != volumes.Split {
-			list = append(list, findingProblem(f))
+		if !isSplit(f) {
+			list = append(list, findingProblem(e.State, f))
 		}
 	}
+	list = append(list, disposableNotes(e)...)
 	if more := len(list) - maxGroups; more > 0 {
 		list = append(list[:maxGroups], &skepv1.Problem{
 			Code: "volume-unused", Kind: OfServices, Text: fmt.Sprintf("%d more notes about volumes: `skep explain SERVICE` shows them", more),
@@ -35,31 +47,44 @@ func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
 }
 
 // findingProblem describes a finding, without a severity.
-func findingProblem(f volumes.Finding) *skepv1.Problem {
+func findingProblem(s *store.Snapshot, f volumes.Finding) *skepv1.Problem {
 	slot, other := volumes.SlotName(f.Slot), "a service outside your scope"
 	if f.Other != nil {
 		other = volumes.SlotName(f.Other)
 	}
 	p := &skepv1.Problem{Kind: OfServices, Names: []string{f.Slot.GetService()}, Command: "skep volume ls " + f.Slot.GetService()}
+	own := fmt.Sprintf("%s has its own copy of volume %s on node %s", slot, f.Volume, f.Node)
+	assign := "if that host joins again, assign the replica to it"
+	if s.Node(f.OtherNodeID) != nil {
+		assign = volumes.AssignAdvice(s, f.Slot, f.OtherNodeID) + volumes.AssignRemark(s, f.Slot, f.Volume)
+	}
+	ifIntended := "run `skep volume dismiss " + f.Slot.GetService() + "`"
 	switch f.Kind {
 	case volumes.Split:
-		p.Code, p.Text = "volume-split", fmt.Sprintf("%s has its own copy of volume %s on node %s, and does not see the data of %s on node %s: "+
-			"switch to that with `skep volume assign %[1]s %[5]s`", slot, f.Volume, f.Node, other, f.OtherNode)
+		p.Code, p.Text = "volume-split", fmt.Sprintf("%s, and does not see the data of %s on node %s: "+
+			"to switch to that and leave its own copy unused, %s", own, other, f.OtherNode, assign)
 	case volumes.KeptApart:
-		p.Code, p.Text = "volume-separate", fmt.Sprintf("%s has its own copy of volume %s on node %s, as its constraints exclude node %s, "+
-			"where %s has its data: to share that, change them and run `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode, other)
-	case volumes.Replicated:
-		p.Code, p.Text = "volume-separate", fmt.Sprintf("%s has its own copy of volume %s on node %s, and does not see the data "+
-			"of %s on node %s: replicas share a local volume only on one node, so use one replica or shared storage",
-			slot, f.Volume, f.Node, other, f.OtherNode)
+		p.Code, p.Text = "volume-split", fmt.Sprintf("%s, as its constraints exclude node %s, where %s has its data: "+
+			"to switch to that and leave its own copy unused, %s", own, f.OtherNode, other, assign)
+		ifIntended = "give the volume the label " + volumes.SeparateLabel + ", or " + ifIntended
+	case volumes.Replicated, volumes.ReplicatedAndUsed:
+		p.Code, p.Text = "volume-split", fmt.Sprintf("%s, and does not see the data of %s on node %s: to run all replicas on one copy, "+
+			"give the volume the label %s", own, other, f.OtherNode, volumes.SharedLabel)
+		ifIntended = "give it the label " + volumes.SeparateLabel + ", or " + ifIntended
+		if f.Kind == volumes.Replicated {
+			p.Code = "volume-separate"
+		}
 	case volumes.Unused:
 		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s uses volume %s on node %s, and node %s has another copy: "+
-			"if that has the right data, switch to it with `skep volume assign %[1]s %[4]s`", slot, f.Volume, f.Node, f.OtherNode)
+			"if that has the right data, %s", slot, f.Volume, f.Node, f.OtherNode, assign)
 	case volumes.Unmounted:
-		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: "+
-			"mount it again, or delete it there", slot, f.Volume, f.Node)
+		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: mount it again",
+			slot, f.Volume, f.Node)
+		if volumes.CheckRemoval(s, f.Volume) == nil {
+			p.Text += ", or delete it with `skep volume rm " + f.Volume + "`"
+		}
 	}
-	p.Text += ". If this is intended, run `skep volume dismiss " + f.Slot.GetService() + "`"
+	p.Text += ". If this is intended, " + ifIntended
 	return p
 }
 

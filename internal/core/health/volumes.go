@@ -19,9 +19,13 @@ import (
 func volumeProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
 	for _, record := range volumes.List(e.State, "") {
-		list = append(list, slotVolumeProblems(e.State, record)...)
+		list = append(list, missingNodeProblems(e.State, record)...)
+		if !isDisposable(e.State, record) {
+			list = append(list, leftCopyProblems(e.State, record)...)
+		}
 	}
-	list = slices.Concat(e.waitingProblems(), list, splitProblems(e))
+	waits := e.waitingProblems()
+	list = slices.Concat(waits, list, splitProblems(e, waits))
 	if more := len(list) - maxGroups; more > 0 {
 		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
 			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
@@ -76,7 +80,8 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 			return undecided, "the next task of " + volumes.SlotName(slot) + " will wait, because " + why
 		}
 	}
-	if t.GetStatus().GetErr() == "" && (t.GetNodeId() == "" || s.Node(t.GetNodeId()) != nil && model.Started(t)) {
+	hasStarted := s.Node(t.GetNodeId()) != nil && model.Started(t)
+	if t.GetStatus().GetErr() == "" && (t.GetNodeId() == "" || hasStarted) {
 		return "", ""
 	}
 	at := volumes.Locate(s, t)
@@ -88,8 +93,10 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 	switch {
 	case at.Undecided != "":
 		return undecided, name + " waits, because " + at.Undecided
-	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "" || record.GetCurrent() != nil && node == nil:
-		return "", "" // the last is reported with the record
+	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "":
+		return "", ""
+	case node == nil && hasMissingWriter(s, at.NodeID, at.Volume, record): // which is reported
+		return "", ""
 	case node == nil:
 		step = "let that host join again. " + ifLost(s, record, at.Volume)
 	case isDown(node):
@@ -97,15 +104,22 @@ func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
 	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
 		return "", ""
 	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		step = fmt.Sprintf("run `docker node update --availability active %s`, or move the data with `skep volume move %s`",
-			at.Hostname, cmp.Or(at.Volume, name))
+		step = "run `skep drain " + at.Hostname + " --undo`" + orMove(s, slot, at)
 	case node.GetStatus().GetState() != api.NodeStatus_READY:
 		return "", ""
 	default:
-		return waiting, fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations, "+
-			"or move the data with `skep volume move %s`", name, at.Hostname, cmp.Or(at.Volume, name))
+		return waiting, fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations%s",
+			name, at.Hostname, orMove(s, slot, at))
 	}
 	return waiting, fmt.Sprintf("%s waits for node %s, which has its data: %s", name, at.Hostname, step)
+}
+
+// orMove offers to move the data that a slot waits for, if that is possible.
+func orMove(s *store.Snapshot, slot volumes.Slot, at volumes.Location) string {
+	if command := volumes.MoveAdvice(s, slot, at.Volume, at.NodeID); command != "" {
+		return ", or move the data with `" + command + "`"
+	}
+	return ""
 }
 
 // movesOff reports whether a drain moves a volume off a node.
@@ -119,7 +133,7 @@ func movesOff(s *store.Snapshot, nodeID, volume string) bool {
 func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	var notes []string
 	for _, record := range volumes.List(s, model.NameOf(service)) {
-		for _, p := range slotVolumeProblems(s, record) {
+		for _, p := range slices.Concat(missingNodeProblems(s, record), leftCopyProblems(s, record)) {
 			if notes = append(notes, p.GetText()); p.GetCode() == nodeMissing {
 				notes = append(notes, alternatives(record))
 			}
@@ -137,7 +151,7 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 		}
 	}
 	for _, f := range volumes.Findings(s) {
-		if p := findingProblem(f); slices.Contains(p.GetNames(), model.NameOf(service)) {
+		if p := findingProblem(s, f); slices.Contains(p.GetNames(), model.NameOf(service)) {
 			notes = append(notes, p.GetText())
 		}
 	}
@@ -149,45 +163,4 @@ func alternatives(slot volumes.Slot) string {
 	return fmt.Sprintf("to start %s elsewhere, name another node that has the data with `skep volume assign %[1]s NODE`, "+
 		"start without the data with `skep volume release %[1]s`, or allow a separate copy with the label %[2]s=false",
 		volumes.SlotName(slot), model.StayLabel)
-}
-
-func slotVolumeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
-	var list []*skepv1.Problem
-	slot, current := volumes.SlotName(record), record.GetCurrent()
-	add := func(code string, c *skepv1.VolumeCopy, format string, args ...any) {
-		list = append(list, &skepv1.Problem{
-			Code: code, Severity: Impaired, Kind: OfServices, Names: []string{record.GetService()}, Since: c.GetLeftAt(),
-			Text: fmt.Sprintf(format, args...), Command: "skep volume ls " + record.GetService(),
-		})
-	}
-	if current != nil && record.GetProtected() && s.Node(current.GetNodeId()) == nil && volumes.Needed(s, record) &&
-		volumes.Undecided(s, record) == "" {
-		add(nodeMissing, current, "the data of %s is on node %s, which %s: let that host join again. %s",
-			slot, current.GetHostname(), volumes.Absence(s, current), ifLost(s, record, ""))
-	}
-	for _, c := range record.GetOthers() {
-		switch {
-		case current == nil: // released with its node; there is one copy until a task starts
-		case c.GetLost():
-			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, "+
-				"or accept that with `skep volume dismiss %[2]s`",
-				volumes.Names(c), slot, c.GetHostname())
-		case s.Node(c.GetNodeId()) == nil:
-			revert, _ := revertAdvice(s, record)
-			if revert != "" {
-				revert += ", or "
-			}
-			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which %[6]s: "+
-				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
-				"accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revert, volumes.Absence(s, c))
-		default:
-			add("volume-left-behind", c,
-				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+
-					"Skep does not copy data between them. "+
-					"Go back with `skep volume assign %[1]s %[4]s`, or, if the data in use is right, run `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname())
-		}
-	}
-	return list
 }

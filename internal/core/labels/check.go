@@ -63,10 +63,11 @@ func NewBadValues(on Object, old, updated *api.Annotations) []BadValue {
 	})
 }
 
-// ServiceWarnings describes the labels of a service and of its containers that do not do what they appear to.
+// ServiceWarnings describes the labels of a service, its containers and its volumes that do not do what they appear to.
 func ServiceWarnings(spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
-	found := slices.Concat(ignored(Service, a.GetLabels()), ignored(Container, spec.GetTask().GetContainer().GetLabels()))
+	found := slices.Concat(ignored(Service, a.GetLabels()), ignored(Container, spec.GetTask().GetContainer().GetLabels()),
+		volumeWarnings(spec))
 	for _, b := range BadValues(Service, a) {
 		found = append(found, b.Text)
 	}
@@ -106,6 +107,8 @@ func ignored(on Object, labels map[string]string) []string {
 		case slices.Contains(l.On, on):
 		case l.Values == "":
 			out = append(out, fmt.Sprintf("label %s is set by Skep itself and has no effect here: remove it", key))
+		case on == Volume && slices.Contains(l.On, Service):
+			out = append(out, fmt.Sprintf("label %s has no effect on a volume: put it %s", key, move))
 		case on == Container && slices.Contains(l.On, Service):
 			out = append(out, fmt.Sprintf("label %s is on its containers, where it has no effect: put it %s", key, move))
 		default:

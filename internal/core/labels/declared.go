@@ -31,6 +31,7 @@ type Object string
 const (
 	Service   Object = "service"
 	Container Object = "container"
+	Volume    Object = "volume"
 	Network   Object = "network"
 	Swarm     Object = "swarm"
 	Node      Object = "node"
@@ -71,7 +72,7 @@ func All() []Label {
 		{model.BackupTestLabel, service, "shell command", checkBackup},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
 		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
-		{model.FilesLabel, service, "`copy`", checkFiles},
+		{model.FilesLabel, []Object{Service, Volume}, "`copy`", checkFiles},
 		{containeropt.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{netspec.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{netspec.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
@@ -109,6 +110,7 @@ func All() []Label {
 		{model.RollbackLabel, service, "`stack`", checkRollback},
 		{model.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
 		{containeropt.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
+		{model.CopiesLabel, []Object{Volume}, "`shared`, `separate`", checkCopies},
 		{netspec.ClosedLabel, network, "`true`, `false`", checkBool},
 		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
@@ -195,7 +197,7 @@ func internal() []Label {
 	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
 	add([]Object{Task}, model.FailedLabel, model.StopReasonLabel)
 	add([]Object{Node}, model.DrainLabel)
-	add([]Object{Service, Container}, Import)
+	add([]Object{Service, Container, Volume}, Import)
 	add([]Object{Service}, ImportStopped)
 	return out
 }

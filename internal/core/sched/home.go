@@ -136,7 +136,7 @@ func (h *home) filter() (filter, []reason.Code) {
 // avoidance rejects the nodes that have other data under the name of one of the task's volumes.
 func (h *home) avoidance() filter {
 	return filter{
-		"Stay", plural("an older copy of its volume on %s: use it with `skep volume assign`, or delete it with `docker volume rm`"),
+		"Stay", plural("an older copy of its volume on %s: use it with `skep volume assign`, or remove the service and run `skep volume rm`"),
 		func(n *node) bool { return !slices.Contains(h.Avoid, n.GetId()) },
 	}
 }
@@ -158,14 +158,14 @@ func (s *State) noteMounts(t *api.Task, present bool) {
 // forNewVolumes returns the node on which the other services that need a task's volumes can share them, or nil if it has
 // no preference.
 func (s *State) forNewVolumes(t *api.Task, h *home, pipe pipeline, own *node, now time.Time) *node {
-	if n := s.beside(t, h.Shared, pipe); n != nil || h.Peers == nil {
+	if n := s.beside(t, h.Shared, h.WithReplicas, pipe); n != nil || h.Peers == nil {
 		return n
 	}
 	peers := h.Peers()
 	if n := s.nodes[peers.NodeID]; n != nil && pipe.refusedBy(n) < 0 {
 		return n
 	}
-	if n := s.beside(t, peers.Volumes, pipe); n != nil || len(peers.Constraints) == 0 {
+	if n := s.beside(t, peers.Volumes, false, pipe); n != nil || len(peers.Constraints) == 0 {
 		return n
 	}
 	fits := func(n *node) bool { return constraint.MatchAll(peers.Constraints, n.Node) }
@@ -173,20 +173,27 @@ func (s *State) forNewVolumes(t *api.Task, h *home, pipe pipeline, own *node, no
 }
 
 // beside returns a node that accepts a task and on which a task of another service has one of some volumes, or nil. So
-// the first tasks of services that are deployed together share a volume, although none has claimed it yet.
-func (s *State) beside(t *api.Task, names []string, pipe pipeline) *node {
+// the first tasks of services that are deployed together share a volume, although none has claimed it yet. With
+// withReplicas, the tasks of its own service count too.
+func (s *State) beside(t *api.Task, names []string, withReplicas bool, pipe pipeline) *node {
 	var best *api.Task
+	ownCounts := withReplicas || t.GetJobIteration() != nil
 	for _, name := range s.sharing(names) {
 		for _, other := range s.mounting[name] {
-			if n := s.nodes[other.GetNodeId()]; n != nil && active(other) &&
-				(other.GetServiceId() != t.GetServiceId() || t.GetJobIteration() != nil) &&
-				(best == nil || cmp.Or(cmp.Compare(max(other.GetSlot(), 1), max(best.GetSlot(), 1)), cmp.Compare(other.GetId(), best.GetId())) < 0) &&
-				pipe.refusedBy(n) < 0 {
+			n := s.nodes[other.GetNodeId()]
+			counts := active(other) && (ownCounts || other.GetServiceId() != t.GetServiceId())
+			isEarlier := best == nil || compareSlots(other, best) < 0
+			if n != nil && counts && isEarlier && pipe.refusedBy(n) < 0 {
 				best = other
 			}
 		}
 	}
 	return s.nodes[best.GetNodeId()]
+}
+
+// compareSlots orders tasks by slot, with those of jobs among the first replicas.
+func compareSlots(a, b *api.Task) int {
+	return cmp.Or(cmp.Compare(max(a.GetSlot(), 1), max(b.GetSlot(), 1)), cmp.Compare(a.GetId(), b.GetId()))
 }
 
 // sharing returns the names under which tasks are indexed that share some volumes or directories.

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -28,113 +29,142 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	case !s.Allows(feature.LevelSafety) || global(service.GetSpec()):
 		return "", nil
 	}
-	b := open(s)
-	at := b.locate(service.GetSpec(), t)
+	rs := open(s)
+	at := rs.locate(service.GetSpec(), t)
 	if wait := cmp.Or(at.Held, at.Undecided, formerWriter(s, t)); wait != "" {
 		return wait, nil
 	}
-	if at.Required && at.NodeID != "" && at.NodeID != node.GetId() {
+	if at.excludes(node.GetId()) {
 		return "its data is on node " + at.Hostname, evict(tx, t)
 	}
-	c := claim{b, service, t, node, tx.Now()}
+	c := &claim{recordSet: rs, service: service, task: t, node: node, now: tx.Now()}
 	mounts, ids := c.identify(claimed)
 	for _, m := range mounts {
 		wait = cmp.Or(wait, c.compare(m, ids[m.name]))
 	}
+	if c.foundReplaced && wait == "" { // the home may be another one now
+		if at = rs.locate(service.GetSpec(), t); at.excludes(node.GetId()) {
+			return "its data is on node " + at.Hostname, errors.Join(rs.save(tx, random), evict(tx, t))
+		}
+		wait = at.Undecided
+	}
 	for i := 0; wait == "" && i < len(mounts); i++ {
 		c.bind(mounts[i])
 	}
-	b.notePrimary(service)
-	return wait, b.save(tx, random)
+	rs.notePrimary(service)
+	return wait, rs.save(tx, random)
 }
 
 // claim is one call of Claim.
 type claim struct {
-	*book
+	*recordSet
 
 	service *api.Service
 	task    *api.Task
 	node    *api.Node
 	now     time.Time
+	// foundReplaced is set once the node has another volume than the record says.
+	foundReplaced bool
 }
 
 // identify returns the volumes of the task that the node has sent and that are recorded, and their IDs. The node cannot
 // add any.
-func (c claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]string) {
+func (c *claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]string) {
 	ids := map[string]string{}
 	return slices.DeleteFunc(mountsOf(c.task), func(m mount) bool {
 		sent := named(claimed, expand(c.task, m.source, TemplateNode(c.node)))
 		ids[m.name] = sent.GetId()
-		return !c.recordable(c.service, slotOfTask(c.task), m) || !isPin(m.name) && sent == nil || len(sent.GetId()) > maxIDLength
+		identified := isPin(m.name) || sent != nil && len(sent.GetId()) <= maxIDLength
+		return !identified || !c.recordable(c.service, slotOfTask(c.task), m)
 	}), ids
 }
 
-// recordable reports whether a slot is, or may become, a user of a volume.
-func (b *book) recordable(service *api.Service, slot Slot, m mount) bool {
-	r := b.get(m.name)
-	return userOf(r, slot) != nil ||
-		(!m.readOnly || b.s.Allows(feature.LevelVolumes)) && (len(r.GetUsers()) < maxUsers || Protects(b.s, service.GetSpec()))
+// recordable reports whether a slot is, or may become, a consumer of a volume.
+func (rs *recordSet) recordable(service *api.Service, slot Slot, m mount) bool {
+	r := rs.get(m.name)
+	supported := !m.readOnly || rs.s.Allows(feature.LevelVolumes)
+	hasRoom := len(r.GetUsers()) < maxConsumers || Protects(rs.s, service.GetSpec())
+	return consumerOf(r, slot) != nil || supported && hasRoom
 }
 
 // copyFor returns the copy of a task's volume on a node, and adds it if the record has none.
-func (b *book) copyFor(t *api.Task, m mount, n *api.Node) *nodeCopy {
-	return b.appeared(b.get(m.name), n, expand(t, m.source, TemplateNode(n)))
+func (rs *recordSet) copyFor(t *api.Task, m mount, n *api.Node) *nodeCopy {
+	return rs.appeared(rs.get(m.name), n, expand(t, m.source, TemplateNode(n)))
 }
 
 // appeared is ensureCopy for a volume that a node has now. One that a restored state does not know may be of any age.
-func (b *book) appeared(r *record, n *api.Node, name string) *nodeCopy {
+func (rs *recordSet) appeared(r *record, n *api.Node, name string) *nodeCopy {
 	c := copyOn(r, n.GetId())
 	if c == nil {
 		c = ensureCopy(r, n.GetId(), model.NodeName(n), name)
-		c.Seeded = !Awaited(b.s, n.GetId()) && b.onlyFurtherOn(c)
+		c.Seeded = !Awaited(rs.s, n.GetId()) && rs.onlyExtraReplicasOn(c)
 	}
 	return c
 }
 
 // compare records the ID of a volume on the node, and returns why the task must wait. A volume without an ID is not on the
 // node's disk.
-func (c claim) compare(m mount, id string) (wait string) {
+func (c *claim) compare(m mount, id string) (wait string) {
 	r, here := c.get(m.name), c.copyFor(c.task, m, c.node)
 	if here.GetId() != "" && here.GetId() != id {
-		users := slices.DeleteFunc(usersOn(r, here.GetNodeId()), func(u *user) bool { return !c.misses(u) })
-		if u := first(users, (*user).GetProtected); u != nil {
+		consumers := slices.DeleteFunc(consumersOn(r, here.GetNodeId()), func(u *consumer) bool { return !c.misses(u) })
+		if u := first(consumers, (*consumer).GetProtected); u != nil {
 			if here.Lost = true; model.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
 				return ""
 			}
 			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, "+
 				"or accept it as it is, with `skep volume assign %s %[2]s`", here.GetName(), here.GetHostname(), SlotName(u))
 		}
-		for _, u := range users {
+		for _, u := range consumers {
 			leave(u, here, c.now, true)
 		}
+		c.forgetFormerWriters(r, here)
 	}
 	here.Id, here.Lost, here.External = id, false, id == "" && !isPin(m.name)
 	return ""
 }
 
-// misses reports whether a user has lost data if its copy was replaced. Removing a service and its volume is the usual way
+// forgetFormerWriters removes the former writers of a copy that was replaced, so that they do not keep the home there.
+func (c *claim) forgetFormerWriters(r *record, replaced *nodeCopy) {
+	for _, u := range consumersOn(r, replaced.GetNodeId()) {
+		if writes(u) && c.isFormer(u) && u.GetHold() == nil {
+			removeConsumer(r, u)
+		}
+	}
+	c.settleHome(r)
+	c.foundReplaced = true
+}
+
+// misses reports whether a consumer has lost data if its copy was replaced. Removing a service and its volume is the usual way
 // to reset it, unless the service is created again and labels protect the data.
-func (c claim) misses(u *user) bool {
-	service := Service(c.s, u)
-	return writes(u) && !u.GetUnmounted() && service != nil && (service.GetId() == u.GetServiceId() || u.GetStay() || u.GetGuarded())
+func (c *claim) misses(u *consumer) bool {
+	if !writes(u) || c.isFormer(u) {
+		return false
+	}
+	recreated := Service(c.s, u).GetId() != u.GetServiceId()
+	return !recreated || u.GetStay() || u.GetGuarded()
 }
 
 // bind binds the task's slot to the node's copy, unless it has another. Observe then does so once the task runs.
-func (c claim) bind(m mount) {
-	u := c.ensureUser(slotOfTask(c.task), m)
-	belongTo(u.user, c.service)
-	rebinds := u.current() == nil || u.current().GetExternal() || u.GetReadOnly() && !u.GetAssigned()
+func (c *claim) bind(m mount) {
+	u := c.ensureConsumer(slotOfTask(c.task), m)
+	belongTo(u.consumer, c.service)
+	hasNoCopy := u.current() == nil || u.current().GetExternal()
+	joinsHome := m.shared() && homeOf(u.record) != nil // locate has found no data of its own elsewhere
+	rebinds := hasNoCopy || joinsHome || !keepsCopy(u.consumer)
 	if rebinds && u.GetNodeId() != c.node.GetId() {
 		u.After = c.task.GetMeta().GetCreatedAt()
 	}
 	u.ReadOnly = u.GetReadOnly() && m.readOnly
-	if c.refresh(u.record, u.user); rebinds || u.GetNodeId() == c.node.GetId() {
-		bind(u.user, copyOn(u.record, c.node.GetId()))
+	c.refresh(u.record, u.consumer)
+	if rebinds || u.GetNodeId() == c.node.GetId() {
+		bind(u.consumer, copyOn(u.record, c.node.GetId()))
+		c.offerHome(u)
 	}
 }
 
-// belongTo associates a user with the service that has its name now.
-func belongTo(u *user, s *api.Service) {
+// belongTo associates a consumer with the service that has its name now.
+func belongTo(u *consumer, s *api.Service) {
 	if u.GetServiceId() != s.GetId() {
 		u.ServiceId, u.After = s.GetId(), nil
 	}

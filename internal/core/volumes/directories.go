@@ -69,9 +69,9 @@ func neverRan(t *api.Task) bool {
 	return len(Directories(t)) > 0 && !wanted(t) && t.GetStatus().GetContainer().GetContainerId() == ""
 }
 
-// directories returns the Directories of the task, unless it is a further replica, which has its own.
+// directories returns the Directories of the task, unless it is an extra replica, which has its own.
 func (q *query) directories() []string {
-	if q.further(mount{}) {
+	if q.isLaterReplica(q.spec, q.slot) {
 		return nil
 	}
 	return Directories(q.task)
@@ -112,7 +112,7 @@ func (q *query) sharedOn(names []string) *nodeCopy {
 			continue
 		}
 		for _, u := range inUse(q.uses(slotOfTask(t))) {
-			if c := u.current(); c != nil && writes(u.user) && q.eligible(c) {
+			if c := u.current(); c != nil && writes(u.consumer) && q.eligible(c) {
 				return &nodeCopy{NodeId: c.GetNodeId(), Hostname: c.GetHostname()}
 			}
 		}
@@ -129,7 +129,7 @@ func ClaimDirectories(tx *store.Tx, random io.Reader, t *api.Task, existing map[
 	switch at := Locate(s, t); {
 	case at.Undecided != "":
 		return at.Undecided, nil
-	case at.Required && at.NodeID != "" && at.NodeID != t.GetNodeId():
+	case at.excludes(t.GetNodeId()):
 		return "its data is on node " + at.Hostname, evict(tx, t)
 	default:
 		return hostdirs.Claim(tx, random, t, existing)

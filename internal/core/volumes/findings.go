@@ -20,9 +20,11 @@ const (
 	Split FindingKind = iota
 	// KeptApart is like Split, for writers whose constraints keep them apart.
 	KeptApart
-	// Replicated is a volume of which the replicas of a service use different copies.
+	// Replicated is a volume of which the replicas of a service write to different copies, and that no other service uses.
 	Replicated
-	// Unused is a copy with data that no service uses, beside a current one.
+	// ReplicatedAndUsed is like Replicated, for a volume that another service uses too.
+	ReplicatedAndUsed
+	// Unused is a copy with data that no service uses, beside one that is used.
 	Unused
 	// Unmounted is a volume that a service has stopped mounting, and that no other uses.
 	Unmounted
@@ -32,22 +34,25 @@ const (
 type Finding struct {
 	Kind   FindingKind
 	Volume string
-	// Slot is the user that it concerns, and Node the name of the node of its copy.
+	// Shared is set if the service of Slot has labeled the volume as shared.
+	Shared bool
+	// Slot is the consumer that it concerns, and Node the name of the node of its copy.
 	Slot *skepv1.Slot
 	Node string
-	// Other is the user of the other copy, if it has one within the snapshot's scope, and OtherNode the name of its node.
-	Other     *skepv1.Slot
-	OtherNode string
+	// Other is the consumer of the other copy, if it has one within the snapshot's scope, and OtherNode and OtherNodeID name
+	// the node of that copy.
+	Other                  *skepv1.Slot
+	OtherNode, OtherNodeID string
 }
 
-// Findings returns the findings about the users within a snapshot's scope, by volume.
+// Findings returns the findings about the consumers within a snapshot's scope, by volume.
 func Findings(s *store.Snapshot) (list []Finding) {
-	b := open(s)
-	for _, r := range b.all() {
-		if isPin(r.GetName()) || (mount{name: r.GetName()}).perNode() {
+	rs := open(s)
+	for _, r := range rs.all() {
+		if !mayHaveHome(r) {
 			continue
 		}
-		for _, f := range slices.Concat(b.splits(r), b.unused(r)) {
+		for _, f := range slices.Concat(rs.splits(r), rs.unused(r)) {
 			if f.Other != nil && !sees(s, f.Other) {
 				f.Other = nil
 			}
@@ -59,91 +64,128 @@ func Findings(s *store.Snapshot) (list []Finding) {
 	return list
 }
 
-// active returns the users of a record that existing services mount and that are bound to a copy on a node's disk. Slots
-// that scaling has removed do not count.
-func (b *book) active(r *record) []*user {
-	return slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *user) bool {
-		spec, c := Service(b.s, u).GetSpec(), copyOn(r, u.GetNodeId())
-		return spec == nil || c == nil || c.GetExternal() || u.GetUnmounted() ||
-			(!writes(u) || b.position(u) > max(1, uint64(model.Replicas(spec)))) && len(Wanted(b.s, u)) == 0 && !u.GetAssigned()
+// active returns the consumers of a record that existing services mount and that are bound to a copy on a node's disk.
+// Without a task, one counts only if its next task will return to that copy.
+func (rs *recordSet) active(r *record) []*consumer {
+	return slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *consumer) bool {
+		c := copyOn(r, u.GetNodeId())
+		if c == nil || c.GetExternal() || rs.isFormer(u) {
+			return true
+		}
+		hasReplica := rs.position(u) <= max(1, uint64(model.Replicas(Service(rs.s, u).GetSpec())))
+		returns := keepsCopy(u) && hasReplica
+		return !returns && len(Wanted(rs.s, u)) == 0
 	})
 }
 
-// owner returns the writer whose copy the others should use, or nil. An unprotected one may have started empty.
-func (b *book) owner(users []*user) *user {
-	return cmp.Or(first(users, func(u *user) bool { return b.owns(u) && u.GetProtected() }), first(users, b.owns), first(users, writes))
+// reference returns the active consumer with whose copy the others are compared: one at the home, or else a writer. It is
+// nil if none of them writes.
+func (rs *recordSet) reference(r *record, active []*consumer) *consumer {
+	if !slices.ContainsFunc(active, writes) {
+		return nil
+	}
+	atHome := slices.DeleteFunc(slices.Clone(active), func(u *consumer) bool { return u.GetNodeId() != r.GetHomeNodeId() })
+	return cmp.Or(first(atHome, rs.isActiveWriter), first(atHome, writes), first(atHome, rs.hasTask), first(active, writes))
 }
 
-func finding(kind FindingKind, r *record, u *user, other *nodeCopy) Finding {
+func (rs *recordSet) hasTask(u *consumer) bool { return len(Wanted(rs.s, u)) > 0 }
+
+func finding(kind FindingKind, r *record, u *consumer, other *nodeCopy) Finding {
 	own := copyOn(r, u.GetNodeId())
-	return Finding{Kind: kind, Volume: r.GetName(), Slot: SlotOf(u), Node: own.GetHostname(), OtherNode: other.GetHostname()}
+	return Finding{
+		Kind: kind, Volume: r.GetName(), Slot: SlotOf(u), Node: own.GetHostname(), OtherNode: other.GetHostname(), OtherNodeID: other.GetNodeId(),
+	}
 }
 
-// splits returns at most one finding for each service that does not use the owner's copy.
-func (b *book) splits(r *record) (list []Finding) {
+// splits returns at most one finding of each kind for each service that has a separate copy.
+func (rs *recordSet) splits(r *record) (list []Finding) {
 	if len(r.GetCopies()) < 2 {
 		return nil
 	}
-	users := b.active(r)
-	owner := b.owner(users)
-	if owner == nil {
+	active := rs.active(r)
+	reference := rs.reference(r, active)
+	if reference == nil {
 		return nil
 	}
-	ownersCopy := copyOn(r, owner.GetNodeId())
-	for _, u := range users {
-		if u.GetNodeId() == owner.GetNodeId() || u.GetAccepted() && owner.GetAccepted() {
+	common := copyOn(r, reference.GetNodeId())
+	for _, u := range active {
+		dismissed := u.GetAccepted() && reference.GetAccepted()
+		intended := rs.copiesLabel(u) == model.CopiesSeparate || rs.copiesLabel(reference) == model.CopiesSeparate
+		if u.GetNodeId() == reference.GetNodeId() || dismissed || intended {
 			continue
 		}
-		f := finding(Split, r, u, ownersCopy)
-		service := Service(b.s, u)
-		switch q := (&query{book: b, spec: service.GetSpec(), task: standIn(service, u.GetSlot())}); {
-		case sameService(u, owner) || b.furtherUser(u):
-			f.Kind = Replicated
-		case b.independent(u) && !q.eligible(ownersCopy):
-			f.Kind = KeptApart
-		}
-		if f.Other = SlotOf(owner); !slices.ContainsFunc(list, func(o Finding) bool { return o.Kind == f.Kind && sameService(o.Slot, u) }) {
+		f := finding(rs.splitKind(u, common, active), r, u, common)
+		f.Other, f.Shared = SlotOf(reference), rs.shares(u)
+		if !slices.ContainsFunc(list, func(o Finding) bool { return o.Kind == f.Kind && sameService(o.Slot, u) }) {
 			list = append(list, f)
 		}
 	}
 	return list
 }
 
-// unused returns the findings about data that no task will see.
-func (b *book) unused(r *record) []Finding {
-	users := b.active(r)
-	if writer := b.owner(users); writer.GetUnconfirmed() {
-		return nil // status asks for a choice between the copies
-	} else if writer != nil {
-		c := first(r.GetCopies(), func(c *nodeCopy) bool {
-			return c.GetFound() && b.assignable(c) && len(usersOn(r, c.GetNodeId())) == 0 && len(b.tasksOn(c)) == 0
-		})
-		if c == nil {
-			return b.abandoned(r, writer, users)
-		}
-		return []Finding{finding(Unused, r, writer, c)}
-	}
-	u := first(r.GetUsers(), func(u *user) bool {
-		return u.GetUnmounted() && writes(u) && !u.GetAccepted() && Service(b.s, u) != nil && hasData(copyOn(r, u.GetNodeId()))
+// splitKind says why a consumer does not use the common copy.
+func (rs *recordSet) splitKind(u *consumer, common *nodeCopy, active []*consumer) FindingKind {
+	service := Service(rs.s, u)
+	hasSiblingThere := slices.ContainsFunc(active, func(o *consumer) bool {
+		return sameService(o, u) && writes(o) && o.GetNodeId() == common.GetNodeId()
 	})
-	if u == nil || len(users) > 0 {
+	isReplica := !rs.shares(u) && (rs.isExtraReplica(u) || writes(u) && hasSiblingThere)
+	switch {
+	case isReplica && slices.ContainsFunc(active, func(o *consumer) bool { return !sameService(o, u) }):
+		return ReplicatedAndUsed
+	case isReplica:
+		return Replicated
+	case !rs.query(service.GetSpec(), standIn(service, u.GetSlot())).eligible(common):
+		return KeptApart
+	default:
+		return Split
+	}
+}
+
+// unused returns the findings about data that no task will see.
+func (rs *recordSet) unused(r *record) []Finding {
+	active := rs.active(r)
+	reference := rs.reference(r, active)
+	switch {
+	case reference == nil && len(active) == 0:
+		return rs.unmounted(r)
+	case reference == nil || reference.GetUnconfirmed(): // for the latter, status asks for a choice between the copies
+		return nil
+	case rs.copiesLabel(reference) == model.CopiesSeparate:
+		return nil
+	}
+	c := first(r.GetCopies(), func(c *nodeCopy) bool {
+		isUsed := slices.ContainsFunc(active, func(u *consumer) bool { return u.GetNodeId() == c.GetNodeId() })
+		return !isUsed && rs.assignable(c) && (rs.isUnclaimed(r, c) || rs.isAbandoned(r, c))
+	})
+	if c == nil {
+		return nil
+	}
+	return []Finding{finding(Unused, r, reference, c)}
+}
+
+// isUnclaimed reports whether a node has only reported a copy, and no task mounts it.
+func (rs *recordSet) isUnclaimed(r *record, c *nodeCopy) bool {
+	return c.GetFound() && len(consumersOn(r, c.GetNodeId())) == 0 && len(rs.tasksOn(c)) == 0
+}
+
+// isAbandoned reports whether a copy without active consumers matters, until that is dismissed: it is the home, or has the
+// data of a slot that scaling has removed or of a former protected writer.
+func (rs *recordSet) isAbandoned(r *record, c *nodeCopy) bool {
+	return anyOn(r, c, func(u *consumer) bool {
+		matters := rs.isServiceWriter(u) || rs.isProtectedWriter(u) || c == homeOf(r)
+		return matters && writes(u) && !u.GetAccepted()
+	})
+}
+
+// unmounted returns a finding if an existing service has written to a volume and no longer mounts it.
+func (rs *recordSet) unmounted(r *record) []Finding {
+	u := first(r.GetUsers(), func(u *consumer) bool {
+		hasLeftData := u.GetUnmounted() && writes(u) && hasData(copyOn(r, u.GetNodeId()))
+		return hasLeftData && !u.GetAccepted() && Service(rs.s, u) != nil
+	})
+	if u == nil {
 		return nil
 	}
 	return []Finding{finding(Unmounted, r, u, nil)}
-}
-
-// assignable reports whether a copy may have data, and is on a node of the swarm.
-func (b *book) assignable(c *nodeCopy) bool { return hasData(c) && b.s.Node(c.GetNodeId()) != nil }
-
-// abandoned returns a finding if a slot that scaling has removed, or a protected service that no longer uses the volume,
-// has written to a copy that no active user has.
-func (b *book) abandoned(r *record, writer *user, active []*user) []Finding {
-	for _, u := range r.GetUsers() {
-		c := copyOn(r, u.GetNodeId())
-		if (b.independent(u) || b.protectedWriter(u)) && !u.GetAccepted() && b.assignable(c) &&
-			!slices.ContainsFunc(active, func(o *user) bool { return o.GetNodeId() == c.GetNodeId() }) {
-			return []Finding{finding(Unused, r, writer, c)}
-		}
-	}
-	return nil
 }

@@ -15,26 +15,26 @@ import (
 // This file changes the records for transfers and backups.
 
 // Hold stops the tasks of a slot, and keeps new ones from being placed or started. A slot that is restored before it has
-// used any volume becomes a protected user of those that are named.
+// used any volume becomes a protected consumer of those that are named.
 func Hold(tx *store.Tx, random io.Reader, slot Slot, hold *skepv1.VolumeHold, names ...string) error {
-	b := open(tx.Snapshot())
-	uses := b.uses(slot)
+	rs := open(tx.Snapshot())
+	uses := rs.uses(slot)
 	if len(uses) == 0 {
 		for _, name := range names {
-			u := b.ensureUser(slot, mount{name: name, source: name})
+			u := rs.ensureConsumer(slot, mount{name: name, source: name})
 			u.Protected, uses = true, append(uses, u)
 		}
 	}
 	for _, u := range uses {
 		u.Hold = hold
 	}
-	return b.redirect(tx, random, []Slot{slot}, func(*api.Task) bool { return true })
+	return rs.redirect(tx, random, []Slot{slot}, func(*api.Task) bool { return true })
 }
 
 // Unhold lets a slot start on the copy that it had. One that has none waits for a user's decision.
 func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
-	b := open(tx.Snapshot())
-	uses := b.uses(slot)
+	rs := open(tx.Snapshot())
+	uses := rs.uses(slot)
 	var hold *skepv1.VolumeHold
 	if view(slot, uses).GetCurrent() == nil {
 		hold = &skepv1.VolumeHold{Text: "its data was not restored: run `skep volume restore " + SlotName(slot) + "` again, " +
@@ -45,7 +45,7 @@ func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
 			u.Hold = nil
 		}
 	}
-	return b.save(tx, random)
+	return rs.save(tx, random)
 }
 
 // BackupHold is a slot that is held for the backup Of itself or of another.
@@ -63,59 +63,61 @@ func BackupHolds(s *store.Snapshot) (holds []BackupHold) {
 	return holds
 }
 
-// Switch binds all users of the copies that a transfer replaces to the new ones, and ends the holds of its slots.
+// Switch binds all consumers of the copies that a transfer replaces to the new ones, and ends the holds of its slots.
 func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	if len(t.GetSlots()) == 0 { // a restore under a new name, which its first user adopts
+	if len(t.GetSlots()) == 0 { // a restore under a new name, which its first consumer adopts
 		return offer(tx, random, t)
 	}
-	b := open(tx.Snapshot())
+	rs := open(tx.Snapshot())
 	var slots []Slot
 	var uses []use
 	for _, slot := range t.GetSlots() {
-		slots, uses = append(slots, slot), append(uses, b.uses(slot)...)
+		slots, uses = append(slots, slot), append(uses, rs.uses(slot)...)
+	}
+	if from := t.GetBackup(); from.GetPrimary() && !Surplus(rs.s, from.GetSlot()) && rs.s.Allows(feature.LevelPrimarySlots) {
+		rs.setPrimary(from.GetSlot())
 	}
 	for _, v := range t.GetVolumes() {
 		u := first(uses, func(u use) bool { return u.GetNodeId() == t.GetFromNodeId() && u.current().GetName() == v.GetName() })
-		if u.user == nil {
-			u = b.ensureUser(slots[0], mount{name: v.GetName(), source: v.GetName()})
-			u.Protected = u.GetProtected() || Service(b.s, u) == nil
+		if u.consumer == nil {
+			u = rs.ensureConsumer(slots[0], mount{name: v.GetName(), source: v.GetName()})
+			u.Protected = u.GetProtected() || Service(rs.s, u) == nil
 		}
-		b.switchCopy(u, t, v, tx.Now())
-	}
-	if from := t.GetBackup(); from.GetPrimary() && !Surplus(b.s, from.GetSlot()) && b.s.Allows(feature.LevelPrimarySlots) {
-		b.newPrimary = from.GetSlot()
+		rs.switchCopy(u, t, v, tx.Now())
 	}
 	for _, u := range uses {
-		// What has no files to copy goes with its slot.
-		if u.Hold = nil; !u.GetUnmounted() && u.GetNodeId() != t.GetToNodeId() && (isPin(u.record.GetName()) || u.current().GetExternal()) {
+		u.Hold = nil
+		hasNoFiles := isPin(u.record.GetName()) || u.current().GetExternal()
+		if hasNoFiles && !u.GetUnmounted() && u.GetNodeId() != t.GetToNodeId() { // it goes with its slot
 			external := u.current().GetExternal()
-			bind(u.user, ensureCopy(u.record, t.GetToNodeId(), t.GetTo(), u.current().GetName()))
+			bind(u.consumer, ensureCopy(u.record, t.GetToNodeId(), t.GetTo(), u.current().GetName()))
 			u.current().External = external
 		}
 	}
 	for task := range tx.Snapshot().Whole().TasksByNode(t.GetFromNodeId()) { // those that were to follow the old copy
-		if wanted(task) && !model.Started(task) && !global(b.s.Service(task.GetServiceId()).GetSpec()) &&
-			slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return mounts(task, mount{name: v.GetName()}) }) {
+		isPending := wanted(task) && !model.Started(task) && !global(rs.s.Service(task.GetServiceId()).GetSpec())
+		if isPending && slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return mounts(task, mount{name: v.GetName()}) }) {
 			slots = append(slots, slotOfTask(task))
 		}
 	}
-	return b.redirect(tx, random, slots, func(task *api.Task) bool { return task.GetNodeId() != t.GetToNodeId() })
+	return rs.redirect(tx, random, slots, func(task *api.Task) bool { return task.GetNodeId() != t.GetToNodeId() })
 }
 
-// switchCopy binds a user, and the others of its copy, to the new copy of a volume.
-func (b *book) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume, now time.Time) {
+// switchCopy binds a consumer, and the others of its copy, to the new copy of a volume. That replaces the old one as the home.
+func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume, now time.Time) {
 	r, from := u.record, u.current()
 	to := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName())
 	to.Id, to.Lost, to.External, to.Empty = v.GetNewId(), false, false, false
-	for _, o := range usersOn(r, u.GetNodeId()) {
-		if from == nil && o != u.user && sameService(o, u) { // a released replica has no claim to another's backup
+	replaced := from == nil || from.GetNodeId() == t.GetFromNodeId()
+	mayReturn := t.GetFromLost() && from != to && rs.s.Node(from.GetNodeId()) != nil // with newer data
+	for _, o := range consumersOn(r, u.GetNodeId()) {
+		isSibling := o != u.consumer && sameService(o, u)
+		isOtherReplica := from == nil && isSibling && !rs.shares(o) // it has backups of its own
+		isMember := slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool { return sameSlot(slot, o) })
+		if isOtherReplica || !isMember && !replaced {
 			continue
 		}
-		member := slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool { return sameSlot(slot, o) })
-		if !member && from != nil && from.GetNodeId() != t.GetFromNodeId() { // the transfer has not replaced its copy
-			continue
-		}
-		if t.GetFromLost() && from != to && b.s.Node(from.GetNodeId()) != nil && b.independent(o) { // it may return with newer data
+		if mayReturn && rs.isServiceWriter(o) {
 			leave(o, from, now, false)
 		}
 		assigned := o.GetAssigned()
@@ -125,16 +127,20 @@ func (b *book) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Transferred
 	for _, o := range r.GetUsers() {
 		o.Left = slices.DeleteFunc(o.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == to.GetNodeId() })
 	}
+	if replaced && from != nil && from == homeOf(r) {
+		setHome(r, to)
+	}
+	rs.offerHome(u)
 }
 
 // offer records the volumes of a restore under a new name as found copies.
 func offer(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	b := open(tx.Snapshot())
+	rs := open(tx.Snapshot())
 	for _, v := range t.GetVolumes() {
-		r := b.get(v.GetName())
+		r := rs.get(v.GetName())
 		if c := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName()); !written(r, c) {
 			c.Id, c.Found, c.Empty, c.Lost = v.GetNewId(), true, false, false
 		}
 	}
-	return b.save(tx, random)
+	return rs.save(tx, random)
 }

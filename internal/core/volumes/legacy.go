@@ -32,22 +32,22 @@ func Put(tx *store.Tx, random io.Reader, slot *skepv1.SlotVolumes) error {
 }
 
 // converted returns what the records of all slots say, by volume.
-func (b *book) converted() map[string]*record {
-	if b.old != nil {
-		return b.old
+func (rs *recordSet) converted() map[string]*record {
+	if rs.old != nil {
+		return rs.old
 	}
-	b.old = map[string]*record{}
-	list := slotRecords().List(b.s, "")
+	rs.old = map[string]*record{}
+	list := slotRecords().List(rs.s, "")
 	slices.SortStableFunc(list, func(a, b *skepv1.SlotVolumes) int { return a.GetAfter().AsTime().Compare(b.GetAfter().AsTime()) })
 	for _, slot := range list {
-		for name, part := range convert(b.s, slot) {
-			b.old[name] = merge(cmp.Or(b.old[name], &record{Name: name}), part)
+		for name, part := range convert(rs.s, slot) {
+			rs.old[name] = merge(cmp.Or(rs.old[name], &record{Name: name}), part)
 		}
 	}
-	return b.old
+	return rs.old
 }
 
-// merge adds the record of one more user to r. The ID of a copy is that which a user with a service has recorded last.
+// merge adds the record of one more consumer to r. The ID of a copy is that which a consumer with a service has recorded last.
 func merge(r, part *record) *record {
 	u := part.GetUsers()[0]
 	for _, c := range part.GetCopies() {
@@ -62,12 +62,12 @@ func merge(r, part *record) *record {
 	return r
 }
 
-// convert returns a record for each volume of a slot, with the slot as its only user.
+// convert returns a record for each volume of a slot, with the slot as its only consumer.
 func convert(s *store.Snapshot, slot *skepv1.SlotVolumes) map[string]*record {
 	parts := map[string]*record{}
-	part := func(m mount) (*record, *user) {
+	part := func(m mount) (*record, *consumer) {
 		if parts[m.name] == nil {
-			parts[m.name] = &record{Name: m.name, Users: []*user{{
+			parts[m.name] = &record{Name: m.name, Users: []*consumer{{
 				Service: slot.GetService(), Slot: slot.GetSlot(), ServiceId: slot.GetServiceId(), Source: m.source, After: slot.GetAfter(),
 				Stay: slot.GetStay(), Protected: slot.GetStay() || slot.GetProtected(), Guarded: slot.GetGuarded(), Hold: holdIn(slot.GetHeld()),
 			}}}
@@ -125,25 +125,25 @@ func holdIn(text string) *skepv1.VolumeHold {
 	return hold
 }
 
-// changedSlots returns the records of the slots that the book's changes affect. One that is to be removed has only a slot.
-func (b *book) changedSlots() (list []*skepv1.SlotVolumes) {
-	if !b.s.Allows(feature.LevelSafety) {
+// changedSlots returns the records of the slots that the set's changes affect. One that is to be removed has only a slot.
+func (rs *recordSet) changedSlots() (list []*skepv1.SlotVolumes) {
+	if !rs.s.Allows(feature.LevelSafety) {
 		return nil
 	}
 	slots, uses := map[string]*skepv1.Slot{}, map[string][]use{}
-	for _, r := range b.changed() {
-		for _, u := range slices.Concat(b.stored[r.GetName()].GetUsers(), r.GetUsers()) {
+	for _, r := range rs.changed() {
+		for _, u := range slices.Concat(rs.stored[r.GetName()].GetUsers(), r.GetUsers()) {
 			slots[strings.ToLower(slotKey(u))] = SlotOf(u)
-			b.uses(u) // loads the slot's other volumes
+			rs.uses(u) // loads the slot's other volumes
 		}
 	}
-	for _, r := range b.sorted() {
+	for _, r := range rs.sorted() {
 		for _, u := range r.GetUsers() {
 			uses[strings.ToLower(slotKey(u))] = append(uses[strings.ToLower(slotKey(u))], use{u, r})
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(slots)) {
-		slot, stored := project(slots[key], uses[key]), slotRecords().Get(b.s, key)
+		slot, stored := project(slots[key], uses[key]), slotRecords().Get(rs.s, key)
 		if !proto.Equal(slot, stored) && (stored != nil || len(uses[key]) > 0) {
 			list = append(list, slot)
 		}
@@ -168,13 +168,13 @@ func project(slot *skepv1.Slot, uses []use) *skepv1.SlotVolumes {
 	return v
 }
 
-func (b *book) saveSlots(tx *store.Tx, random io.Reader, limit int) (more bool, err error) {
-	for _, slot := range b.changedSlots() {
+func (rs *recordSet) saveSlots(tx *store.Tx, random io.Reader, limit int) (more bool, err error) {
+	for _, slot := range rs.changedSlots() {
 		switch {
 		case len(tx.Events()) >= limit:
 			return true, nil
 		case proto.Equal(slot, project(SlotOf(slot), nil)):
-			err = tx.Remove(model.Resources, slotRecords().Resource(b.s, slotKey(slot)).GetId())
+			err = tx.Remove(model.Resources, slotRecords().Resource(rs.s, slotKey(slot)).GetId())
 		default:
 			err = Put(tx, random, slot)
 		}
@@ -198,22 +198,22 @@ func Convertible(s *store.Snapshot) bool {
 // Convert replaces records of slots by those of volumes, until the transaction has about limit changes. Repeat it while
 // the state is Convertible.
 func Convert(tx *store.Tx, random io.Reader, limit int) error {
-	b := open(tx.Snapshot())
-	for _, name := range slices.Sorted(maps.Keys(b.converted())) {
+	rs := open(tx.Snapshot())
+	for _, name := range slices.Sorted(maps.Keys(rs.converted())) {
 		if len(tx.Events()) >= limit {
 			return nil
 		}
-		if records().Resource(b.s, keyOf(name)) == nil {
-			if err := b.put(tx, random, b.get(name)); err != nil {
+		if records().Resource(rs.s, keyOf(name)) == nil {
+			if err := rs.put(tx, random, rs.get(name)); err != nil {
 				return err
 			}
 		}
 	}
-	for _, slot := range slotRecords().List(b.s, "") {
+	for _, slot := range slotRecords().List(rs.s, "") {
 		if len(tx.Events()) >= limit {
 			return nil
 		}
-		if err := tx.Remove(model.Resources, slotRecords().Resource(b.s, slotKey(slot)).GetId()); err != nil {
+		if err := tx.Remove(model.Resources, slotRecords().Resource(rs.s, slotKey(slot)).GetId()); err != nil {
 			return err
 		}
 	}

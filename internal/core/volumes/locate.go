@@ -4,10 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
-
-	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -17,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
-// This file decides which copies a task must use.
+// This file combines the copies that a task must use into its location.
 
 // Location says where a task has its data. The zero value means that any node will do.
 type Location struct {
@@ -32,10 +28,17 @@ type Location struct {
 	Avoid []string
 	// Shared are the volumes and directories that the task should have in common with the tasks of other services.
 	Shared []string
+	// WithReplicas is set if it should have one of them in common with the other replicas of its service too.
+	WithReplicas bool
 	// Known is set if the swarm has a record of one of the task's volumes.
 	Known bool
 	// Peers returns the peers of a task whose volumes are all new. It is nil for other tasks.
 	Peers func() Peers
+}
+
+// excludes reports whether the task must run on another node.
+func (at Location) excludes(nodeID string) bool {
+	return at.Required && at.NodeID != "" && at.NodeID != nodeID
 }
 
 // Locate returns where a task of a service has its data.
@@ -51,9 +54,14 @@ func Locator(s *store.Snapshot) func(*api.Task) Location {
 	return func(t *api.Task) Location { return Locate(s, t) }
 }
 
+// Undecided returns why the next task of a slot waits for a user to choose a copy, or "".
+func Undecided(s *store.Snapshot, slot Slot) string {
+	return Locate(s, standIn(Service(s, slot), slot.GetSlot())).Undecided
+}
+
 // query is one call of locate.
 type query struct {
-	*book
+	*recordSet
 
 	spec *api.ServiceSpec
 	task *api.Task
@@ -62,68 +70,58 @@ type query struct {
 	protected, optsOut bool
 }
 
-// choice is the result for one volume.
-type choice struct {
-	mount
-
-	copy            *nodeCopy
-	own, required   bool
-	held, undecided string
+func (rs *recordSet) query(spec *api.ServiceSpec, t *api.Task) *query {
+	return &query{rs, spec, t, slotOfTask(t), Protects(rs.s, spec), model.OptsOutOfStay(spec.GetAnnotations())}
 }
 
-func (b *book) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
+func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	if spec == nil || global(spec) {
 		return at
 	}
-	q := &query{b, spec, t, slotOfTask(t), Protects(b.s, spec), model.OptsOutOfStay(spec.GetAnnotations())}
-	uses := b.uses(q.slot)
+	q := rs.query(spec, t)
+	uses := rs.uses(q.slot)
 	for _, u := range uses {
 		at.Held = cmp.Or(at.Held, u.GetHold().GetText())
 	}
 	var best choice
 	for _, m := range mountsOf(t) {
-		r := b.get(m.name)
+		r := rs.get(m.name)
 		c := q.choose(r, m)
 		at.Held, at.Undecided = cmp.Or(at.Held, c.held), cmp.Or(at.Undecided, c.undecided, q.conflict(best, c))
-		if c.rank() > best.rank() {
+		if c.weight() > best.weight() {
 			best = c
 		}
-		if !isPin(m.name) && !m.perNode() && !q.further(m) {
+		if mayHaveHome(r) && !q.isExtra(m) {
 			at.Shared, at.Avoid = append(at.Shared, m.name), append(at.Avoid, q.avoid(r, c.copy)...)
+			at.WithReplicas = at.WithReplicas || q.keepsReplicasTogether(m)
 		}
-		at.Known = at.Known || len(r.GetUsers())+len(r.GetCopies()) > 0 && (userOf(r, q.slot) != nil || len(r.GetUsers()) < maxUsers)
+		at.Known = at.Known || q.knows(r)
 	}
-	if best.copy == nil && model.Stays(spec.GetAnnotations()) && len(uses) > 0 && inUse(uses)[0].GetUnmounted() {
-		best = choice{copy: inUse(uses)[0].current(), required: true} // the label pins the slot also if it has other volumes now
+	if best.copy == nil && q.staysWithUnmounted(uses) {
+		best = choice{copy: inUse(uses)[0].current(), required: true}
 	}
 	at.NodeID, at.Hostname, at.Volume = best.copy.GetNodeId(), best.copy.GetHostname(), best.copy.GetName()
-	at.Required, at.Known = best.required || best.copy == nil && q.protected, at.Known || best.copy != nil
+	at.Required = best.required || best.copy == nil && q.protected
+	at.Known = at.Known || best.copy != nil
 	if at.Shared = append(at.Shared, q.directories()...); best.copy == nil && len(at.Shared) > 0 {
 		at.Peers = func() Peers { return q.peers(at.Shared) }
 	}
 	return at
 }
 
-// Undecided returns why the next task of a slot waits for a user to choose a copy, or "".
-func Undecided(s *store.Snapshot, slot Slot) string {
-	return Locate(s, standIn(Service(s, slot), slot.GetSlot())).Undecided
+// knows reports whether a record is not empty, and has the task's slot or room for it.
+func (q *query) knows(r *record) bool {
+	hasRoom := consumerOf(r, q.slot) != nil || len(r.GetUsers()) < maxConsumers
+	return hasRoom && !isEmpty(r)
 }
 
-// Doubt returns why the data that a restored state names for a protected slot may be outdated, or "".
-func Doubt(s *store.Snapshot, slot Slot) string {
-	q := &query{book: open(s), slot: SlotOf(slot)}
-	for _, u := range q.uses(slot) {
-		if u.GetUnconfirmed() && u.GetProtected() && u.current() != nil {
-			if why := q.doubt(u.record, u.current()); why != "" {
-				return why
-			}
-		}
-	}
-	return ""
+// staysWithUnmounted reports whether model.StayLabel pins the slot to the node of volumes that it no longer mounts.
+func (q *query) staysWithUnmounted(uses []use) bool {
+	return model.Stays(q.spec.GetAnnotations()) && len(uses) > 0 && inUse(uses)[0].GetUnmounted()
 }
 
-// rank orders the choices of a task by which decides its node.
-func (c choice) rank() (n int) {
+// weight orders the choices for the volumes of one task by which decides its node.
+func (c choice) weight() (n int) {
 	for _, counts := range []bool{c.required, !c.readOnly, c.own, true} {
 		if n *= 2; counts && c.copy != nil {
 			n++
@@ -134,20 +132,46 @@ func (c choice) rank() (n int) {
 
 // conflict describes two choices that need different nodes.
 func (q *query) conflict(a, b choice) string {
-	if a.copy == nil || b.copy == nil || !a.required || !b.required || a.copy.GetNodeId() == b.copy.GetNodeId() {
+	needsNode := func(c choice) bool { return c.required && c.copy != nil }
+	if !needsNode(a) || !needsNode(b) || a.copy.GetNodeId() == b.copy.GetNodeId() {
 		return ""
 	}
 	if a.own && !b.own || isPin(a.name) {
 		a, b = b, a
 	}
-	return fmt.Sprintf("volume %s is on node %s, but its other data is on node %s: bring them together with "+
-		"`skep volume move %[1]s --to %[3]s`, or use what one node has with `skep volume assign %s NODE`",
-		a.copy.GetName(), a.copy.GetHostname(), b.copy.GetHostname(), SlotName(q.slot))
+	step := fmt.Sprintf("use what one node has with `skep volume assign %s NODE`", SlotName(q.slot))
+	for _, pair := range [][2]*nodeCopy{{a.copy, b.copy}, {b.copy, a.copy}} {
+		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" {
+			step = fmt.Sprintf("bring them together with `%s --to %s`, or %s", move, pair[1].GetHostname(), step)
+			break
+		}
+	}
+	other := "its other data"
+	if !isPin(b.name) {
+		other = "volume " + b.copy.GetName()
+	}
+	return fmt.Sprintf("volume %s is on node %s, but %s is on node %s: %s", a.copy.GetName(), a.copy.GetHostname(), other,
+		b.copy.GetHostname(), step)
 }
 
-// further reports whether the task is a further replica, which does not share the copy of the first.
-func (q *query) further(m mount) bool {
-	return q.position(q.slot) > 1 && q.spec.GetReplicated() != nil && several(q.spec) && !m.perSlot()
+// isLaterReplica reports whether a slot is not the first of a service with several replicas.
+func (rs *recordSet) isLaterReplica(spec *api.ServiceSpec, slot Slot) bool {
+	return spec.GetReplicated() != nil && several(spec) && rs.position(slot) > 1
+}
+
+// keepsReplicasTogether reports whether the task's service has several replicas, which all use one copy of a volume. Those
+// that only read need the same copy only if something writes to it.
+func (q *query) keepsReplicasTogether(m mount) bool {
+	hasReplicas := q.spec.GetReplicated() != nil && several(q.spec)
+	if !hasReplicas || m.perSlot() || replicasSeparate(q.spec, m) {
+		return false
+	}
+	return m.shared() || homeOf(q.get(m.name)) != nil || q.expectsWriter(m.name)
+}
+
+// isExtra reports whether the task is an extra replica, which does not go to the home of a volume.
+func (q *query) isExtra(m mount) bool {
+	return q.isLaterReplica(q.spec, q.slot) && !m.perSlot() && !q.keepsReplicasTogether(m)
 }
 
 // eligible reports whether the constraints of the service and its team allow the node of a copy, as far as that is known.
@@ -157,311 +181,36 @@ func (q *query) eligible(c *nodeCopy) bool {
 	return n == nil || constraint.MatchAll(constraints, n)
 }
 
-// choose applies the rules of docs/decisions/volume-records.md to one volume.
-func (q *query) choose(r *record, m mount) choice {
-	u := userOf(r, q.slot)
-	own, released := copyOn(r, u.GetNodeId()), u != nil && u.GetNodeId() == "" && !u.GetUnconfirmed()
-	switch {
-	case own.GetExternal() && !model.Stays(q.spec.GetAnnotations()):
-		return choice{}
-	case own != nil && (writes(u) || u.GetAssigned() || q.further(m)):
-		return q.take(r, m, u)
-	case isPin(m.name):
-		return q.choosePin(m, released)
-	case m.perNode():
-		return choice{}
-	}
-	if restoring := first(r.GetUsers(), func(o *user) bool { return o.GetNodeId() == "" && o.GetHold() != nil }); restoring != nil {
-		return choice{held: restoring.GetHold().GetText()}
-	}
-	source := q.source(r, m)
-	switch c := copyOn(r, source.GetNodeId()); {
-	case released && (c == nil || unavailable(q.s.Node(c.GetNodeId())) || q.removedSlot(source)):
-		return choice{}
-	case released:
-		return choice{mount: m, copy: c, held: source.GetHold().GetText()}
-	case c != nil && (q.eligible(c) || !q.separates(r, m, source)):
-		taken := q.take(r, m, source)
-		if q.protected && !q.further(m) && (!source.GetProtected() || q.furtherUser(source)) { // that one has not waited for any data
-			taken.undecided = cmp.Or(taken.undecided, q.rivals(r, m, c))
-		}
-		return taken
-	case q.further(m):
-		return choice{}
-	case own != nil && hasData(own) && !written(r, own):
-		taken := q.take(r, m, u)
-		if q.protected && !m.readOnly { // its first write makes this copy the current one
-			taken.undecided = cmp.Or(taken.undecided, q.rivals(r, m, own))
-		}
-		return taken
-	default:
-		return q.adopt(r, m)
-	}
-}
-
-// source returns the writer whose copy a task without one of its own goes to, or nil.
-func (q *query) source(r *record, m mount) (best *user) {
-	most := noSource
-	for _, u := range r.GetUsers() {
-		if !writes(u) || u.GetNodeId() == "" || copyOn(r, u.GetNodeId()).GetExternal() {
-			continue
-		}
-		n := q.precedence(u, m)
-		if n > most || n == most && n == formerSource && u.GetAfter().AsTime().After(best.GetAfter().AsTime()) {
-			best, most = u, n
-		}
-	}
-	return best
-}
-
-// The kinds of writers whose copies a task may go to, from the least to the most preferred.
-const (
-	noSource = iota
-	furtherSource
-	jobSource
-	formerSource // its service was removed, or no longer mounts the volume
-	serviceSource
-	protectedSource // a service that cannot have started empty
-	commandSource   // the task is one of its one-off commands
-)
-
-// precedence returns the kind of source that a writer is for the task.
-func (q *query) precedence(u *user, m mount) int {
-	former := Service(q.s, u) == nil || u.GetUnmounted()
-	switch sibling := sameService(u, q.slot) && q.spec.GetReplicated() != nil && several(q.spec); {
-	case sibling, q.further(m) && (!former || q.position(u) != q.position(q.slot)):
-		return noSource
-	case q.further(m):
-		return formerSource
-	case q.furtherUser(u):
-		return furtherSource
-	case strings.EqualFold(u.GetService(), model.OneOffOf(q.spec.GetAnnotations())):
-		return commandSource
-	case q.jobUser(u):
-		return jobSource
-	case former:
-		return formerSource
-	case u.GetProtected() && q.eligible(&nodeCopy{NodeId: u.GetNodeId()}):
-		return protectedSource
-	default:
-		return serviceSource
-	}
-}
-
-// furtherUser reports whether a user is a further replica of its service, or a slot that scaling has removed.
-func (b *book) furtherUser(u *user) bool {
-	spec := Service(b.s, u).GetSpec()
-	return b.position(u) > 1 && !(mount{source: u.GetSource()}).perSlot() && !model.IsJob(spec) &&
-		(several(spec) || len(Wanted(b.s, u)) == 0)
-}
-
-// jobUser reports whether a user is a job, even a removed one.
-func (b *book) jobUser(u *user) bool {
-	return u.GetSlot() == 0 || model.IsJob(Service(b.s, u).GetSpec())
-}
-
-// protectedWriter reports whether a user has written as the first replica of a protected service, even a removed one.
-func (b *book) protectedWriter(u *user) bool {
-	return writes(u) && u.GetProtected() && !b.jobUser(u) && !b.furtherUser(u)
-}
-
-// removedSlot reports whether a user is a further replica that scaling has removed.
-func (b *book) removedSlot(u *user) bool { return b.furtherUser(u) && len(Wanted(b.s, u)) == 0 }
-
-// independent reports whether a user is a writer in an existing service that is not a job. Other users only go where such
-// a one has its data.
-func (b *book) independent(u *user) bool {
-	return writes(u) && !u.GetUnmounted() && Service(b.s, u).GetSpec().GetReplicated() != nil
-}
-
-// owns reports whether a user decides where a volume is: it is independent, and not a further replica.
-func (b *book) owns(u *user) bool { return b.independent(u) && !b.furtherUser(u) }
-
-// tasksOn returns the wanted tasks on the node of a copy that mount it, including global ones.
-func (b *book) tasksOn(c *nodeCopy) []*api.Task {
-	return slices.DeleteFunc(slices.Collect(b.s.TasksByNode(c.GetNodeId())), func(t *api.Task) bool {
-		return !wanted(t) || !mounts(t, mount{name: c.GetName()})
-	})
-}
-
-// separates reports whether a task whose constraints exclude the copy of source does without it. Two services that are
-// kept apart each write their own data, and a reader may have been given some.
-func (q *query) separates(r *record, m mount, source *user) bool {
-	if m.readOnly {
-		return len(q.candidates(r)) > 0 && !q.take(r, m, source).required
-	}
-	return q.spec.GetReplicated() != nil && q.independent(source)
-}
-
-// take chooses the copy of a user.
-func (q *query) take(r *record, m mount, u *user) choice {
-	c := choice{mount: m, copy: copyOn(r, u.GetNodeId()), own: sameSlot(u, q.slot)}
-	shared := slices.ContainsFunc(usersOn(r, u.GetNodeId()), func(o *user) bool {
-		return writes(o) && o.GetProtected() && !sameService(o, q.slot)
-	})
-	c.required = q.protected || !q.optsOut && shared && !q.further(m) || model.OneOffOf(q.spec.GetAnnotations()) != ""
-	if userOf(r, q.slot).GetNodeId() != u.GetNodeId() {
-		c.held = u.GetHold().GetText()
-	}
-	if c.required && u.GetUnconfirmed() {
-		c.undecided = q.doubt(r, c.copy)
-	}
-	return c
-}
-
-// doubt says why the copy that a restored state names may not be the newest, or returns "".
-func (q *query) doubt(r *record, recorded *nodeCopy) string {
-	rivals := slices.DeleteFunc(slices.Clone(r.GetCopies()), func(c *nodeCopy) bool {
-		return c == recorded || !hasData(c) || written(r, c) && !recorded.GetLost() || q.s.Node(c.GetNodeId()) == nil
-	})
-	if len(rivals) == 0 {
-		return q.awaitReports(r)
-	}
-	state := "on " + describe(recorded)
-	if recorded.GetLost() {
-		state = "on node " + recorded.GetHostname() + ", which no longer has it"
-	} else if q.s.Node(recorded.GetNodeId()) == nil {
-		state = "on a former node named " + recorded.GetHostname()
-	}
-	return fmt.Sprintf("the restored state has volume %s %s, but there is other data on %s: choose with `skep volume assign %s NODE`",
-		r.GetName(), state, describe(rivals...), SlotName(q.slot))
-}
-
-// awaitReports names the nodes that may have a copy of which a restored state does not know, or returns "".
-func (q *query) awaitReports(r *record) string {
-	names := unreported(q.s)
-	if len(names) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("volume %s may be on a node that has not reported since the state was restored (%s): bring it back, "+
-		"remove it with `docker node rm`, or choose a node with `skep volume assign %s NODE`",
-		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", "), SlotName(q.slot))
-}
-
-// candidates returns the copies that the task could adopt.
-func (q *query) candidates(r *record) []*nodeCopy {
-	return slices.DeleteFunc(slices.Clone(r.GetCopies()), func(c *nodeCopy) bool {
-		return !c.GetFound() || !hasData(c) || !q.eligible(c) || q.createdBySibling(c)
-	})
-}
-
-// createdBySibling reports whether a copy may be one that another replica is about to claim, with the files of its image.
-func (q *query) createdBySibling(c *nodeCopy) bool {
-	for t := range q.s.TasksByService(q.task.GetServiceId()) {
-		if t.GetNodeId() == c.GetNodeId() && t.GetNodeId() != q.task.GetNodeId() && t.GetSlot() != q.task.GetSlot() && wanted(t) &&
-			slices.ContainsFunc(mountsOf(t), func(m mount) bool { return m.name == c.GetName() }) {
-			return true
-		}
-	}
-	return false
-}
-
-// ofFurtherReplicas reports whether a copy has only the files of the image of the further replicas that mount it.
-func (b *book) ofFurtherReplicas(c *nodeCopy) bool { return c.GetSeeded() && b.onlyFurtherOn(c) }
-
-// onlyFurtherOn reports whether further replicas mount a copy, and no other tasks.
-func (b *book) onlyFurtherOn(c *nodeCopy) bool {
-	tasks := b.tasksOn(c)
-	return len(tasks) > 0 && !slices.ContainsFunc(tasks, func(t *api.Task) bool { return b.position(slotOfTask(t)) <= 1 })
-}
-
-// adopt chooses among the copies that nodes have only reported.
-func (q *query) adopt(r *record, m mount) choice {
-	list := q.candidates(r)
-	if likely := slices.DeleteFunc(slices.Clone(list), q.ofFurtherReplicas); len(likely) > 0 {
-		list = likely
-	}
-	required := q.protected || model.OneOffOf(q.spec.GetAnnotations()) != "" && len(list) == 1
-	switch {
-	case len(list) > 1 && q.onEveryNode(m):
-		return choice{}
-	case len(list) > 1 && required:
-		return choice{undecided: q.askToChoose(m, list...)}
-	case q.protected && q.awaitReports(r) != "":
-		return choice{undecided: q.awaitReports(r)}
-	case len(list) != 1:
-		return choice{}
-	default:
-		return choice{mount: m, copy: list[0], required: required}
-	}
-}
-
-// rivals says why a found or a protected copy may have the data instead of a current one, or returns "".
-func (q *query) rivals(r *record, m mount, current *nodeCopy) string {
-	list := slices.DeleteFunc(q.candidates(r), func(c *nodeCopy) bool { return c == current || q.ofFurtherReplicas(c) })
-	if len(list) > 0 && q.onEveryNode(m) {
-		list = nil
-	}
-	if !m.readOnly && !q.hasProtectedData(r, current) { // a reader chooses again at each start
-		for _, c := range r.GetCopies() {
-			if q.hasProtectedData(r, c) && q.eligible(c) {
-				list = append(list, c)
-			}
-		}
-	}
-	if len(list) == 0 {
-		return q.awaitReports(r)
-	}
-	return q.askToChoose(m, append(list, current)...)
-}
-
-// hasProtectedData reports whether a copy has the data of a protected writer.
-func (b *book) hasProtectedData(r *record, c *nodeCopy) bool {
-	return hasData(c) && slices.ContainsFunc(usersOn(r, c.GetNodeId()), b.protectedWriter)
-}
-
-func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
-	return fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`, "+
-		"or start without it with `skep volume release %[3]s`", m.name, describe(copies...), SlotName(q.slot))
-}
-
-// onEveryNode reports whether a global service mounts a volume, so that each node has data of its own.
-func (q *query) onEveryNode(m mount) bool {
-	for service := range q.s.Services() {
-		if global(service.GetSpec()) && slices.Contains(Shared(standIn(service, 0)), m.name) {
-			return true
-		}
-	}
-	return false
-}
-
 // avoid returns the nodes of the former copies of a volume. A task that does not wait also avoids those of other services.
 func (q *query) avoid(r *record, chosen *nodeCopy) (nodes []string) {
 	for _, c := range r.GetCopies() {
-		users := usersOn(r, c.GetNodeId())
-		foreign := !q.protected && !slices.ContainsFunc(users, func(u *user) bool { return sameService(u, q.slot) })
-		former := !slices.ContainsFunc(users, func(u *user) bool { return writes(u) && !q.removedSlot(u) })
-		if c != chosen && !c.GetFound() && hasData(c) && (foreign || former) {
+		if c == chosen || c.GetFound() || !hasData(c) {
+			continue
+		}
+		foreign := !q.protected && !anyOn(r, c, q.isSibling)
+		former := !anyOn(r, c, func(u *consumer) bool { return writes(u) && !q.isRemovedSlot(u) })
+		if foreign || former {
 			nodes = append(nodes, c.GetNodeId())
 		}
 	}
 	return nodes
 }
 
-// describe names the nodes of copies, with their sizes and last writes as far as they are known.
-func describe(copies ...*nodeCopy) string {
-	texts := make([]string, len(copies))
-	for i, c := range copies {
-		if texts[i] = "node " + c.GetHostname(); c.GetWrittenAt() != nil {
-			texts[i] += fmt.Sprintf(" (%s, last written %s)", units.HumanSizeWithPrecision(float64(c.GetBytes()), 3),
-				c.GetWrittenAt().AsTime().Format(time.RFC3339))
-		}
-	}
-	return strings.Join(texts, " and on ")
-}
+// isSibling reports whether a consumer belongs to the task's service.
+func (q *query) isSibling(u *consumer) bool { return sameService(u, q.slot) }
 
 // Followers returns the first slots of the services that have not started on some volumes of a node, and would go there
 // for them.
 func Followers(s *store.Snapshot, nodeID string, names []string) (slots []*skepv1.Slot) {
-	b := open(s)
-	for service := range b.s.Services() {
+	rs := open(s)
+	for service := range rs.s.Services() {
 		t := standIn(service, firstSlot(s, service.GetSpec()))
 		if !slices.ContainsFunc(Shared(t), func(name string) bool {
-			return slices.Contains(names, name) && userOf(b.get(name), slotOfTask(t)).GetNodeId() != nodeID
+			return slices.Contains(names, name) && consumerOf(rs.get(name), slotOfTask(t)).GetNodeId() != nodeID
 		}) {
 			continue
 		}
-		if at := b.locate(service.GetSpec(), t); at.NodeID == nodeID && slices.Contains(names, at.Volume) {
+		if at := rs.locate(service.GetSpec(), t); at.NodeID == nodeID && slices.Contains(names, at.Volume) {
 			slots = append(slots, slotOfTask(t))
 		}
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -19,6 +20,8 @@ type mount struct {
 	// name is that of the record.
 	name, source string
 	readOnly     bool
+	// copies is the value of model.CopiesLabel, or "".
+	copies string
 }
 
 const (
@@ -38,19 +41,44 @@ func (m mount) perNode() bool { return strings.Contains(m.name, anyNode) }
 // perSlot reports whether the other replicas of the service use other volumes.
 func (m mount) perSlot() bool { return isPin(m.name) || strings.Contains(m.source, ".Task.Slot") }
 
+// shared reports whether all tasks must use one copy of the volume.
+func (m mount) shared() bool { return m.copies == model.CopiesShared }
+
+// replicasSeparate reports whether the replicas of a service, which may be nil, may have their own copies of a volume. Those
+// that write do, because two databases must never meet on one directory. Those that only read do if going to its home would
+// make them meet on another one.
+func replicasSeparate(spec *api.ServiceSpec, m mount) bool {
+	switch {
+	case m.perSlot() || m.shared():
+		return false
+	case !m.readOnly || m.copies == model.CopiesSeparate:
+		return true
+	default:
+		return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), replicasWouldMeet)
+	}
+}
+
+// replicasWouldMeet reports whether the replicas on one node would all write to a mount, without a label that allows it.
+func replicasWouldMeet(m *api.Mount) bool {
+	isCommon := !(mount{source: m.GetSource()}).perSlot() && !strings.HasSuffix(m.GetSource(), ".sock")
+	return isCommon && model.PersistsWrites(m) && model.CopiesOf(m) != model.CopiesShared
+}
+
 // mountsOf returns the volumes of a task.
 func mountsOf(t *api.Task) []mount {
 	var list []mount
 	binds := len(model.HostDirs(t.GetServiceAnnotations().GetLabels())) > 0
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
-		if binds = binds || m.GetType() == api.Mount_BIND && model.PersistsWrites(m); !model.IsNodeVolume(m) {
+		binds = binds || m.GetType() == api.Mount_BIND && model.PersistsWrites(m)
+		if !model.IsNodeVolume(m) {
 			continue
 		}
 		name := recordName(t, m.GetSource())
 		if i := slices.IndexFunc(list, func(o mount) bool { return o.name == name }); i >= 0 {
 			list[i].readOnly = list[i].readOnly && m.GetReadonly()
+			list[i].copies = cmp.Or(list[i].copies, model.CopiesOf(m))
 		} else if name != "" && !isPin(name) {
-			list = append(list, mount{name, m.GetSource(), m.GetReadonly()})
+			list = append(list, mount{name, m.GetSource(), m.GetReadonly(), model.CopiesOf(m)})
 		}
 	}
 	if model.Stays(t.GetServiceAnnotations()) && (binds || !model.HasLocalVolume(t.GetSpec())) {
@@ -131,7 +159,7 @@ func lowestSlot(spec *api.ServiceSpec) uint64 {
 func global(spec *api.ServiceSpec) bool { return spec.GetGlobal() != nil || spec.GetGlobalJob() != nil }
 
 // Tracked reports whether the swarm records where the data of a service's tasks is. The tasks of global services never
-// change nodes, and are not users.
+// change nodes, and are not consumers.
 func Tracked(spec *api.ServiceSpec) bool {
 	return !global(spec) && (model.Stays(spec.GetAnnotations()) || model.HasNodeVolume(spec.GetTask()))
 }
@@ -147,7 +175,8 @@ func several(spec *api.ServiceSpec) bool {
 // to a local volume with one replica, or to one volume for each slot.
 func Protectable(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
-	if global(spec) || model.Stays(a) || model.OptsOutOfStay(a) || model.GuardsData(a) || model.OneOffOf(a) != "" {
+	decidedByLabels := ProtectedByLabels(spec) || model.OptsOutOfStay(a)
+	if decidedByLabels || global(spec) || model.OneOffOf(a) != "" {
 		return false
 	}
 	return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
@@ -163,5 +192,6 @@ func Protects(s *store.Snapshot, spec *api.ServiceSpec) bool {
 // ProtectedByLabels reports whether the tasks of a service wait for their data, whatever the swarm's default is.
 func ProtectedByLabels(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
-	return model.Stays(a) || model.GuardsData(a) && !model.OptsOutOfStay(a)
+	implied := model.GuardsData(a) || model.HasSharedVolume(spec.GetTask())
+	return model.Stays(a) || implied && !model.OptsOutOfStay(a)
 }

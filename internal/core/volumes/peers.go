@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 
@@ -13,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // This file looks at the other services that mount a volume, so that a new one is created where all of them can run.
@@ -92,60 +90,32 @@ func (q *query) peers(own []string) (p Peers) {
 	dirs := slices.DeleteFunc(slices.Clone(p.Volumes), func(name string) bool { return !IsDirectory(name) })
 	p.NodeID = cmp.Or(q.createdOn(dirs), q.sharedOn(dirs)).GetNodeId()
 	for _, name := range p.Volumes {
-		if u := first(q.get(name).GetUsers(), q.owns); p.NodeID == "" {
-			p.NodeID = u.GetNodeId()
-		}
+		p.NodeID = cmp.Or(p.NodeID, q.get(name).GetHomeNodeId())
 	}
 	return p
 }
 
-// SharingWarnings names the tasks of a spec that will not see what another service writes to a volume. Unlike the other
-// warnings, these need no data to exist yet. old is nil for a new service.
-func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
-	grows := model.Replicas(spec) > max(1, model.Replicas(old))
-	if !Tracked(spec) || old != nil && !grows {
-		return nil
-	}
-	b, name := open(s), spec.GetAnnotations().GetName()
-	for _, m := range mountsOf(standIn(&api.Service{Spec: spec}, firstSlot(s, spec))) {
-		if m.perSlot() || m.perNode() {
-			continue
-		}
-		writer, recorded := writerOf(s, name, m.name), slices.ContainsFunc(b.get(m.name).GetUsers(), writes)
-		switch {
-		case writer != nil && !recorded && old == nil && nodesFor(b.s, spec, writer) == 0:
-			list = append(list, fmt.Sprintf("service %s does not see what service %s writes to volume %s, because no node meets the "+
-				"constraints of both", name, writer.GetAnnotations().GetName(), m.name))
-		case (writer != nil || recorded) && grows && m.readOnly && nodesFor(b.s, spec) > 1:
-			list = append(list, fmt.Sprintf("service %s has several replicas that read volume %s: those on other nodes than its data get an "+
-				"empty one. Add a constraint for that node", name, m.name))
+// expectsWriter reports whether another service of the task's stack writes to a volume. One that a running deployment has
+// yet to create may do so.
+func (q *query) expectsWriter(name string) bool {
+	if d := deployments.Records().Get(q.s, stackname.FromLabel(q.spec.GetAnnotations())); d.GetEnded() == nil {
+		for _, s := range d.GetServices() {
+			isNew := s.GetServiceId() == "" && q.s.IDByName(model.Services, s.GetName()) == ""
+			if isNew && slices.Contains(s.GetVolumes(), name) {
+				return true
+			}
 		}
 	}
-	return list
+	return writerAmong(q.s, q.stackServices(), q.slot.GetService(), name) != nil
 }
 
-// writerOf returns the spec of a service other than except that writes to a volume, or nil.
-func writerOf(s *store.Snapshot, except, name string) *api.ServiceSpec {
-	for service := range s.Services() {
+// writerAmong returns the spec of a service other than except that writes to a volume, or nil.
+func writerAmong(s *store.Snapshot, services iter.Seq[*api.Service], except, name string) *api.ServiceSpec {
+	for service := range services {
 		if spec := service.GetSpec(); Tracked(spec) && model.NameOf(service) != except &&
 			slices.ContainsFunc(mountsOf(standIn(service, firstSlot(s, spec))), func(m mount) bool { return m.name == name && !m.readOnly }) {
 			return spec
 		}
 	}
 	return nil
-}
-
-// nodesFor counts the nodes that meet the constraints of some services.
-func nodesFor(s *store.Snapshot, specs ...*api.ServiceSpec) (count int) {
-	var all []constraint.Constraint
-	for _, spec := range specs {
-		constraints, _ := teams.Constraints(s, spec) // they are valid
-		all = append(all, constraints...)
-	}
-	for n := range s.Nodes() {
-		if constraint.MatchAll(all, n) {
-			count++
-		}
-	}
-	return count
 }

@@ -42,13 +42,13 @@ func KeptSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
 
 // initialPrimary returns the slot with the data of a service that has no primary slot yet: the lowest that has written,
 // or the one that a new service inherits. It returns 0 for slot 1, which scaling fills first anyway.
-func (b *book) initialPrimary(spec *api.ServiceSpec) uint64 {
-	slots := b.slots(spec.GetAnnotations().GetName())
+func (rs *recordSet) initialPrimary(spec *api.ServiceSpec) uint64 {
+	slots := rs.slots(spec.GetAnnotations().GetName())
 	if len(slots) == 0 {
-		return b.inheritedPrimary(spec)
+		return rs.inheritedPrimary(spec)
 	}
 	lowest := first(slots, func(slot *skepv1.Slot) bool {
-		return slices.ContainsFunc(b.uses(slot), func(u use) bool { return hasWritten(u.user) })
+		return slices.ContainsFunc(rs.uses(slot), func(u use) bool { return hasWritten(u.consumer) })
 	})
 	if lowest.GetSlot() == 1 {
 		return 0
@@ -56,19 +56,19 @@ func (b *book) initialPrimary(spec *api.ServiceSpec) uint64 {
 	return lowest.GetSlot()
 }
 
-func hasWritten(u *user) bool { return u.GetNodeId() != "" && writes(u) && !u.GetUnmounted() }
+func hasWritten(u *consumer) bool { return u.GetNodeId() != "" && writes(u) && !u.GetUnmounted() }
 
 // inheritedPrimary returns the primary slot of another service whose volume a new service mounts only in the slot with
 // that number, as after a rename. It returns 0 if there is none.
-func (b *book) inheritedPrimary(spec *api.ServiceSpec) uint64 {
+func (rs *recordSet) inheritedPrimary(spec *api.ServiceSpec) uint64 {
 	service := &api.Service{Spec: spec}
 	numbered := func(m mount) bool { return m.perSlot() && !isPin(m.name) }
 	if !slices.ContainsFunc(mountsOf(standIn(service, 1)), numbered) {
 		return 0
 	}
-	for _, other := range primaries().List(b.s, "") {
+	for _, other := range primaries().List(rs.s, "") {
 		for _, m := range mountsOf(standIn(service, other.GetSlot())) {
-			if u := userOf(b.get(m.name), other); numbered(m) && u != nil && writes(u) {
+			if u := consumerOf(rs.get(m.name), other); numbered(m) && u != nil && writes(u) {
 				return other.GetSlot()
 			}
 		}
@@ -83,11 +83,11 @@ func firstSlot(s *store.Snapshot, spec *api.ServiceSpec) uint64 {
 
 // position returns the place of a slot among the replicas of its service: 1 for the primary slot, and then the others by
 // number.
-func (b *book) position(slot Slot) uint64 {
-	primary, known := b.primary[slot.GetService()]
+func (rs *recordSet) position(slot Slot) uint64 {
+	primary, known := rs.primary[slot.GetService()]
 	if !known {
-		primary = Primary(b.s, slot.GetService())
-		b.primary[slot.GetService()] = primary
+		primary = Primary(rs.s, slot.GetService())
+		rs.primary[slot.GetService()] = primary
 	}
 	switch number := slot.GetSlot(); {
 	case number == 0 || number > primary:
@@ -101,8 +101,8 @@ func (b *book) position(slot Slot) uint64 {
 
 // Replicas is List for one service, with its primary slot first.
 func Replicas(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
-	b, list := open(s), List(s, service)
-	slices.SortFunc(list, func(x, y *skepv1.SlotVolumes) int { return cmp.Compare(b.position(x), b.position(y)) })
+	rs, list := open(s), List(s, service)
+	slices.SortFunc(list, func(x, y *skepv1.SlotVolumes) int { return cmp.Compare(rs.position(x), rs.position(y)) })
 	return list
 }
 
@@ -120,29 +120,38 @@ func Surplus(s *store.Snapshot, slot Slot) bool {
 // that of a one-off command that has ended.
 func Needed(s *store.Snapshot, slot Slot) bool {
 	service := Service(s, slot)
-	return service != nil && !Surplus(s, slot) && (model.OneOffOf(service.GetSpec().GetAnnotations()) == "" || len(Wanted(s, slot)) > 0)
+	isEndedCommand := model.OneOffOf(service.GetSpec().GetAnnotations()) != "" && len(Wanted(s, slot)) == 0
+	return service != nil && !Surplus(s, slot) && !isEndedCommand
 }
 
 // notePrimary updates the primary slot of a service from its tasks and from the records that have been loaded.
-func (b *book) notePrimary(service *api.Service) {
+func (rs *recordSet) notePrimary(service *api.Service) {
 	spec, name := service.GetSpec(), model.NameOf(service)
-	stored, single := Primary(b.s, name), spec.GetReplicated().GetReplicas() == 1
-	if !b.s.Allows(feature.LevelPrimarySlots) || spec.GetReplicated() == nil || stored != 0 && !single {
+	stored, single := Primary(rs.s, name), spec.GetReplicated().GetReplicas() == 1
+	mayChange := spec.GetReplicated() != nil && (stored == 0 || single)
+	if !mayChange || !rs.s.Allows(feature.LevelPrimarySlots) {
 		return
 	}
-	lowest, highest := SlotRange(b.s, service)
+	lowest, highest := SlotRange(rs.s, service)
 	slot := &skepv1.Slot{Service: name, Slot: lowest}
-	wrote := slices.ContainsFunc(b.sorted(), func(r *record) bool { return hasWritten(userOf(r, slot)) })
+	wrote := slices.ContainsFunc(rs.sorted(), func(r *record) bool { return hasWritten(consumerOf(r, slot)) })
+	isOnlyReplica := single && lowest == highest
+	beginsLater := stored == 0 && lowest > 1
 	switch {
-	case wrote && (single && lowest == highest || stored == 0 && lowest > 1):
-	case stored == 0 && len(b.changed()) > 0 && len(b.slots(name)) == 0: // its first claim
-		slot.Slot = b.inheritedPrimary(spec)
+	case wrote && (isOnlyReplica || beginsLater):
+	case stored == 0 && len(rs.changed()) > 0 && len(rs.slots(name)) == 0: // its first claim
+		slot.Slot = rs.inheritedPrimary(spec)
 	default:
 		return
 	}
 	if slot.GetSlot() != stored {
-		b.newPrimary = slot
+		rs.setPrimary(slot)
 	}
+}
+
+// setPrimary makes a slot the primary slot of its service when the records are saved.
+func (rs *recordSet) setPrimary(slot *skepv1.Slot) {
+	rs.newPrimary, rs.primary[slot.GetService()] = slot, slot.GetSlot()
 }
 
 // SlotRange returns the lowest and the highest slot of a replicated service that scaling has not removed, or zeros.
@@ -156,14 +165,14 @@ func SlotRange(s *store.Snapshot, service *api.Service) (lowest, highest uint64)
 }
 
 // savePrimary stores the result of notePrimary.
-func (b *book) savePrimary(tx *store.Tx, random io.Reader) error {
-	if b.newPrimary == nil {
+func (rs *recordSet) savePrimary(tx *store.Tx, random io.Reader) error {
+	if rs.newPrimary == nil {
 		return nil
 	}
-	return primaries().Put(tx, random, b.newPrimary.GetService(), b.newPrimary)
+	return primaries().Put(tx, random, rs.newPrimary.GetService(), rs.newPrimary)
 }
 
-// forgetPrimary removes the record of a primary slot that is no longer a user of any volume.
+// forgetPrimary removes the record of a primary slot that is no longer a consumer of any volume.
 func forgetPrimary(tx *store.Tx, slot Slot) error {
 	resource := primaries().Resource(tx.Snapshot().Whole(), slot.GetService())
 	if resource == nil || primaries().Decode(resource).GetSlot() != slot.GetSlot() {

@@ -13,16 +13,16 @@ import (
 
 type (
 	record   = skepv1.VolumeRecord
-	user     = skepv1.VolumeUser
+	consumer = skepv1.VolumeUser
 	nodeCopy = skepv1.RecordedCopy
 )
 
 const (
-	// maxUnused bounds the copies of a record that no user has or has left, and maxLeft those that one user has left.
+	// maxUnused bounds the copies of a record that no consumer has or has left, and maxLeft those that one consumer has left.
 	maxUnused = 16
 	maxLeft   = 8
-	// maxUsers bounds the unprotected users of a record. Further ones are placed by their task history.
-	maxUsers = 256
+	// maxConsumers bounds the unprotected consumers of a record. Further ones are placed by their task history.
+	maxConsumers = 256
 )
 
 func first[T any](list []T, match func(T) bool) (none T) {
@@ -47,28 +47,27 @@ func ensureCopy(r *record, nodeID, hostname, name string) *nodeCopy {
 	return c
 }
 
-// userOf returns a slot as a user of a record, or nil.
-func userOf(r *record, slot Slot) *user {
-	return first(r.GetUsers(), func(u *user) bool { return sameSlot(u, slot) })
+// consumerOf returns a slot as a consumer of a record, or nil.
+func consumerOf(r *record, slot Slot) *consumer {
+	return first(r.GetUsers(), func(u *consumer) bool { return sameSlot(u, slot) })
 }
 
-// usersOn returns the users that are bound to the copy on a node.
-func usersOn(r *record, nodeID string) []*user {
-	return slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *user) bool { return u.GetNodeId() != nodeID })
+// consumersOn returns the consumers that are bound to the copy on a node.
+func consumersOn(r *record, nodeID string) []*consumer {
+	return slices.DeleteFunc(slices.Clone(r.GetUsers()), func(u *consumer) bool { return u.GetNodeId() != nodeID })
 }
 
-func writes(u *user) bool { return !u.GetReadOnly() }
-
-// written reports whether a writer is bound to a copy.
-func written(r *record, c *nodeCopy) bool {
-	return slices.ContainsFunc(r.GetUsers(), func(u *user) bool { return writes(u) && u.GetNodeId() == c.GetNodeId() })
-}
+// written reports whether a writer is bound to a copy, which may be nil.
+func written(r *record, c *nodeCopy) bool { return anyOn(r, c, writes) }
 
 // hasData reports whether a copy may hold files on its node's disk.
-func hasData(c *nodeCopy) bool { return c != nil && !c.GetEmpty() && !c.GetLost() && !c.GetExternal() }
+func hasData(c *nodeCopy) bool {
+	onDisk := c != nil && !c.GetLost() && !c.GetExternal()
+	return onDisk && !c.GetEmpty()
+}
 
-// bind binds a user to a copy. Only a writer makes it current for others.
-func bind(u *user, c *nodeCopy) {
+// bind binds a consumer to a copy. A writer makes it more than a found one.
+func bind(u *consumer, c *nodeCopy) {
 	if u.GetNodeId() != c.GetNodeId() {
 		u.NodeId, u.Accepted, u.Assigned = c.GetNodeId(), false, false
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == c.GetNodeId() })
@@ -78,13 +77,13 @@ func bind(u *user, c *nodeCopy) {
 	}
 }
 
-// leftOn returns the copy on a node that a user has left, or nil.
-func leftOn(u *user, nodeID string) *skepv1.FormerUse {
+// leftOn returns the copy on a node that a consumer has left, or nil.
+func leftOn(u *consumer, nodeID string) *skepv1.FormerUse {
 	return first(u.GetLeft(), func(f *skepv1.FormerUse) bool { return f.GetNodeId() == nodeID })
 }
 
 // leave notes that a writer has left data behind in a copy, which may be nil. lost is set if that data is gone.
-func leave(u *user, c *nodeCopy, now time.Time, lost bool) {
+func leave(u *consumer, c *nodeCopy, now time.Time, lost bool) {
 	if c == nil || !writes(u) || c.GetExternal() {
 		return
 	}
@@ -97,16 +96,16 @@ func leave(u *user, c *nodeCopy, now time.Time, lost bool) {
 // retireFound makes the found copies of a record former ones, which are never adopted.
 func retireFound(r *record) {
 	for _, c := range r.GetCopies() {
-		c.Found = c.GetFound() && len(usersOn(r, c.GetNodeId())) > 0
+		c.Found = c.GetFound() && len(consumersOn(r, c.GetNodeId())) > 0
 	}
 }
 
-// referenced reports whether a user has a copy, or has left it.
+// referenced reports whether a consumer has a copy, or has left it.
 func referenced(r *record, c *nodeCopy) bool {
-	return slices.ContainsFunc(r.GetUsers(), func(u *user) bool { return u.GetNodeId() == c.GetNodeId() || leftOn(u, c.GetNodeId()) != nil })
+	return slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool { return u.GetNodeId() == c.GetNodeId() || leftOn(u, c.GetNodeId()) != nil })
 }
 
-// removeCopy removes a copy to which no user is bound.
+// removeCopy removes a copy to which no consumer is bound.
 func removeCopy(r *record, c *nodeCopy) {
 	r.Copies = slices.DeleteFunc(r.Copies, func(o *nodeCopy) bool { return o == c })
 	for _, u := range r.GetUsers() {
@@ -114,18 +113,20 @@ func removeCopy(r *record, c *nodeCopy) {
 	}
 }
 
-func removeUser(r *record, u *user) {
-	r.Users = slices.DeleteFunc(r.Users, func(o *user) bool { return o == u })
+func removeConsumer(r *record, u *consumer) {
+	r.Users = slices.DeleteFunc(r.Users, func(o *consumer) bool { return o == u })
 }
 
-// trim removes the copies that no user refers to if they are worthless or too many.
+// trim removes the copies that no consumer refers to if they are worthless or too many.
 func trim(r *record) {
 	unused := 0
 	for _, c := range slices.Backward(slices.Clone(r.GetCopies())) {
 		if referenced(r, c) {
 			continue
 		}
-		if unused++; unused > maxUnused || c.GetLost() || c.GetExternal() || isPin(r.GetName()) {
+		unused++
+		worthless := c.GetLost() || c.GetExternal() || isPin(r.GetName())
+		if worthless || unused > maxUnused {
 			removeCopy(r, c)
 		}
 	}

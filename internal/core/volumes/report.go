@@ -18,11 +18,11 @@ import (
 // maxReported bounds the volumes of one node that the swarm records without having used them.
 const maxReported = 10_000
 
-// Report returns the changes that follow from a node's report of its local volumes. It never binds a user to other data.
+// Report returns the changes that follow from a node's report of its local volumes. It never binds a consumer to other data.
 // If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
 	complete := req.GetComplete() && s.Allows(feature.LevelVolumes)
-	p := &report{book: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
+	p := &report{recordSet: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
 	for _, v := range req.GetVolumes() {
 		if v.GetId() != "" && len(v.GetId()) <= maxIDLength && CheckName(v.GetName()) == nil {
 			p.have[v.GetName()] = v
@@ -38,11 +38,13 @@ func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest)
 	}
 	for i, name := range slices.Sorted(maps.Keys(unknown)) {
 		r := p.get(name)
-		if p.complete && !repeat && i < maxReported && !unknown[name].GetEmpty() && len(r.GetCopies()) < len(r.GetUsers())+maxUnused {
+		hasRoom := i < maxReported && len(r.GetCopies()) < len(r.GetUsers())+maxUnused
+		isFinal := p.complete && !repeat
+		if isFinal && hasRoom && !unknown[name].GetEmpty() {
 			p.appeared(r, node, name).Id = unknown[name].GetId()
 		}
 	}
-	return Update{p.book}, repeat || Unrecorded(s, node.GetId())
+	return Update{p.recordSet}, repeat || Unrecorded(s, node.GetId())
 }
 
 // Awaited reports whether a restored state still waits for a node's report.
@@ -62,7 +64,7 @@ func MarkReported(tx *store.Tx, random io.Reader, nodeID string) error {
 
 // report is one call of Report.
 type report struct {
-	*book
+	*recordSet
 
 	node *api.Node
 	have map[string]*skepv1.LocalVolume
@@ -81,8 +83,9 @@ func (p *report) followHost(all []*record) (early bool) {
 	}
 	for _, r := range all {
 		for _, c := range slices.Clone(r.GetCopies()) {
+			isHosts := p.sameHost(r, c) || c.GetId() == "" && proven[c.GetNodeId()]
 			switch {
-			case c.GetNodeId() == p.node.GetId(), !p.sameHost(r, c) && (c.GetId() != "" || !proven[c.GetNodeId()]):
+			case c.GetNodeId() == p.node.GetId(), !isHosts:
 			case down(p.s.Node(c.GetNodeId())):
 				p.rename(r, c)
 			default:
@@ -103,15 +106,16 @@ func (p *report) sameHost(r *record, c *nodeCopy) bool {
 	case c.GetId() != "":
 		return c.GetId() == id
 	default:
-		return sameName && (id != "" || isPin(r.GetName()) || c.GetExternal())
+		hasNoFiles := isPin(r.GetName()) || c.GetExternal()
+		return sameName && (id != "" || hasNoFiles)
 	}
 }
 
 // rename gives a copy the ID of the node, in place of another entry for the same volume.
 func (p *report) rename(r *record, c *nodeCopy) {
-	id := p.node.GetId()
+	id, isHome := p.node.GetId(), c == homeOf(r)
 	if twin := copyOn(r, id); twin != nil {
-		c.Found = c.GetFound() && twin.GetFound()
+		c.Found, isHome = c.GetFound() && twin.GetFound(), isHome || twin == homeOf(r)
 		r.Copies = slices.DeleteFunc(r.Copies, func(o *nodeCopy) bool { return o == twin })
 	}
 	for _, u := range r.GetUsers() {
@@ -124,6 +128,9 @@ func (p *report) rename(r *record, c *nodeCopy) {
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == u.GetNodeId() && !f.GetLost() })
 	}
 	c.NodeId = id
+	if isHome {
+		setHome(r, c)
+	}
 }
 
 // compare updates a copy on the node.
@@ -137,10 +144,10 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	if !p.complete || isPin(r.GetName()) {
 		return
 	}
-	users := usersOn(r, c.GetNodeId())
+	consumers := consumersOn(r, c.GetNodeId())
 	switch {
-	case len(users) == 0 && !same && slices.ContainsFunc(r.GetUsers(), func(u *user) bool { return leftOn(u, c.GetNodeId()).GetLost() }):
-	case len(users) == 0 && have == nil:
+	case len(consumers) == 0 && !same && slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool { return leftOn(u, c.GetNodeId()).GetLost() }):
+	case len(consumers) == 0 && have == nil:
 		removeCopy(r, c)
 	case !written(r, c) && have != nil:
 		if !same || c.GetEmpty() != have.GetEmpty() {
@@ -150,7 +157,7 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	case !written(r, c) && c.GetId() != "": // only readers had it, and it is gone
 		c.Empty = true
 	}
-	for _, u := range users {
+	for _, u := range consumers {
 		switch {
 		case c.GetId() == "": // a volume that a running task mounts, and that the node does not report, is not on its disk
 			c.External = c.GetExternal() || slices.ContainsFunc(Tasks(p.s, u), func(t *api.Task) bool {
@@ -164,23 +171,25 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	}
 }
 
-// dropObsolete removes the users of a copy that is gone if they protect no data: they no longer mount it, or their service
+// dropObsolete removes the consumers of a copy that is gone if they protect no data: they no longer mount it, or their service
 // was removed and had no label that protects its data.
 func (p *report) dropObsolete(r *record, c *nodeCopy) {
-	for _, u := range usersOn(r, c.GetNodeId()) {
+	for _, u := range consumersOn(r, c.GetNodeId()) {
 		removed := Service(p.s, u) == nil && !u.GetStay() && !u.GetGuarded()
-		if (removed || u.GetUnmounted() && !isPin(r.GetName())) && u.GetHold() == nil && len(u.GetLeft()) == 0 && !u.GetUnconfirmed() {
-			removeUser(r, u)
+		unmounted := u.GetUnmounted() && !isPin(r.GetName())
+		awaitsDecision := u.GetHold() != nil || len(u.GetLeft()) > 0 || u.GetUnconfirmed()
+		if (removed || unmounted) && !awaitsDecision {
+			removeConsumer(r, u)
 		}
 	}
 }
 
 // Unmeasured returns, by node ID, the volumes of a task whose sizes would help a user to choose a copy.
 func Unmeasured(s *store.Snapshot, t *api.Task) map[string][]string {
-	b, names := open(s), map[string][]string{}
+	rs, names := open(s), map[string][]string{}
 	for _, name := range Shared(t) {
-		for _, c := range b.get(name).GetCopies() {
-			if len(b.get(name).GetCopies()) > 1 && hasData(c) && c.GetMeasuredAt() == nil {
+		for _, c := range rs.get(name).GetCopies() {
+			if len(rs.get(name).GetCopies()) > 1 && hasData(c) && c.GetMeasuredAt() == nil {
 				names[c.GetNodeId()] = append(names[c.GetNodeId()], name)
 			}
 		}
@@ -190,12 +199,12 @@ func Unmeasured(s *store.Snapshot, t *api.Task) map[string][]string {
 
 // Measure records the sizes of some volumes of a node.
 func Measure(tx *store.Tx, random io.Reader, nodeID string, names []string, measured []*skepv1.NodeVolume) error {
-	b := open(tx.Snapshot())
+	rs := open(tx.Snapshot())
 	for _, name := range names {
-		if c := copyOn(b.get(name), nodeID); c != nil {
+		if c := copyOn(rs.get(name), nodeID); c != nil {
 			v := first(measured, func(v *skepv1.NodeVolume) bool { return v.GetName() == name })
 			c.MeasuredAt, c.Bytes, c.WrittenAt = timestamppb.New(tx.Now()), v.GetBytes(), v.GetWrittenAt()
 		}
 	}
-	return b.save(tx, random)
+	return rs.save(tx, random)
 }

@@ -13,7 +13,8 @@ import (
 )
 
 // Resolve returns the record that a user means by the name of a volume, by SERVICE or by SERVICE.SLOT. SERVICE means its
-// only replica. Of the slots that share a volume, it prefers one with backups. The error is of kind NotFound if nothing
+// only replica, or the first of those that share their volumes. A volume means its home; of the slots there, it prefers one
+// with backups. The error is of kind NotFound if nothing
 // has the name.
 func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	if name == "" {
@@ -33,48 +34,54 @@ func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	if len(remaining) == 1 {
 		return remaining[0], nil
 	}
-	users := matching(func(r *skepv1.SlotVolumes) bool { return Has(r.GetCurrent(), name) })
+	if len(slots) > 0 && SharesAll(Service(s, slots[0]).GetSpec()) {
+		return Replicas(s, slots[0].GetService())[0], nil
+	}
+	consumers := matching(func(r *skepv1.SlotVolumes) bool { return Has(r.GetCurrent(), name) })
 	switch {
 	case len(slots) > 0:
 		return nil, model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one as %[1]s.SLOT, and repeat the command "+
 			"for the others, which have their own data. `skep volume ls %[1]s` lists them", name, len(slots))
-	case len(users) == 0:
+	case len(consumers) == 0:
 		return nil, model.Errorf(model.NotFound, "no replica of a service has used a local volume named %q, and no such service has one: "+
 			"`skep volume ls` lists them. Volumes with a driver and cluster volumes are not moved or backed up", name)
 	}
-	writers := slices.DeleteFunc(slices.Clone(users), func(r *skepv1.SlotVolumes) bool { return !holdsData(s, r, name) })
-	if len(writers) > 0 {
-		users = writers
+	rs := open(s)
+	r := rs.get(name)
+	if home := homeOf(r); home != nil {
+		consumers = slices.DeleteFunc(consumers, func(slot *skepv1.SlotVolumes) bool { return slot.GetCurrent().GetNodeId() != home.GetNodeId() })
 	}
-	best := users[0]
-	for _, r := range users {
-		if r.GetCurrent().GetNodeId() != best.GetCurrent().GetNodeId() {
+	if len(consumers) == 0 {
+		return nil, model.Errorf(model.NotFound, "no replica that you can see uses volume %s on node %s, which has its data: "+
+			"name a replica instead, as SERVICE.SLOT. `skep volume ls` lists them", name, homeOf(r).GetHostname())
+	}
+	best := consumers[0]
+	for _, slot := range consumers {
+		if slot.GetCurrent().GetNodeId() != best.GetCurrent().GetNodeId() {
 			return nil, model.Errorf(model.Invalid, "nodes %s and %s each have a volume named %s: name its replica instead, %s or %s",
-				best.GetCurrent().GetHostname(), r.GetCurrent().GetHostname(), name, SlotName(best), SlotName(r))
+				best.GetCurrent().GetHostname(), slot.GetCurrent().GetHostname(), name, SlotName(best), SlotName(slot))
 		}
-		if rank(Service(s, r)) > rank(Service(s, best)) {
-			best = r
+		if rs.standsFor(r, slot) > rs.standsFor(r, best) {
+			best = slot
 		}
 	}
 	return best, nil
 }
 
-// holdsData reports whether a slot writes to a volume, and is part of an existing service.
-func holdsData(s *store.Snapshot, slot *skepv1.SlotVolumes, name string) bool {
-	b := open(s)
-	u := userOf(b.get(name), slot)
-	return u != nil && b.independent(u) && (!b.furtherUser(u) || len(Wanted(b.s, u)) > 0)
-}
-
-func rank(service *api.Service) int {
-	switch {
-	case service.GetSpec().GetAnnotations().GetLabels()[model.BackupLabel] != "":
-		return 2
-	case service.GetSpec().GetReplicated() != nil:
-		return 1
-	default:
-		return 0
+// standsFor scores how well one of the slots on a copy represents it in moves and backups. They all have the same data.
+func (rs *recordSet) standsFor(r *record, slot Slot) (score int) {
+	u, spec := consumerOf(r, slot), Service(rs.s, slot).GetSpec()
+	for _, counts := range []bool{
+		u != nil && rs.isServiceWriter(u) && !rs.isRemovedSlot(u),
+		spec.GetAnnotations().GetLabels()[model.BackupLabel] != "",
+		spec.GetReplicated() != nil,
+		rs.position(slot) <= 1,
+	} {
+		if score *= 2; counts {
+			score++
+		}
 	}
+	return score
 }
 
 // SlotNamed reads SERVICE or SERVICE.SLOT. The slot defaults to 1.
@@ -84,7 +91,8 @@ func SlotNamed(name string) (*skepv1.Slot, error) {
 	if !hasSlot {
 		slot, err = 1, nil
 	}
-	if err != nil || service == "" || strings.Trim(service, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "" || len(service) > 63 {
+	isName := service != "" && len(service) <= 63 && strings.Trim(service, "abcdefghijklmnopqrstuvwxyz0123456789_-") == ""
+	if err != nil || !isName {
 		return nil, model.Errorf(model.Invalid, "%q is neither a volume that the swarm knows, nor SERVICE or SERVICE.SLOT", name)
 	}
 	return &skepv1.Slot{Service: service, Slot: slot}, nil

@@ -32,6 +32,11 @@ func SetProtection(tx *store.Tx, random io.Reader, on bool) error {
 	return editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.Protect, s.Chosen = on, true })
 }
 
+// SetWaitAfterNodeRemoval decides whether protected tasks keep waiting for their data after its node was removed.
+func SetWaitAfterNodeRemoval(tx *store.Tx, random io.Reader, on bool) error {
+	return editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.WaitAfterNodeRemoval = on })
+}
+
 // ProtectableServices returns the sorted names of the Protectable services.
 func ProtectableServices(s *store.Snapshot) (names []string) {
 	for service := range s.Services() {
@@ -56,8 +61,8 @@ func unreported(s *store.Snapshot) (names []string) {
 
 // MarkRestored notes that the records are those of a restored state, which the nodes may be ahead of.
 func MarkRestored(tx *store.Tx, random io.Reader) error {
-	b := open(tx.Snapshot())
-	for _, r := range b.all() {
+	rs := open(tx.Snapshot())
+	for _, r := range rs.all() {
 		for _, u := range r.GetUsers() {
 			u.Unconfirmed = !isPin(r.GetName())
 		}
@@ -68,5 +73,5 @@ func MarkRestored(tx *store.Tx, random io.Reader) error {
 			nodes = append(nodes, n.GetId())
 		}
 	}
-	return errors.Join(b.save(tx, random), editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.Unreported = nodes }))
+	return errors.Join(rs.save(tx, random), editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.Unreported = nodes }))
 }

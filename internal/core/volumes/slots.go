@@ -76,12 +76,12 @@ func Find(s *store.Snapshot, service string, number uint64) *skepv1.SlotVolumes 
 
 // List is Find for all slots of the service with a name, or of all services for "", by name and slot.
 func List(s *store.Snapshot, service string) (list []*skepv1.SlotVolumes) {
-	b := open(s)
-	for _, slot := range b.slots(service) {
+	rs := open(s)
+	for _, slot := range rs.slots(service) {
 		if !sees(s, slot) {
 			continue
 		}
-		if v := view(slot, b.uses(slot)); v != nil {
+		if v := view(slot, rs.uses(slot)); v != nil {
 			list = append(list, v)
 		}
 	}
@@ -105,8 +105,8 @@ func view(slot Slot, uses []use) *skepv1.SlotVolumes {
 		return nil
 	}
 	lead := cmp.Or(
-		first(main, func(u use) bool { return writes(u.user) && u.current() != nil }),
-		first(main, func(u use) bool { return writes(u.user) }),
+		first(main, func(u use) bool { return writes(u.consumer) && u.current() != nil }),
+		first(main, func(u use) bool { return writes(u.consumer) }),
 		main[0])
 	v := &skepv1.SlotVolumes{
 		Service: cmp.Or(lead.GetService(), slot.GetService()), Slot: slot.GetSlot(), ServiceId: lead.GetServiceId(), After: lead.GetAfter(),
@@ -132,7 +132,7 @@ func view(slot Slot, uses []use) *skepv1.SlotVolumes {
 	return v
 }
 
-// addTo adds a copy to the entry of its node in a list. left is nil for a copy that the user is bound to.
+// addTo adds a copy to the entry of its node in a list. left is nil for a copy that the consumer is bound to.
 func addTo(list []*skepv1.VolumeCopy, u use, c *nodeCopy, left *skepv1.FormerUse) []*skepv1.VolumeCopy {
 	if isPin(u.record.GetName()) || c.GetExternal() {
 		return list
@@ -167,7 +167,7 @@ func Has(c *skepv1.VolumeCopy, name string) bool { return named(c.GetVolumes(), 
 // Writes reports whether a slot writes to one of the volumes of a copy.
 func Writes(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) bool {
 	return slices.ContainsFunc(open(s).uses(slot), func(u use) bool {
-		return writes(u.user) && !u.GetUnmounted() && u.GetNodeId() == c.GetNodeId() && Has(c, u.current().GetName())
+		return hasWritten(u.consumer) && u.GetNodeId() == c.GetNodeId() && Has(c, u.current().GetName())
 	})
 }
 

@@ -32,9 +32,13 @@ import (
 //	remove-node NODE
 //	found NODE VOLUME                 the node reports a volume with files that no task has created
 //	assign SLOT NODE, release SLOT, dismiss SLOT
-//	move SLOT NODE                    completes a move of the slot's volumes
+//	move SLOT NODE                    stops the tasks on the slot's node, and completes a move of its volumes
 //	restore-state                     marks the records as those of a restored state
 //	report NODE…                      the nodes report their volumes
+//	wait-after-node-removal           turns that setting on, as in a new swarm
+//	rm VOLUME                         forgets a volume that has been deleted on all nodes
+//	ls                                the copies, and the findings
+//	plan NAME MOUNT… [key=value…]     the refusal, the warnings and the note for a service
 //	locate SLOT…                      where the next task of each slot goes
 //	resolve NAME                      the slot that the name of a volume stands for
 func TestStories(t *testing.T) {
@@ -130,7 +134,7 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 	case "report":
 		return nil, w.report(tx, args)
 	case "assign":
-		return nil, volumes.Assign(tx, rand.Reader, w.slot(args[0]), s.Node(args[1]))
+		return assign(tx, w.slot(args[0]), s.Node(args[1]))
 	case "release":
 		return nil, volumes.Release(tx, rand.Reader, w.slot(args[0]))
 	case "dismiss":
@@ -139,6 +143,14 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 		return nil, w.move(tx, w.slot(args[0]), args[1])
 	case "restore-state":
 		return nil, volumes.MarkRestored(tx, rand.Reader)
+	case "wait-after-node-removal":
+		return nil, volumes.SetWaitAfterNodeRemoval(tx, rand.Reader, true)
+	case "rm":
+		return nil, cmp.Or(volumes.CheckRemoval(s, args[0]), volumes.Forget(tx, rand.Reader, args[0]))
+	case "ls":
+		return listCopies(s), nil
+	case "plan":
+		return plan(s, specOf(args[0], args[1:])), nil
 	case "locate":
 		return w.locate(args), nil
 	case "resolve":
@@ -156,7 +168,7 @@ func (w *world) slot(name string) *skepv1.Slot {
 }
 
 // specOf reads a service. A mount is VOLUME, optionally followed by :ro, and by :shared or :separate for the label
-// skep.shared. The options are replicas=N, mode=job, on=NODE for a constraint, and skep's labels without their prefix.
+// skep.copies. The options are replicas=N, mode=job, on=NODE for a constraint, and skep's labels without their prefix.
 func specOf(name string, words []string) *api.ServiceSpec {
 	container := new(api.ContainerSpec)
 	spec := &api.ServiceSpec{
@@ -184,8 +196,8 @@ func specOf(name string, words []string) *api.ServiceSpec {
 func mountOf(word string) *api.Mount {
 	parts := strings.Split(word, ":")
 	m := &api.Mount{Type: api.Mount_VOLUME, Source: parts[0], Target: "/" + parts[0], Readonly: slices.Contains(parts, "ro")}
-	if shared := slices.Contains(parts, "shared"); shared || slices.Contains(parts, "separate") {
-		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{"skep.shared": strconv.FormatBool(shared)}}
+	if last := parts[len(parts)-1]; last == model.CopiesShared || last == model.CopiesSeparate {
+		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{model.CopiesLabel: last}}
 	}
 	return m
 }
@@ -264,7 +276,8 @@ func (w *world) move(tx *store.Tx, slot *skepv1.Slot, to string) error {
 		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), NewId: w.create(to, v.GetName())})
 		w.disks[from.GetNodeId()] = slices.DeleteFunc(w.disks[from.GetNodeId()], func(name string) bool { return name == v.GetName() })
 	}
-	return errors.Join(volumes.Switch(tx, rand.Reader, t), w.report(tx, []string{from.GetNodeId()}))
+	stopped := removeTasks(tx, slices.Collect(w.s.TasksByNode(from.GetNodeId())))
+	return errors.Join(stopped, volumes.Switch(tx, rand.Reader, t), w.report(tx, []string{from.GetNodeId()}))
 }
 
 func (w *world) locate(slots []string) (out []string) {
@@ -282,6 +295,51 @@ func (w *world) locate(slots []string) (out []string) {
 			text += " but " + strings.Join(at.Avoid, ", ")
 		}
 		out = append(out, name+": "+text)
+	}
+	return out
+}
+
+func assign(tx *store.Tx, slot *skepv1.Slot, n *api.Node) (out []string, _ error) {
+	result, err := volumes.Assign(tx, rand.Reader, slot, n)
+	if len(result.Switched) > 0 {
+		out = append(out, "switched: "+strings.Join(result.Switched, ", "))
+	}
+	if len(result.Separated) > 0 {
+		out = append(out, "separated: "+strings.Join(result.Separated, ", "))
+	}
+	return out, err
+}
+
+func listCopies(s *store.Snapshot) (out []string) {
+	for _, c := range volumes.Copies(s, "") {
+		words := []string{c.GetVolume(), c.GetHostname(), strings.ToLower(c.GetRole().String())}
+		for _, u := range c.GetConsumers() {
+			if name := volumes.SlotName(u); u.GetFormer() {
+				words = append(words, "("+name+")")
+			} else {
+				words = append(words, name)
+			}
+		}
+		out = append(out, strings.Join(words, " "))
+	}
+	kinds := map[volumes.FindingKind]string{
+		volumes.Split: "split", volumes.KeptApart: "kept apart", volumes.Replicated: "replicated",
+		volumes.ReplicatedAndUsed: "replicated and used", volumes.Unused: "unused", volumes.Unmounted: "unmounted",
+	}
+	for _, f := range volumes.Findings(s) {
+		out = append(out, fmt.Sprintf("finding: %s: %s on %s, other copy on %s", kinds[f.Kind], volumes.SlotName(f.Slot), f.Node, f.OtherNode))
+	}
+	return out
+}
+
+func plan(s *store.Snapshot, spec *api.ServiceSpec) []string {
+	if why := volumes.CopiesFault(spec); why != "" {
+		return []string{"refused: " + why}
+	}
+	old := s.Service(s.IDByName(model.Services, spec.GetAnnotations().GetName())).GetSpec()
+	out := volumes.Warnings(s, old, spec)
+	if note := volumes.ReplicasNote(s, old, spec); note != "" {
+		out = append(out, "note: "+note)
 	}
 	return out
 }

@@ -3,8 +3,6 @@ package volumes
 import (
 	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostpath"
@@ -18,21 +16,15 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 	if !Tracked(spec) {
 		return nil
 	}
-	b, name := open(s), spec.GetAnnotations().GetName()
-	t := standIn(&api.Service{Id: b.s.IDByName(model.Services, name), Spec: spec}, firstSlot(s, spec))
-	if old != nil && Protects(s, old) && !Protects(s, spec) && !model.Stays(old.GetAnnotations()) && model.HasLocalVolume(spec.GetTask()) &&
-		!model.OptsOutOfStay(spec.GetAnnotations()) {
+	rs, name := open(s), spec.GetAnnotations().GetName()
+	t := standIn(&api.Service{Id: rs.s.IDByName(model.Services, name), Spec: spec}, firstSlot(s, spec))
+	losesProtection := old != nil && Protects(s, old) && !Protects(s, spec)
+	changesLabel := model.Stays(old.GetAnnotations()) || model.OptsOutOfStay(spec.GetAnnotations())
+	if losesProtection && !changesLabel && model.HasLocalVolume(spec.GetTask()) {
 		list = append(list, fmt.Sprintf("service %s no longer waits for its data when its node is down: add the label %s=true to keep that",
 			name, model.StayLabel))
 	}
-	for _, m := range mountsOf(t) {
-		grows := model.Replicas(spec) > max(1, model.Replicas(old)) && !strings.Contains(m.source, "{{") && !isPin(m.name)
-		if grows && !m.readOnly && (slices.ContainsFunc(b.get(m.name).GetCopies(), hasData) || model.Stays(spec.GetAnnotations())) {
-			list = append(list, fmt.Sprintf("service %s has several replicas with volume %s: those on one node write to the same volume, "+
-				"and others get an empty one. For one volume per replica, name it %[2]s-{{.Task.Slot}}", name, m.name))
-		}
-	}
-	if text := b.placementWarning(spec, t); text != "" {
+	if text := rs.placementWarning(spec, t); text != "" {
 		list = append(list, "service "+name+" "+text)
 	}
 	return append(list, SharingWarnings(s, old, spec)...)
@@ -41,11 +33,13 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 // BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
 func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	_, decided := spec.GetAnnotations().GetLabels()[model.StayLabel]
-	if decided || spec.GetReplicated() == nil || several(spec) || Protects(s, spec) {
+	hasOneReplica := spec.GetReplicated() != nil && !several(spec)
+	if decided || !hasOneReplica || Protects(s, spec) {
 		return nil
 	}
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		if m.GetType() == api.Mount_BIND && model.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource()) && nodesFor(s.Whole(), spec) > 1 {
+		writesData := m.GetType() == api.Mount_BIND && model.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource())
+		if writesData && nodesFor(s.Whole(), spec) > 1 {
 			return []string{fmt.Sprintf("service %s writes to %s on its node, and would start without those files on another: "+
 				"add the label %s=true to keep it with them, or %[3]s=false if all nodes share them",
 				spec.GetAnnotations().GetName(), m.GetSource(), model.StayLabel)}
@@ -55,14 +49,14 @@ func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 }
 
 // placementWarning says why the first task of a spec will not start on the data of its volumes, or returns "".
-func (b *book) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
-	at := b.locate(spec, t)
+func (rs *recordSet) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
+	at := rs.locate(spec, t)
 	if at.Undecided != "" {
 		return "will wait, because " + at.Undecided
 	}
-	q := &query{book: b, spec: spec, task: t, slot: slotOfTask(t)}
+	q := rs.query(spec, t)
 	why := func(c *nodeCopy) string {
-		switch n := b.s.Node(c.GetNodeId()); {
+		switch n := rs.s.Node(c.GetNodeId()); {
 		case !q.eligible(c):
 			return "which its constraints exclude"
 		case down(n):
@@ -75,18 +69,20 @@ func (b *book) placementWarning(spec *api.ServiceSpec, t *api.Task) string {
 	}
 	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
 		step := "`skep volume move` moves it, and the label " + model.StayLabel + "=false starts without it"
-		if down(b.s.Node(at.NodeID)) {
+		if down(rs.s.Node(at.NodeID)) {
 			step = "bring it back, or see `skep status` for the alternatives"
 		}
 		return fmt.Sprintf("will wait, because its data%s is on node %s, %s: %s", inVolume(at.Volume), at.Hostname, text, step)
 	}
 	for _, m := range mountsOf(t) {
-		r := b.get(m.name)
-		u := userOf(r, q.slot)
-		if u.GetNodeId() == "" || u.GetReadOnly() && !u.GetAssigned() {
-			u = q.source(r, m)
+		r := rs.get(m.name)
+		c := homeOf(r)
+		if u := consumerOf(r, q.slot); u.GetNodeId() != "" && keepsCopy(u) {
+			c = copyOn(r, u.GetNodeId())
+		} else if m.copies == model.CopiesSeparate {
+			continue
 		}
-		if c := copyOn(r, u.GetNodeId()); hasData(c) && !isPin(m.name) && !m.perNode() && (why(c) != "" || c.GetNodeId() != at.NodeID) {
+		if mayHaveHome(r) && hasData(c) && (why(c) != "" || c.GetNodeId() != at.NodeID) {
 			return fmt.Sprintf("will get a separate copy of volume %s, whose data is on node %s, %s", m.name, c.GetHostname(),
 				cmp.Or(why(c), "where it does not run"))
 		}

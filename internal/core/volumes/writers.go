@@ -35,8 +35,9 @@ func CommonMount(a, b *api.TaskSpec) string {
 // commands, environments and constraints may differ.
 func Duplicated(existing, spec *api.ServiceSpec) string {
 	a, b := existing.GetTask().GetContainer(), spec.GetTask().GetContainer()
-	if model.IsJob(existing) || model.IsJob(spec) || existing.GetReplicated() != nil && model.Replicas(existing) == 0 ||
-		copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) {
+	hasJob := model.IsJob(existing) || model.IsJob(spec)
+	isStopped := existing.GetReplicated() != nil && model.Replicas(existing) == 0
+	if hasJob || isStopped || copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) {
 		return ""
 	}
 	for _, m := range a.GetMounts() {

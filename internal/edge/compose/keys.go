@@ -134,7 +134,7 @@ func rules() []rule {
 		{"networks.*.ipam.config", "subnet ip_range gateway aux_addresses", used, "", ""},
 		{
 			"volumes.*", "name driver driver_opts external labels", used,
-			"each node creates its own volume, unless `x-cluster-spec` makes it a cluster volume", "",
+			"a [local volume](volumes.md), unless `x-cluster-spec` makes it a cluster volume", "",
 		},
 		{"secrets.*", "name file external labels driver driver_opts template_driver environment", used, "", ""},
 		{"configs.*", "name file external labels template_driver content environment", used, "", ""},

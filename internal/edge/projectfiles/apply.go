@@ -31,7 +31,7 @@ func (p *Plan) Apply() {
 		for _, s := range p.sources {
 			for _, b := range s.binds {
 				if b.Service == service.Key {
-					p.replace(c, s, b, targets)
+					p.replace(c, s, b, targets, sharesDirectories(service.Spec))
 				}
 			}
 		}
@@ -40,6 +40,14 @@ func (p *Plan) Apply() {
 		compose.SortReferences(c)
 		p.dropRelabeling(service)
 	}
+}
+
+// sharesDirectories reports whether a service has several replicas, which under Compose all see the same directories. One that
+// may start without its data does not need that.
+func sharesDirectories(spec swarm.ServiceSpec) bool {
+	mode := spec.Mode.Replicated
+	hasReplicas := mode != nil && mode.Replicas != nil && *mode.Replicas > 1
+	return hasReplicas && spec.Labels[model.StayLabel] != "false"
 }
 
 func (p *Plan) declare(o object) {
@@ -73,8 +81,9 @@ func targetsOf(c *swarm.ContainerSpec) (list []string) {
 	return list
 }
 
-// replace converts one bind mount. targets are those that the compose files give the container.
-func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, targets []string) {
+// replace converts one bind mount. targets are those that the compose files give the container. A resulting volume is
+// labeled as shared if shared is set.
+func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, targets []string, shared bool) {
 	i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind && m.Target == b.Target })
 	switch s.kind {
 	case asBind:
@@ -84,6 +93,9 @@ func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, target
 		name := Name(p.stack.Name, s.top)
 		options := &mount.VolumeOptions{
 			Subpath: below(s.top, s.path), Labels: map[string]string{stackname.Label: p.stack.Name, model.FilesLabel: model.FilesCopy},
+		}
+		if shared {
+			options.Labels[model.CopiesLabel] = model.CopiesShared
 		}
 		c.Mounts[i] = mount.Mount{Type: mount.TypeVolume, Source: name, Target: b.Target, ReadOnly: b.ReadOnly, VolumeOptions: options}
 		for n, part := range p.seeds[name] {

@@ -37,5 +37,11 @@ func (a *API) transferEndpoints() []Endpoint {
 			Pattern: "POST /skep/v1/volumes/cancel", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled the transfer of volume", Doc: "Cancels a move, restore or revert that has not completed.",
 		}, client, skepv1.TransfersClient.CancelTransfer, auditVolume),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/remove", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
+			Summary: "removed volume", Doc: "Deletes a local volume on all nodes, and keeps its backups.",
+		}, client, skepv1.TransfersClient.RemoveVolume, func(r *http.Request, req *skepv1.RemoveVolumeRequest) {
+			authz.SetObject(r, req.GetName())
+		}),
 	}
 }

@@ -99,10 +99,10 @@ func nodePage(v *view) []section {
 	head.Facts.add("Role", text(capitalized(v.roleOf(o))))
 	head.Facts.add("Address", text(o.GetAddress()))
 	head.Facts.add("Disk", used.node(n.GetId(), true)[2]...)
-	records := slices.DeleteFunc(volumes.List(v.s, ""), func(r *skepv1.SlotVolumes) bool { return r.GetCurrent().GetNodeId() != n.GetId() })
+	copies := slices.DeleteFunc(volumes.Copies(v.s, ""), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.GetId() })
 	data := card("volumes-card", "")
-	if len(records) > 0 {
-		data = card("volumes-card", "Volumes", v.volumeTable(records[:min(len(records), pageSize)], nil).block("volumes"))
+	if len(copies) > 0 {
+		data = card("volumes-card", "Volumes", v.volumeTable(copies[:min(len(copies), pageSize)], nil).block("volumes"))
 	}
 	return slices.Concat([]section{head.section(), v.problemsOf(v.ofNode(n)), notices("drain", draining...)},
 		in(mainColumn, used.nodeCharts(n.GetId()), v.nodeTasks(n, used), data),

@@ -108,15 +108,16 @@ func stackPage(v *view) []section {
 	head.Facts.add("Routes", v.routeLinks(s.names()...)...)
 	head.Facts.add("Ports", joined(", ", v.stackPorts(s))...)
 	var nodes []string
-	var records []*skepv1.SlotVolumes
 	for _, o := range s {
 		for t := range v.s.TasksByService(o.GetId()) {
 			if n := v.s.Node(t.GetNodeId()); wanted(t) && n != nil {
 				nodes = append(nodes, n.GetDescription().GetHostname())
 			}
 		}
-		records = append(records, volumes.List(v.s, o.GetName())...)
 	}
+	copies := volumes.CopiesOf(v.s, func(service string) bool {
+		return slices.ContainsFunc(s, func(o *skepv1.ServiceOverview) bool { return o.GetName() == service })
+	})
 	head.Facts.add("Nodes", linksTo("node", sortedSet(nodes))...)
 	if team := teams.Of(v.s).TeamOfStack(name); team != nil {
 		head.Facts.add("Team", link(team.GetName(), "teams"))
@@ -125,8 +126,8 @@ func stackPage(v *view) []section {
 	services := v.serviceTable(list, v.usage())
 	services.Pager = pager
 	data := card("volumes-card", "")
-	if len(records) > 0 {
-		data = card("volumes-card", "Volumes", v.volumeTable(records[:min(len(records), pageSize)], nil).block("volumes"))
+	if len(copies) > 0 {
+		data = card("volumes-card", "Volumes", v.volumeTable(copies[:min(len(copies), pageSize)], nil).block("volumes"))
 	}
 	return slices.Concat(
 		[]section{

@@ -10,7 +10,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -34,13 +33,13 @@ func (v *view) nodeVolumes() result[*skepv1.ListNodeVolumesResponse] {
 }
 
 func volumesPage(v *view) []section {
-	records, found := volumes.List(v.s, ""), v.nodeVolumes()
-	list, pager := paged(v, "page", records)
+	copies, found := volumes.Copies(v.s, ""), v.nodeVolumes()
+	list, pager := paged(v, "page", copies)
 	t := v.volumeTable(list, &found)
 	t.Pager = pager
 	return []section{
 		card("volumes-card", "Volumes of services", t.block("volumes")), v.transfersCard(nil), v.clusterVolumesCard(),
-		v.otherVolumesCard(records, found),
+		v.otherVolumesCard(copies, found),
 	}
 }
 
@@ -113,42 +112,14 @@ func lastResult(good, last *skepv1.BackupResult) cell {
 	return out
 }
 
-// volumeTable lists the volumes of slots, with their sizes and restore tests if found is set.
-func (v *view) volumeTable(records []*skepv1.SlotVolumes, found *result[*skepv1.ListNodeVolumesResponse]) table {
-	t := table{
-		Columns: []column{{"Volume", names}, {"Status", status}, {"Used by", names}, {"Node", names}, {Name: "Last backup"}},
-		Empty:   nothing("No volumes", "No service has started with a local volume."),
-	}
-	if found != nil {
-		t.Columns = append(t.Columns, column{Name: "Last restore test"}, column{"Size", numeric})
-	}
-	for _, r := range records {
-		slot, c := volumes.SlotName(r), r.GetCurrent()
-		user := v.serviceLink(r.GetService())
-		user.Text = slot
-		backup, test := cell{dim("Not configured")}, cell{none()}
-		if b := backups.Status(v.s, r); b != nil {
-			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
-		}
-		cells := []cell{
-			{link(volumeName(r), address("volume", "name", slot))}, {v.volumeBadge(r)}, {user}, {v.nodeLink(c.GetNodeId(), c.GetHostname())}, backup,
-		}
-		if found != nil {
-			cells = append(cells, test, cell{copySize(c, found.Value)})
-		}
-		t.add(volumeName(r)+" "+slot, cells...)
-	}
-	return t
-}
-
-// otherVolumesCard lists the volumes on nodes that are not the current copy of a slot.
-func (v *view) otherVolumesCard(records []*skepv1.SlotVolumes, found result[*skepv1.ListNodeVolumesResponse]) section {
+// otherVolumesCard lists the volumes on nodes that are not among the recorded copies.
+func (v *view) otherVolumesCard(copies []*skepv1.ListedCopy, found result[*skepv1.ListNodeVolumesResponse]) section {
 	const id, title = "others-card", "Other volumes on nodes"
 	if e, is := found.missing("the volumes on the nodes"); is {
 		return card(id, title, table{Empty: e}.block("others"))
 	}
 	list, pager := paged(v, "others", slices.DeleteFunc(slices.Clone(found.Value.GetVolumes()), func(n *skepv1.NodeVolume) bool {
-		return slices.ContainsFunc(records, func(r *skepv1.SlotVolumes) bool { return holds(r.GetCurrent(), n) })
+		return slices.ContainsFunc(copies, func(c *skepv1.ListedCopy) bool { return isCopy(c, n) })
 	}))
 	t := table{
 		Columns: []column{{"Volume", names}, {"Node", names}, {Name: "Driver"}, {"Used by", names}, {"Size", numeric}},

@@ -31,9 +31,15 @@ var sequences = sequence.Flags(60)
 const commandsPerSequence = 30
 
 // TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
-func TestRandomVolumes(t *testing.T) { sequences.Run(t, playSequence) }
+func TestRandomVolumes(t *testing.T) {
+	sequences.Run(t, func(t *testing.T, seed, n uint64, counts map[string]int) {
+		t.Helper()
+		playWith(t, seed, n, counts, true)
+	})
+}
 
-// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
+// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so have only
+// the basic ones.
 func TestFoundSequences(t *testing.T) {
 	// A restored state held a task that had started, and an update replaced its successor again and again.
 	playSequence(t, 202612350001, 5, map[string]int{})
@@ -63,11 +69,24 @@ func TestFoundSequences(t *testing.T) {
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()
+	playWith(t, seed, n, counts, false)
+}
+
+func playWith(t *testing.T, seed, n uint64, counts map[string]int, allCommands bool) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUser(t)
-		u.random, u.counts = random.New(random.NewPCG(seed, n)), counts
+		u.random, u.counts, u.allCommands = random.New(random.NewPCG(seed, n)), counts, allCommands
+		if !allCommands || pick(u, false, true) {
+			u.asUpgraded()
+		}
 		u.play()
 	})
+}
+
+// asUpgraded makes the swarm release the volumes of a removed node, as one that an earlier version has created does.
+func (u *user) asUpgraded() {
+	u.must(u.write(func(tx *store.Tx) error { return volumes.SetWaitAfterNodeRemoval(tx, rand.Reader, false) }))
 }
 
 // user issues the commands of one sequence.
@@ -76,6 +95,8 @@ type user struct {
 
 	random *random.Rand
 	counts map[string]int // of the commands that took effect
+	// allCommands adds those of extraCommands.
+	allCommands bool
 	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
 	saved   *store.Snapshot
 	backups map[string]map[string][]int
@@ -102,6 +123,10 @@ func (u *user) play() {
 	names := append(slices.Sorted(maps.Keys(commands)), slices.Repeat([]string{
 		"add a service", "rename a service", "scale", "change mounts", "redeploy", "move", "restore", "restore", "remove a node", "delete a volume", "heal",
 	}, 2)...)
+	if u.allCommands {
+		maps.Copy(commands, u.extraCommands())
+		names = append(names, slices.Repeat(slices.Sorted(maps.Keys(u.extraCommands())), 3)...)
+	}
 	for done := 0; done < commandsPerSequence; {
 		name := pick(u, names...)
 		err := commands[name]()
@@ -148,7 +173,7 @@ func (u *user) pass(d time.Duration) {
 		for t := range u.state.View().Tasks() {
 			u.oracle.note("task of %s on %q: %s, wanted %s", slotName(t), t.GetNodeId(), t.GetStatus().GetState(), t.GetDesiredState())
 		}
-		u.Fatalf("%s\n%s\n%v", u.oracle.failures[0], strings.Join(u.oracle.log, "\n"), volumes.List(u.state.View(), ""))
+		u.Fatalf("%s\n%s\n%v", u.oracle.failures[0], strings.Join(u.oracle.log, "\n"), volumes.Copies(u.state.View(), ""))
 	}
 	u.must(u.stepTransfers(u.backups))
 }
@@ -194,6 +219,61 @@ func (u *user) commands() map[string]func() error {
 	}
 }
 
+func (u *user) extraCommands() map[string]func() error {
+	return map[string]func() error{
+		"label a volume": func() error {
+			return u.labelVolume(pick(u, "data", "data", "logs"), pick(u, "shared", "shared", "separate", ""))
+		},
+		"remove a volume": func() error { return u.removeVolume(pick(u, "data", "logs")) },
+		"follow advice":   u.followAdvice,
+	}
+}
+
+// labelVolume sets the label skep.copies in all mounts of a volume, as a compose file does. "" removes it.
+func (u *user) labelVolume(name, value string) error {
+	result := errSkipped
+	for _, service := range slices.SortedFunc(u.state.View().Services(), func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) }) {
+		spec := model.Clone(service.GetSpec())
+		i := slices.IndexFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool { return m.GetSource() == name })
+		if i < 0 {
+			continue
+		}
+		labelMount(spec.GetTask().GetContainer().GetMounts()[i], value)
+		u.sleep(0) // or the update may meet a controller's
+		if result = u.update("label "+name+" "+value, service, func(s *api.ServiceSpec) { s.Task = spec.GetTask() }); result != nil {
+			break
+		}
+	}
+	return result
+}
+
+func labelMount(m *api.Mount, value string) {
+	if m.VolumeOptions = nil; value != "" {
+		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{model.CopiesLabel: value}}
+	}
+}
+
+// removeVolume deletes a volume on all nodes, as control/volumemover does.
+func (u *user) removeVolume(name string) error {
+	s := u.state.View()
+	if err := volumes.CheckRemoval(s, name); err != nil {
+		return err
+	}
+	busy := slices.ContainsFunc(u.hosts, func(h *host) bool { return !h.cut && len(h.users(name)) > 0 })
+	if busy || slices.ContainsFunc(transfers.List(s), func(t *skepv1.VolumeTransfer) bool { return slices.Contains(transfers.Names(t), name) }) {
+		return errSkipped
+	}
+	u.oracle.note("remove volume %s", name)
+	u.oracle.forget(name)
+	for _, h := range u.hosts {
+		if !h.cut && s.Node(h.id) != nil {
+			delete(h.disks, name)
+			h.changed()
+		}
+	}
+	return u.write(func(tx *store.Tx) error { return volumes.Forget(tx, rand.Reader, name) })
+}
+
 func (u *user) sleep(d time.Duration) {
 	u.unlocked(func() { time.Sleep(d); synctest.Wait() })
 }
@@ -214,12 +294,16 @@ func (u *user) labels() map[string]string {
 		map[string]string{model.BackupLabel: hourly}, map[string]string{model.BackupLabel: hourly, model.StayLabel: "true"})
 }
 
-// serviceSpec returns a replicated service. Its mounts are NAME or NAME:ro.
+// serviceSpec returns a replicated service. Its mounts are NAME, optionally followed by :ro and by :shared.
 func serviceSpec(name string, replicas uint64, labels map[string]string, mounts ...string) *api.ServiceSpec {
 	c := &api.ContainerSpec{Image: "app:1", Env: []string{"NAME=" + name}}
 	for _, m := range mounts {
+		m, shared := strings.CutSuffix(m, ":shared")
 		source, readOnly := strings.CutSuffix(m, ":ro")
 		c.Mounts = append(c.Mounts, &api.Mount{Type: api.Mount_VOLUME, Source: source, Target: "/" + source[:3], Readonly: readOnly})
+		if shared {
+			labelMount(c.GetMounts()[len(c.GetMounts())-1], model.CopiesShared)
+		}
 	}
 	return &api.ServiceSpec{
 		Annotations: &api.Annotations{Name: name, Labels: labels}, Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}},
@@ -348,8 +432,9 @@ func (u *user) decided(what string, slot *skepv1.SlotVolumes, err error) error {
 	return err
 }
 
-func (u *user) assign(slot *skepv1.SlotVolumes) error {
-	h := pick(u, u.hosts...)
+func (u *user) assign(slot *skepv1.SlotVolumes) error { return u.assignOn(slot, pick(u, u.hosts...)) }
+
+func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error {
 	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: selector(slot), Node: h.id})
 	for _, name := range u.namesOf(slot) {
 		if d := h.disks[name]; err == nil && d != nil && len(transfers.List(u.state.View())) == 0 {

@@ -213,6 +213,7 @@ func (s *swarm) start(tx *store.Tx, h *host, c *container, t *api.Task) error {
 		}
 		claimed = append(claimed, &skepv1.LocalVolume{Name: u.name, Id: h.disks[u.name].id})
 	}
+	before := tx.Snapshot()
 	wait, err := volumes.Claim(tx, rand.Reader, t, claimed)
 	if t = tx.Snapshot().Task(t.GetId()); err != nil || wait != "" {
 		if c.due = time.Now().Add(claimRetry); err != nil || t.GetStatus().GetErr() == wait {
@@ -220,6 +221,7 @@ func (s *swarm) start(tx *store.Tx, h *host, c *container, t *api.Task) error {
 		}
 		return setState(tx, t, api.TaskState_READY, wait)
 	}
+	s.oracle.checkHome(before, tx.Snapshot(), h, t)
 	s.oracle.starts(tx.Snapshot(), h, t)
 	if c.running = true; t.GetDesiredState() == api.TaskState_COMPLETE {
 		c.due = time.Now().Add(stopDelay)

@@ -18,7 +18,7 @@ import (
 )
 
 // oracle checks what tasks find on the nodes' disks, and what status says. Of the volume records it reads only the
-// primary slots, which checkSlots checks.
+// primary slots, which checkSlots checks, and what `skep volume ls` shows.
 type oracle struct {
 	*swarm
 
@@ -77,7 +77,7 @@ func stayLabel(spec *api.ServiceSpec) string {
 
 // protected applies the manual's rule to a service of a new swarm.
 func protected(spec *api.ServiceSpec) bool {
-	return stayLabel(spec) == "true" || stayLabel(spec) == "" && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	return stayLabel(spec) == "true" || model.HasSharedVolume(spec.GetTask()) || stayLabel(spec) == "" && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return !m.GetReadonly() && (model.Replicas(spec) <= 1 || strings.Contains(m.GetSource(), "{{"))
 	})
 }
@@ -92,7 +92,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 	for _, u := range usesOf(t) {
 		d := h.disks[u.name]
 		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
-		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own")
+		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own") && copiesLabel(t.GetSpec(), u.name) != model.CopiesShared
 		further := several && t.GetSlot() != max(1, volumes.Primary(s, spec.GetAnnotations().GetName()))
 		// Constraints keep the writers of different services apart on purpose.
 		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
@@ -277,6 +277,11 @@ func (o *oracle) status() string {
 	return strings.Join(texts, "\n")
 }
 
+// problems returns the texts of all problems.
+func (o *oracle) problems() string {
+	return strings.Join(health.Evaluate(health.Input{State: o.state.View()}, time.Now()).GetProblems(), "\n")
+}
+
 // omission describes a volume that status does not name although running tasks use different copies of it, one of them to
 // write. It returns "" if there is none.
 func (o *oracle) omission() string {
@@ -298,7 +303,7 @@ func (o *oracle) omission() string {
 		}
 	}
 	for name, hosts := range used {
-		if len(hosts) > 1 && written[name] && !o.accepted[name] {
+		if len(hosts) > 1 && written[name] && !o.accepted[name] && !o.isLabeledSeparate(name) {
 			if status := o.status(); !strings.Contains(status, "volume "+name) {
 				return fmt.Sprintf("tasks use %d copies of %s, and status says:\n%s", len(hosts), name, status)
 			}

@@ -89,6 +89,16 @@ func (u *user) wantStatus(texts ...string) {
 	}
 }
 
+// wantNoProblem checks that status has at most notes about volumes.
+func (u *user) wantNoProblem() {
+	u.Helper()
+	for _, p := range health.Evaluate(health.Input{State: u.state.View()}, time.Now()).GetDetails() {
+		if strings.HasPrefix(p.GetCode(), "volume-") {
+			u.Fatalf("status has the problem: %s", p.GetText())
+		}
+	}
+}
+
 // change edits a host or its node, and lets the swarm react.
 func (u *user) change(name string, edit func(*host, *api.Node)) {
 	u.Helper()
@@ -140,7 +150,11 @@ func TestDefault(t *testing.T) {
 		u.change("n1", cut)
 		u.wantOn("db", "n2")
 		u.wantOn("web", "n2")
-		u.wantStatus("left its other data on node n1")
+		u.wantStatus("db.1 has left a copy of volume data on node n1")
+		u.wantNoProblem()
+		u.must(u.remove(u.service("db")))
+		u.must(u.remove(u.service("web")))
+		u.wantNoProblem()
 	})
 	scenario(t, "an upgraded swarm is told once", func(u *user) {
 		u.must(u.write(func(tx *store.Tx) error {
@@ -390,6 +404,7 @@ func TestStateRestore(t *testing.T) {
 		}
 	})
 	scenario(t, "a volume has moved off a node that is then removed", func(u *user) {
+		u.asUpgraded()
 		saved := u.state.View()
 		u.must(u.moveTo("db", "n3"))
 		u.settle()
@@ -484,7 +499,7 @@ func TestNewVolumes(t *testing.T) {
 	scenario(t, "warnings need no data", func(u *user) {
 		u.must(u.create(pinned(serviceSpec("app", 0, nil, "html"), "n2")))
 		for want, spec := range map[string]*api.ServiceSpec{
-			"several replicas that read volume html": serviceSpec("web", 2, nil, "html:ro"),
+			"several replicas that read volume html": serviceSpec("web", 2, nil, "html:ro", "logs"),
 			"no node meets the constraints of both":  pinned(serviceSpec("web", 1, nil, "html:ro"), "n3"),
 			"":                                       pinned(serviceSpec("web", 2, nil, "html:ro"), "n2"),
 		} {
@@ -513,7 +528,20 @@ func TestLostNode(t *testing.T) {
 			u.Errorf("the findings are %v", got)
 		}
 	})
+	scenario(t, "a protected task keeps waiting until it is released", func(u *user) {
+		u.deploy(serviceSpec("web", 2, nil, "data:ro"))
+		u.loseNode("n1")
+		u.wantOn("db")
+		u.wantOn("web")
+		u.wantStatus("the data of db.1 is on node n1, which is not in the swarm", "skep volume release db.1")
+		u.must(u.release(u.slot("db")))
+		u.settle()
+		node := u.slot("db").GetCurrent().GetHostname()
+		u.wantOn("db", node)
+		u.wantOn("web", node, node)
+	})
 	scenario(t, "the copy of a removed replica is not used", func(u *user) {
+		u.asUpgraded()
 		u.deploy(serviceSpec("db", 2, nil, "data"))
 		u.wantOn("db", "n1", "n2")
 		u.deploy(serviceSpec("db", 1, nil, "data"))
@@ -521,6 +549,7 @@ func TestLostNode(t *testing.T) {
 		u.wantOn("db", "n3")
 	})
 	scenario(t, "a reader waits if its volumes are apart afterwards", func(u *user) {
+		u.asUpgraded()
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n1"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.change("n1", cut)
 		u.deploy(pinned(serviceSpec("db", 1, nil, "data"), "n2"), pinned(serviceSpec("app", 1, nil, "logs"), "n3"), serviceSpec("web", 0, nil, "data:ro", "logs:ro"))

@@ -17,33 +17,22 @@ func TestSuccessorOfProtectedWriter(t *testing.T) {
 		u.wantOn("web", "n2")
 		u.must(u.remove(u.service("db")))
 	}
-	scenario(t, "a protected writer waits for a choice", func(u *user) {
+	scenario(t, "a protected writer goes to the home", func(u *user) {
 		split(u)
 		u.deploy(serviceSpec("app", 1, nil, "data"))
 		u.unlocked(func() { u.stop(); u.lead() })
 		u.settle()
-		u.wantOn("app")
-		u.wantStatus("volume data has data on node n1 and on node n2: choose with `skep volume assign app.1 NODE`")
-		u.assignTo("app", "n1")
 		u.wantOn("app", "n1")
 	})
 	scenario(t, "status asks the unprotected writer to switch", func(u *user) {
 		split(u)
 		u.deploy(serviceSpec("app", 1, nil, "data"))
-		u.assignTo("app", "n1")
 		u.wantStatus("`skep volume assign web.1 n1`")
 		if got := u.oracle.status(); strings.Contains(got, "assign app.1") {
 			u.Errorf("status says:\n%s", got)
 		}
 	})
-	scenario(t, "a reader follows the protected writer", func(u *user) {
-		split(u)
-		u.deploy(serviceSpec("app", 1, nil, "data"))
-		u.assignTo("app", "n1")
-		u.deploy(serviceSpec("export", 1, nil, "data:ro"))
-		u.wantOn("export", "n1")
-	})
-	scenario(t, "status names the protected copy until it is dismissed", func(u *user) {
+	scenario(t, "status names the former home until it is dismissed", func(u *user) {
 		split(u)
 		u.deploy(serviceSpec("app", 1, nil, "data"))
 		u.assignTo("app", "n2")
@@ -51,9 +40,9 @@ func TestSuccessorOfProtectedWriter(t *testing.T) {
 		u.must(u.dismiss(u.slot("app")))
 		u.wantStatus()
 	})
-	scenario(t, "a reader follows the writer that runs", func(u *user) {
+	scenario(t, "a reader goes to the home, also before the successor", func(u *user) {
 		split(u)
-		u.deploy(serviceSpec("app", 1, nil, "data:ro", "logs"))
-		u.wantOn("app", "n2")
+		u.deploy(serviceSpec("export", 1, nil, "data:ro"))
+		u.wantOn("export", "n1")
 	})
 }

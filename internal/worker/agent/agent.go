@@ -42,6 +42,7 @@ type Storage interface {
 	runtime.VolumeTransfers
 	runtime.VolumeGuard
 	ListVolumes(ctx context.Context) ([]*volume.Volume, error)
+	RemoveVolume(ctx context.Context, name string, force bool) error
 }
 
 // Execs is the part of an engine that runs commands in containers.

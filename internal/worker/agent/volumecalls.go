@@ -67,6 +67,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		err = engine.UndoTransfer(ctx, t)
 	case skepv1.VolumeCall_PURGE:
 		err = engine.PurgeTransfer(ctx, t)
+	case skepv1.VolumeCall_REMOVE:
+		err = a.removeVolumes(ctx, call.GetNames())
 	default:
 		reply, err = a.serveBackup(ctx, conn, call)
 	}

@@ -112,7 +112,7 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 	return t.warnOfSharing()
 }
 
-// warnOfSharing adds the warnings about volumes that depend on the other services of the deployment.
+// warnOfSharing adds the warnings and notes about volumes that depend on the other services of the deployment.
 func (t *stackTrial) warnOfSharing() error {
 	after, err := t.State().Read(t.ctx)
 	if err != nil {
@@ -125,7 +125,11 @@ func (t *stackTrial) warnOfSharing() error {
 		if step.GetKind() != "service" || step.GetAction() != specdiff.PlanCreate && step.GetAction() != specdiff.PlanUpdate {
 			continue
 		}
-		for _, text := range volumes.SharingWarnings(after, specOf(t.before, step.GetName()), specOf(after, step.GetName())) {
+		old, spec := specOf(t.before, step.GetName()), specOf(after, step.GetName())
+		if note := volumes.ReplicasNote(after, old, spec); note != "" {
+			step.Note = strings.TrimPrefix(step.GetNote()+"; "+note, "; ")
+		}
+		for _, text := range volumes.SharingWarnings(after, old, spec) {
 			if !slices.Contains(step.GetWarnings(), text) {
 				step.Warnings = append(step.Warnings, text)
 			}

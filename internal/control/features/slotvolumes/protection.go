@@ -27,6 +27,14 @@ func (o *Server) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeP
 		if err := featurelevel.Require(tx.Snapshot(), feature.LevelVolumes, "how to protect volumes by default"); err != nil {
 			return err
 		}
+		if req.WaitAfterNodeRemoval != nil {
+			if err := featurelevel.Require(tx.Snapshot(), feature.LevelHomes, "how to wait after a node is removed"); err != nil {
+				return err
+			}
+			if err := volumes.SetWaitAfterNodeRemoval(tx, o.random, req.GetWaitAfterNodeRemoval()); err != nil {
+				return err
+			}
+		}
 		err := volumes.SetProtection(tx, o.random, req.GetOn())
 		resp = protection(tx.Snapshot())
 		return err
@@ -38,5 +46,8 @@ func (o *Server) SetVolumeProtection(ctx context.Context, req *skepv1.SetVolumeP
 }
 
 func protection(s *store.Snapshot) *skepv1.VolumeProtection {
-	return &skepv1.VolumeProtection{On: volumes.Settings(s).GetProtect(), Services: volumes.ProtectableServices(s)}
+	settings := volumes.Settings(s)
+	return &skepv1.VolumeProtection{
+		On: settings.GetProtect(), WaitAfterNodeRemoval: settings.GetWaitAfterNodeRemoval(), Services: volumes.ProtectableServices(s),
+	}
 }

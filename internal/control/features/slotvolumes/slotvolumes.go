@@ -62,15 +62,18 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 		r.Primary = r.GetSlot() != 0 && r.GetSlot() == volumes.Primary(s, r.GetService())
 		r.Removed = !volumes.Needed(s, r)
 	}
-	return forUsers(list), nil
+	resp := forUsers(list)
+	resp.Copies = volumes.Copies(s, req.GetService())
+	return resp, nil
 }
 
 // AssignVolumes implements skepv1.VolumesServer.
 func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesRequest) (*skepv1.SlotVolumesResponse, error) {
 	var node *api.Node
 	var names []string
+	var result volumes.Assignment
 	resp, err := o.change(ctx, req.GetSelector(), func(tx *store.Tx, list []*skepv1.SlotVolumes) (err error) {
-		if len(list) > 1 {
+		if len(list) > 1 && !volumes.SharesAll(volumes.Service(tx.Snapshot(), list[0]).GetSpec()) {
 			return model.Errorf(model.Invalid, "service %s has %d slots with volumes: name one, such as %s",
 				list[0].GetService(), len(list), volumes.SlotName(list[0]))
 		}
@@ -83,7 +86,7 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 		if err := transfers.CheckAssignment(tx.Snapshot(), list[0], node); err != nil {
 			return err
 		}
-		if err := volumes.Assign(tx, o.random, list[0], node); err != nil {
+		if result, err = volumes.Assign(tx, o.random, list[0], node); err != nil {
 			return err
 		}
 		for _, v := range transfers.Record(tx.Snapshot(), list[0]).GetCurrent().GetVolumes() {
@@ -91,7 +94,10 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 		}
 		return o.assignBinds(tx, list[0].GetService(), node)
 	})
-	if err == nil && o.unlock != nil {
+	if err != nil {
+		return nil, err
+	}
+	if resp.Switched, resp.Separated = result.Switched, result.Separated; o.unlock != nil {
 		err = wire.ToStatus(o.unlock(ctx, node, names))
 	}
 	return resp, err

@@ -3,6 +3,7 @@ package servicecmd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -20,9 +21,9 @@ func volumeCommand(a *cmdutil.App) *cobra.Command {
 		Short: "List, move, back up and restore the volumes of the swarm",
 		Long: `List, move, back up and restore the volumes of the swarm.
 
-The swarm records where each local volume is, and sends the tasks that mount it there. The record
+The swarm records the home of each local volume, and sends the tasks that mount it there. The record
 outlives the services. assign, release and dismiss change only the record: they neither copy nor delete
-data. grow and adopt are for cluster volumes. docker volume manages the volumes of one node.
+data. rm deletes a volume on all nodes. grow and adopt are for cluster volumes.
 
 Where a command takes VOLUME, you can also name its replica, as SERVICE or SERVICE.SLOT. All volumes of
 a replica are moved, backed up and restored together.`,
@@ -35,6 +36,7 @@ a replica are moved, backed up and restored together.`,
   skep volume restore shop_data`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a), volumeProtectCommand(a))
+	c.AddCommand(volumeRemoveCommand(a))
 	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
 	c.AddCommand(volumeMoveCommand(a), volumeRevertCommand(a), volumeCancelCommand(a), volumeTargetCommand(a), volumeKeyCommand(a))
 	c.AddCommand(volumeBackupCommand(a), volumeTestCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a), volumeDumpCommand(a))
@@ -45,7 +47,12 @@ func volumeAssignCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "assign SERVICE[.SLOT] NODE",
 		Short: "Make a replica use the volumes on a node",
-		Long: `Make a replica use the volumes that a node has now. The slot can be left out if there is only one.
+		Long: `Make a replica use the volumes that a node has now. The slot can be left out if there is only one,
+or if the replicas share their volumes.
+
+If the replica wrote to the home of a volume, the node becomes the home. The command names the other
+replicas that go along, and the running writers that keep the former home as a separate copy. All
+tasks of a shared volume go along.
 
 Use it to return to a copy that was left behind, which stops the replica's task on the other node; to
 accept a volume that was deleted or replaced; or after you have copied or restored the data yourself.
@@ -64,15 +71,31 @@ the name, the replica starts with an empty one. skep status names both copies un
 			req := &skepv1.AssignVolumesRequest{Selector: selector, Node: given[1]}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AssignVolumes, req),
 				func(before *skepv1.SlotVolumesResponse) error {
-					for _, record := range before.GetSlots() {
-						a.Infof("%s now uses the volumes on node %s.", volumes.SlotName(record), given[1])
-						if c := record.GetCurrent(); c != nil && c.GetHostname() != given[1] && c.GetNodeId() != given[1] {
-							a.Infof("No data was copied. What it wrote before remains on node %s.", c.GetHostname())
-						}
-					}
+					printAssignment(a, before, given[1])
 					return nil
 				})
 		},
+	}
+}
+
+// printAssignment says who uses the volumes of a node after an assignment, and where the other data is.
+func printAssignment(a *cmdutil.App, before *skepv1.SlotVolumesResponse, node string) {
+	var slots, left []string
+	for _, record := range before.GetSlots() {
+		slots = append(slots, volumes.SlotName(record))
+		if c := record.GetCurrent(); c != nil && c.GetHostname() != node && c.GetNodeId() != node {
+			left = append(left, fmt.Sprintf("What %s wrote before remains on node %s.", volumes.SlotName(record), c.GetHostname()))
+		}
+		a.Infof("%s now uses the volumes on node %s.", volumes.SlotName(record), node)
+	}
+	if others := slices.DeleteFunc(before.GetSwitched(), func(slot string) bool { return slices.Contains(slots, slot) }); len(others) > 0 {
+		a.Infof("These use them too, and restart there: %s.", strings.Join(others, ", "))
+	}
+	if separated := before.GetSeparated(); len(separated) > 0 {
+		a.Infof("These keep their copy, which is now a separate one: %s.", strings.Join(separated, ", "))
+	}
+	if len(left) > 0 {
+		a.Infof("No data was copied. %s", strings.Join(left, " "))
 	}
 }
 
@@ -83,7 +106,7 @@ func volumeReleaseCommand(a *cmdutil.App) *cobra.Command {
 		Short:   "Let replicas start on any node, without their data",
 		Long: `Let replicas start on any node, without their data. Use it when the data is lost or not needed.
 Without a slot, it releases all replicas of the service. It refuses while a replica runs on its data.
-For a removed service, it deletes the record.`,
+All tasks of a shared volume are released together. For a removed service, it deletes the record.`,
 		Example: `  skep volume release shop_db`,
 	}, func(record *skepv1.SlotVolumes) {
 		if c := record.GetCurrent(); c != nil {
@@ -99,7 +122,7 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "dismiss SERVICE[.SLOT]",
 		Short: "Stop reporting copies that replicas have left behind",
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
-on its node: remove it there with docker volume rm.
+on its node, and skep volume ls lists it as unused.
 
 Status also stops noting that the backups of the service have ended, and, for a whole service, the anonymous
 volumes that its tasks have written to.`,

@@ -19,11 +19,12 @@ func volumeLsCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ls [SERVICE]",
 		Short: "List the volumes of all nodes, with their users, sizes and backups",
-		Long: `List the named volumes of all nodes, with their users, sizes, last backups and last restore tests.
+		Long: `List the named volumes of all nodes, with one row for each copy: its size, the replicas that use it, and
+the last backup and restore test of its data.
 
-A replica has one current copy of its volumes, also after its service was removed, and may have copies
-that it left behind on other nodes. Volumes that no replica has recorded follow, such as those of
-global services and standalone containers. docker volume ls --cluster lists cluster volumes.`,
+The home is the copy at which new tasks start. A separate copy is used by some replicas in its place,
+and an unused one by none. Replicas in parentheses used the copy last, and were removed or no longer
+mount it. Volumes with a driver follow; docker volume ls --cluster lists cluster volumes.`,
 		Example: `  skep volume ls shop_db`,
 		Args:    cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -41,7 +42,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 	if err != nil {
 		return nil, err
 	}
-	o := &skepv1.VolumeOverview{Slots: records.GetSlots()}
+	o := &skepv1.VolumeOverview{Slots: records.GetSlots(), Copies: volumes.CopiesIn(records)}
 	nodes, err := api.ListNodeVolumes(ctx)
 	if err != nil {
 		o.Warnings = []string{err.Error()}
@@ -69,6 +70,7 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 	return o, nil
 }
 
+// recorded reports whether a volume is one of a listed slot.
 func recorded(o *skepv1.VolumeOverview, v *skepv1.NodeVolume) bool {
 	return slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
 		copies := slices.Concat([]*skepv1.VolumeCopy{r.GetCurrent()}, r.GetOthers(), r.GetUnmounted())
@@ -79,24 +81,19 @@ func recorded(o *skepv1.VolumeOverview, v *skepv1.NodeVolume) bool {
 }
 
 func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
-	var rows [][]string
-	for _, record := range o.GetSlots() {
-		rows = append(rows, slotRows(o, record)...)
-	}
-	for _, v := range o.GetVolumes() {
-		if users := slices.Concat(v.GetTasks(), v.GetContainers()); all && !recorded(o, v) {
-			state := "not recorded"
-			if v.GetDriver() != "local" {
-				state = "driver " + v.GetDriver()
-			}
-			usedBy := cmdutil.OrDash(cmdutil.ListSome(users))
-			rows = append(rows, []string{usedBy, v.GetName(), v.GetHostname(), state, byteSize(v.GetBytes()), "-", "-"})
-		}
-	}
-	if len(rows) == 0 {
+	if rows := volumeRows(o, all); len(rows) == 0 {
 		a.Infof("No service has started with a local volume.")
-	} else if err := a.Table([]string{"USED BY", "VOLUMES", "NODE", "STATE", "SIZE", "LAST BACKUP", "LAST TEST"}, rows); err != nil {
+	} else if err := a.Table([]string{"VOLUME", "NODE", "COPY", "SIZE", "USED BY", "LAST BACKUP", "LAST TEST"}, rows); err != nil {
 		return err
+	}
+	for _, record := range o.GetSlots() {
+		switch {
+		case record.GetCurrent() != nil || record.GetRemoved():
+		case record.GetHeld() != "":
+			a.Infof("%s waits for a restore.", volumes.SlotName(record))
+		default:
+			a.Infof("%s is released, and has no copy until its next task starts.", volumes.SlotName(record))
+		}
 	}
 	for _, t := range o.GetTransfers() {
 		if t.GetStep() != skepv1.VolumeTransfer_DONE {
@@ -115,65 +112,6 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 		a.Infof("warning: the list is incomplete: %s", warning)
 	}
 	return nil
-}
-
-// slotRows returns a row for each copy of a slot's volumes.
-func slotRows(o *skepv1.VolumeOverview, record *skepv1.SlotVolumes) (rows [][]string) {
-	slot := volumes.SlotName(record)
-	add := func(c *skepv1.VolumeCopy, state, backup, test string) {
-		size := int64(-1)
-		for _, v := range o.GetVolumes() {
-			if v.GetNodeId() == c.GetNodeId() && volumes.Has(c, v.GetName()) && v.GetBytes() >= 0 {
-				size = max(size, 0) + v.GetBytes()
-			}
-		}
-		names, node := cmdutil.OrDash(volumes.Names(c)), cmdutil.OrDash(c.GetHostname())
-		rows = append(rows, []string{slot, names, node, state, byteSize(size), backup, test})
-	}
-	state := "current"
-	switch c := record.GetCurrent(); {
-	case c == nil && record.GetHeld() != "":
-		state = "waits for a restore"
-	case c == nil:
-		state = "released"
-	case c.GetLost():
-		state = "deleted or replaced"
-	case record.GetStay():
-		state = "current, skep.stay"
-	case record.GetProtected():
-		state = "current, protected"
-	}
-	sibling := func(r *skepv1.SlotVolumes) bool { return r != record && r.GetService() == record.GetService() }
-	if record.GetPrimary() && slices.ContainsFunc(o.GetSlots(), sibling) {
-		state += ", primary"
-	}
-	if record.GetRemoved() {
-		state += ", no replica"
-	}
-	backup, test := "-", "-"
-	for _, b := range o.GetBackups() {
-		if volumes.SlotName(b.GetSlot()) == slot {
-			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
-		}
-	}
-	add(record.GetCurrent(), state, backup, test)
-	for _, c := range record.GetUnmounted() {
-		add(c, "no longer mounted", "-", "-")
-	}
-	for _, c := range record.GetOthers() {
-		if state = "left behind "; c.GetLost() {
-			state = "found deleted "
-		}
-		add(c, state+cmdutil.Ago(c.GetLeftAt().AsTime()), "-", "-")
-	}
-	for _, t := range o.GetTransfers() {
-		if t.GetRetained() && transfers.Involves(t, record) {
-			rows = append(rows, []string{
-				slot, strings.Join(transfers.Names(t), ", "), t.GetFrom(), "old copy, replaced " + cmdutil.Ago(t.GetEndedAt().AsTime()), "-", "-", "-",
-			})
-		}
-	}
-	return rows
 }
 
 func lastResult(good, last *skepv1.BackupResult) string {

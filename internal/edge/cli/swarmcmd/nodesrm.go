@@ -23,7 +23,10 @@ func nodesRemoveCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Remove a node that is lost for good",
 		Long: `Remove a node that is down from the swarm, as docker node demote and docker node rm --force do. Its
 certificate is revoked, so the host has to join again. Make sure that it is off: if it is only
-unreachable, its tasks may still run and write to their volumes.`,
+unreachable, its tasks may still run and write to their volumes.
+
+It first lists the volumes on the node, the replicas that keep waiting for a restore or a release, and
+those that will start without their data.`,
 		Example: `  skep nodes rm server3`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -38,7 +41,10 @@ unreachable, its tasks may still run and write to their volumes.`,
 			if found.Node.Status.State != swarm.NodeStateDown {
 				return fmt.Errorf("node %s is not down: run `skep drain %[1]s`, and then `skep down` there", given[0])
 			}
-			a.Infof("Node %s is removed from the swarm. Make sure that it is off.", given[0])
+			if err := printNodeData(c.Context(), a, d, found.Node); err != nil { // as with the managers of Docker Engine
+				a.Infof("warning: the data on node %s is not known: %v", given[0], err)
+			}
+			a.Infof("Node %s will be removed from the swarm. Make sure that it is off.", given[0])
 			if err := a.Confirm(yes); err != nil {
 				return err
 			}
@@ -48,7 +54,7 @@ unreachable, its tasks may still run and write to their volumes.`,
 			if a.JSON {
 				return a.PrintJSON(found.Node)
 			}
-			a.Infof("removed node %s; `skep status` names the services that wait for its volumes", given[0])
+			a.Infof("removed node %s", given[0])
 			return nil
 		},
 	}

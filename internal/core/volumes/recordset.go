@@ -49,12 +49,12 @@ func slotKey(slot Slot) string {
 
 // Concerns reports whether an event may change the result of Locate for a task that waits.
 func Concerns(e model.Event) bool {
-	if service, ok := cmp.Or(e.New, e.Old).(*api.Service); ok { // its tasks may be protected, or it may be another's source
+	if service, ok := cmp.Or(e.New, e.Old).(*api.Service); ok { // its tasks may be protected, or it may write to a home
 		return Tracked(service.GetSpec())
 	}
 	r, _ := e.New.(*api.Resource)
-	return records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e) || r.GetKind() == model.VolumeSettingsKind ||
-		hostdirs.Concerns(e)
+	isRecord := records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e)
+	return isRecord || r.GetKind() == model.VolumeSettingsKind || hostdirs.Concerns(e)
 }
 
 // NamesIn returns the names of the volume and of the services in the resource of a record, and nil for other resources.
@@ -70,8 +70,8 @@ func NamesIn(resource *api.Resource) []string {
 	return names
 }
 
-// book holds the records that one operation has read, whatever the snapshot's scope. Its records may be edited.
-type book struct {
+// recordSet holds the records that one operation has read, whatever the snapshot's scope. Its records may be edited.
+type recordSet struct {
 	s *store.Snapshot
 	// loaded are the records by name, and stored what they were.
 	loaded, stored map[string]*record
@@ -82,34 +82,37 @@ type book struct {
 	newPrimary *skepv1.Slot
 }
 
-func open(s *store.Snapshot) *book {
-	return &book{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}, primary: map[string]uint64{}}
+func open(s *store.Snapshot) *recordSet {
+	return &recordSet{s: s.Whole(), loaded: map[string]*record{}, stored: map[string]*record{}, primary: map[string]uint64{}}
 }
 
 // get returns the record with a name, which is empty if there is none.
-func (b *book) get(name string) *record {
-	if r := b.loaded[name]; r != nil {
+func (rs *recordSet) get(name string) *record {
+	if r := rs.loaded[name]; r != nil {
 		return r
 	}
-	r := records().Get(b.s, keyOf(name))
+	r := records().Get(rs.s, keyOf(name))
 	if r == nil {
-		r = cmp.Or(b.converted()[name], &record{Name: name})
+		r = cmp.Or(rs.converted()[name], &record{Name: name})
 	}
-	return b.load(r)
+	return rs.load(r)
 }
 
-func (b *book) load(stored *record) *record {
+func (rs *recordSet) load(stored *record) *record {
 	r := proto.CloneOf(stored)
-	b.loaded[r.GetName()], b.stored[r.GetName()] = r, stored
+	rs.loaded[r.GetName()], rs.stored[r.GetName()] = r, stored
 	for _, u := range r.GetUsers() {
-		b.refresh(r, u)
+		rs.refresh(r, u)
+	}
+	if r.HomeNodeId == nil {
+		rs.deriveHome(r)
 	}
 	return r
 }
 
-// refresh derives from a user's service, while that exists, how it uses the volume.
-func (b *book) refresh(r *record, u *user) {
-	service := Service(b.s, u)
+// refresh derives from a consumer's service, while that exists, how it uses the volume.
+func (rs *recordSet) refresh(r *record, u *consumer) {
+	service := Service(rs.s, u)
 	if service == nil {
 		return
 	}
@@ -120,60 +123,60 @@ func (b *book) refresh(r *record, u *user) {
 	}
 	if !u.GetUnmounted() && m.readOnly == u.GetReadOnly() { // data keeps the protection that it had when it was last written
 		u.Source = m.source
-		u.Stay, u.Protected, u.Guarded = model.Stays(spec.GetAnnotations()), Protects(b.s, spec), model.GuardsData(spec.GetAnnotations())
+		u.Stay, u.Protected, u.Guarded = model.Stays(spec.GetAnnotations()), Protects(rs.s, spec), model.GuardsData(spec.GetAnnotations())
 	} else if !u.GetUnmounted() && writes(u) { // a task of an earlier revision may still write
-		u.Protected = u.GetProtected() || Protects(b.s, spec)
+		u.Protected = u.GetProtected() || Protects(rs.s, spec)
 	}
 }
 
 // all returns all records, by name.
-func (b *book) all() []*record {
-	for _, stored := range records().List(b.s, "") {
-		if b.loaded[stored.GetName()] == nil {
-			b.load(stored)
+func (rs *recordSet) all() []*record {
+	for _, stored := range records().List(rs.s, "") {
+		if rs.loaded[stored.GetName()] == nil {
+			rs.load(stored)
 		}
 	}
-	for name := range b.converted() {
-		b.get(name)
+	for name := range rs.converted() {
+		rs.get(name)
 	}
-	return b.sorted()
+	return rs.sorted()
 }
 
-func (b *book) sorted() []*record {
-	return slices.SortedFunc(maps.Values(b.loaded), func(a, b *record) int { return cmp.Compare(a.GetName(), b.GetName()) })
+func (rs *recordSet) sorted() []*record {
+	return slices.SortedFunc(maps.Values(rs.loaded), func(a, b *record) int { return cmp.Compare(a.GetName(), b.GetName()) })
 }
 
-// use is a user with its record.
+// use is a consumer with its record.
 type use struct {
-	*user
+	*consumer
 
 	record *record
 }
 
-// current returns the copy that the user is bound to, or nil.
+// current returns the copy that the consumer is bound to, or nil.
 func (u use) current() *nodeCopy { return copyOn(u.record, u.GetNodeId()) }
 
 // uses returns the stored uses of a slot, by the name of the volume.
-func (b *book) uses(slot Slot) (list []use) {
-	names := indexes().Get(b.s, slotKey(slot)).GetVolumes()
-	if old := slotRecords().Get(b.s, slotKey(slot)); old != nil {
-		names = append(names, slices.Collect(maps.Keys(convert(b.s, old)))...)
+func (rs *recordSet) uses(slot Slot) (list []use) {
+	names := indexes().Get(rs.s, slotKey(slot)).GetVolumes()
+	if old := slotRecords().Get(rs.s, slotKey(slot)); old != nil {
+		names = append(names, slices.Collect(maps.Keys(convert(rs.s, old)))...)
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if u := userOf(b.get(name), slot); u != nil {
-			list = append(list, use{u, b.get(name)})
+		if u := consumerOf(rs.get(name), slot); u != nil {
+			list = append(list, use{u, rs.get(name)})
 		}
 	}
 	return list
 }
 
-// slots returns the slots that are users, of the service with a name or of all for "", by name and number.
-func (b *book) slots(service string) (list []*skepv1.Slot) {
-	for _, index := range indexes().List(b.s, service) {
+// slots returns the slots that are consumers, of the service with a name or of all for "", by name and number.
+func (rs *recordSet) slots(service string) (list []*skepv1.Slot) {
+	for _, index := range indexes().List(rs.s, service) {
 		list = append(list, index.GetSlot())
 	}
-	for _, old := range slotRecords().List(b.s, service) {
+	for _, old := range slotRecords().List(rs.s, service) {
 		list = append(list, SlotOf(old))
 	}
 	slices.SortFunc(list, func(a, b *skepv1.Slot) int {
@@ -182,79 +185,93 @@ func (b *book) slots(service string) (list []*skepv1.Slot) {
 	return slices.CompactFunc(list, func(a, b *skepv1.Slot) bool { return sameSlot(a, b) })
 }
 
-// ensureUser returns a slot as a user of a volume, and adds it if it is none.
-func (b *book) ensureUser(slot Slot, m mount) use {
-	r := b.get(m.name)
-	u := userOf(r, slot)
+// ensureConsumer returns a slot as a consumer of a volume, and adds it if it is none.
+func (rs *recordSet) ensureConsumer(slot Slot, m mount) use {
+	r := rs.get(m.name)
+	u := consumerOf(r, slot)
 	if u == nil {
-		u = &user{Service: slot.GetService(), Slot: slot.GetSlot(), Source: m.source, ReadOnly: m.readOnly}
+		u = &consumer{Service: slot.GetService(), Slot: slot.GetSlot(), Source: m.source, ReadOnly: m.readOnly}
 		r.Users = append(r.Users, u)
-		b.refresh(r, u)
+		rs.refresh(r, u)
 	}
 	return use{u, r}
 }
 
-// changed returns the records that differ from the stored ones.
-func (b *book) changed() []*record {
-	return slices.DeleteFunc(b.sorted(), func(r *record) bool {
+// changed completes the changes to the loaded records, and returns those that differ from the stored ones.
+func (rs *recordSet) changed() []*record {
+	return slices.DeleteFunc(rs.sorted(), func(r *record) bool {
+		rs.settleHome(r)
 		trim(r)
-		return proto.Equal(r, b.stored[r.GetName()])
+		return proto.Equal(rs.storable(r), rs.stored[r.GetName()])
 	})
 }
 
-// save stores the changed records. The transaction must be at the book's snapshot as far as records are concerned.
-func (b *book) save(tx *store.Tx, random io.Reader) error {
-	_, err := Update{b}.Save(tx, random, math.MaxInt)
+// storable returns a record as it is stored. It has no home below feature.LevelHomes, where an older leader would not keep
+// that up to date, or while it is empty.
+func (rs *recordSet) storable(r *record) *record {
+	if rs.s.Allows(feature.LevelHomes) && !isEmpty(r) {
+		return r
+	}
+	plain := proto.CloneOf(r)
+	plain.HomeNodeId = nil
+	return plain
+}
+
+func isEmpty(r *record) bool { return len(r.GetCopies())+len(r.GetUsers()) == 0 }
+
+// save stores the changed records. The transaction must be at the set's snapshot as far as records are concerned.
+func (rs *recordSet) save(tx *store.Tx, random io.Reader) error {
+	_, err := Update{rs}.Save(tx, random, math.MaxInt)
 	return err
 }
 
 // Update is a change to records that has not been stored.
-type Update struct{ book *book }
+type Update struct{ records *recordSet }
 
 // Empty reports whether there is nothing to store.
 func (u Update) Empty() bool {
-	if !u.book.s.Allows(feature.LevelVolumes) {
-		return len(u.book.changedSlots()) == 0
+	if !u.records.s.Allows(feature.LevelVolumes) {
+		return len(u.records.changedSlots()) == 0
 	}
-	return len(u.book.changed()) == 0 && u.book.newPrimary == nil
+	return len(u.records.changed()) == 0 && u.records.newPrimary == nil
 }
 
 // Save stores the update in the transaction from whose snapshot it was made. It stops once that has about limit changes,
 // and reports whether more remain.
 func (u Update) Save(tx *store.Tx, random io.Reader, limit int) (more bool, _ error) {
-	if !u.book.s.Allows(feature.LevelVolumes) {
-		return u.book.saveSlots(tx, random, limit)
+	if !u.records.s.Allows(feature.LevelVolumes) {
+		return u.records.saveSlots(tx, random, limit)
 	}
-	for _, r := range u.book.changed() {
+	for _, r := range u.records.changed() {
 		if len(tx.Events()) >= limit {
 			return true, nil
 		}
-		if err := u.book.put(tx, random, r); err != nil {
+		if err := u.records.put(tx, random, r); err != nil {
 			return false, err
 		}
 	}
-	return false, u.book.savePrimary(tx, random)
+	return false, u.records.savePrimary(tx, random)
 }
 
-// put stores a record, or removes an empty one, and updates the indexes of its users.
-func (b *book) put(tx *store.Tx, random io.Reader, r *record) error {
+// put stores a record, or removes an empty one, and updates the indexes of its consumers.
+func (rs *recordSet) put(tx *store.Tx, random io.Reader, r *record) error {
 	key := keyOf(r.GetName())
 	resource := records().Resource(tx.Snapshot().Whole(), key)
 	was := records().Decode(resource)
 	var errs []error
 	for _, u := range was.GetUsers() {
-		if userOf(r, u) == nil {
+		if consumerOf(r, u) == nil {
 			errs = append(errs, setIndexed(tx, random, u, r.GetName(), false))
 		}
 	}
 	for _, u := range r.GetUsers() {
-		if userOf(was, u) == nil {
+		if consumerOf(was, u) == nil {
 			errs = append(errs, setIndexed(tx, random, u, r.GetName(), true))
 		}
 	}
 	switch {
-	case len(r.GetCopies())+len(r.GetUsers()) > 0 || b.converted()[r.GetName()] != nil: // an empty record overrides those of slots
-		errs = append(errs, records().Put(tx, random, key, r))
+	case !isEmpty(r) || rs.converted()[r.GetName()] != nil: // an empty record overrides those of slots
+		errs = append(errs, records().Put(tx, random, key, rs.storable(r)))
 	case resource != nil:
 		errs = append(errs, tx.Remove(model.Resources, resource.GetId()))
 	}

@@ -1,0 +1,189 @@
+package volumemover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// RemoveVolume implements skepv1.TransfersServer.
+func (m *Mover) RemoveVolume(ctx context.Context, req *skepv1.RemoveVolumeRequest) (*skepv1.RemoveVolumeResponse, error) {
+	r, err := m.planRemoval(ctx, req.GetName())
+	if err == nil && !req.GetDryRun() {
+		err = m.remove(ctx, r)
+	}
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return r.RemoveVolumeResponse, nil
+}
+
+// removal is what deleting a volume involves.
+type removal struct {
+	*skepv1.RemoveVolumeResponse
+
+	name string
+	// recorded are the copies that the swarm knows of, and retained the transfers that have kept an old one.
+	recorded []*skepv1.ListedCopy
+	retained []*skepv1.VolumeTransfer
+}
+
+// planRemoval finds the copies of a volume, and checks that the caller may delete them all.
+func (m *Mover) planRemoval(ctx context.Context, name string) (*removal, error) {
+	s, err := m.Read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	user, err := scope.Of(ctx, s.Whole())
+	if err != nil {
+		return nil, err
+	}
+	if user != nil && !user.Scope.Holds(name) {
+		return nil, model.Errorf(model.Denied, "volume %.255s is outside the scope of user %s: ask an admin", name, user.User)
+	}
+	if err := volumes.CheckRemoval(s, name); err != nil {
+		return nil, err
+	}
+	r := &removal{RemoveVolumeResponse: new(skepv1.RemoveVolumeResponse), name: name}
+	r.recorded = slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
+	if err := cmp.Or(r.addRetained(s.Whole()), m.findCopies(ctx, s.Whole(), r)); err != nil {
+		return nil, err
+	}
+	consumers := volumes.ConsumersOf(s, name)
+	if len(r.GetCopies())+len(r.recorded)+len(r.retained)+len(consumers) == 0 {
+		return nil, model.Errorf(model.NotFound, "no reachable node has a volume named %s: `skep volume ls` lists the volumes", name)
+	}
+	for _, slot := range consumers {
+		if backups.Status(s, slot).GetGood() != nil {
+			r.BackedUp = append(r.BackedUp, volumes.SlotName(slot))
+		}
+	}
+	return r, nil
+}
+
+// addRetained adds the old copies that moves and restores have hidden.
+func (r *removal) addRetained(s *store.Snapshot) error {
+	for _, t := range transfers.List(s) {
+		switch {
+		case !slices.Contains(transfers.Names(t), r.name):
+		case !transfers.Ended(t) || t.GetCleanup():
+			return model.Errorf(model.Precondition, "the %s has not ended on all nodes: try again afterwards", transfers.Title(t))
+		case transfers.Retains(s, t):
+			if err := transfers.CheckNode(s.Node(t.GetFromNodeId())); err != nil {
+				return model.Errorf(model.Precondition, "the %s has kept an old copy, but %v: bring it back, or remove it with `skep nodes rm %s`",
+					transfers.Title(t), err, t.GetFrom())
+			}
+			r.retained = append(r.retained, t)
+			r.Warnings = append(r.Warnings, fmt.Sprintf("the old copy of %s that node %s keeps for `skep volume revert` is deleted too",
+				strings.Join(transfers.Names(t), " and "), t.GetFrom()))
+		}
+	}
+	return nil
+}
+
+// findCopies asks all nodes for the volume. It orders the copies by node, with the home last, so that a removal that fails
+// halfway has not touched that.
+func (m *Mover) findCopies(ctx context.Context, s *store.Snapshot, r *removal) error {
+	var mu sync.Mutex
+	var group errgroup.Group
+	group.SetLimit(listNodes)
+	for n := range s.Nodes() {
+		group.Go(func() error {
+			list, err := m.volumesOf(ctx, n, r.name)
+			mu.Lock()
+			defer mu.Unlock()
+			return r.addCopy(n, list, err)
+		})
+	}
+	err := group.Wait()
+	order := func(v *skepv1.NodeVolume) int {
+		if r.recordedOn(v.GetNodeId()).GetRole() == skepv1.ListedCopy_HOME {
+			return 1
+		}
+		return 0
+	}
+	slices.SortFunc(r.GetCopies(), func(a, b *skepv1.NodeVolume) int {
+		return cmp.Or(cmp.Compare(order(a), order(b)), cmp.Compare(a.GetHostname(), b.GetHostname()))
+	})
+	slices.Sort(r.GetWarnings())
+	return err
+}
+
+// recordedOn returns the recorded copy on a node, or nil.
+func (r *removal) recordedOn(nodeID string) *skepv1.ListedCopy {
+	if i := slices.IndexFunc(r.recorded, func(c *skepv1.ListedCopy) bool { return c.GetNodeId() == nodeID }); i >= 0 {
+		return r.recorded[i]
+	}
+	return nil
+}
+
+// addCopy adds the copy that a node has listed, if any, and returns why it cannot be deleted. failure is why it has not
+// answered.
+func (r *removal) addCopy(n *api.Node, list []*skepv1.NodeVolume, failure error) error {
+	node, recorded := model.NodeName(n), r.recordedOn(n.GetId())
+	switch {
+	case failure != nil && recorded != nil && !recorded.GetLost():
+		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: %v", r.name, node, failure)
+	case failure != nil:
+		r.Warnings = append(r.Warnings, "a copy that the swarm does not know of would stay: "+failure.Error())
+		return nil
+	case len(list) == 0:
+		return nil
+	}
+	switch v := list[0]; {
+	case feature.LevelOf(n.GetDescription()) < feature.LevelHomes:
+		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: upgrade that node to Skep %s",
+			r.name, node, feature.SinceVersion(feature.LevelHomes))
+	case v.GetDriver() != "local":
+		return model.Errorf(model.Precondition, "volume %s on node %s has the driver %s, whose data other nodes may use: "+
+			"remove it there with `docker volume rm`", r.name, node, v.GetDriver())
+	case len(v.GetContainers()) > 0:
+		return model.Errorf(model.Precondition, "a standalone container mounts volume %s on node %s: remove that first", r.name, node)
+	case len(v.GetTasks()) > 0:
+		return model.Errorf(model.Precondition, "a task still runs with volume %s on node %s: try again when it has stopped", r.name, node)
+	default:
+		r.Copies = append(r.Copies, &skepv1.NodeVolume{
+			Name: r.name, NodeId: n.GetId(), Hostname: node, Driver: v.GetDriver(), Bytes: v.GetBytes(), WrittenAt: v.GetWrittenAt(),
+		})
+		return nil
+	}
+}
+
+// remove deletes the copies, and then the record. It can be repeated after a failure.
+func (m *Mover) remove(ctx context.Context, r *removal) error {
+	for _, t := range r.retained {
+		if err := m.tell(ctx, t.GetFromNodeId(), skepv1.VolumeCall_PURGE, t); err != nil {
+			return fmt.Errorf("delete the old copy of volume %s: %w", r.name, err)
+		}
+		if err := m.update(ctx, func(tx *store.Tx) error { return transfers.Remove(tx, t) }); err != nil {
+			return err
+		}
+	}
+	for _, c := range r.GetCopies() {
+		if _, err := m.call(ctx, c.GetNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_REMOVE, Names: []string{r.name}}); err != nil {
+			return fmt.Errorf("delete volume %s: %w", r.name, err)
+		}
+	}
+	return m.update(ctx, func(tx *store.Tx) error {
+		if volumes.CheckRemoval(tx.Snapshot(), r.name) != nil {
+			return model.Errorf(model.Conflict, "volume %s was deleted, but it has come into use meanwhile: see `skep status`", r.name)
+		}
+		return volumes.Forget(tx, m.cfg.Random, r.name)
+	})
+}

@@ -1,0 +1,116 @@
+package volumes
+
+import (
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file decides whether a volume may be deleted, and removes its record.
+
+// CheckRemoval returns why a volume may not be deleted on all nodes.
+func CheckRemoval(s *store.Snapshot, name string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	rs := open(s)
+	for service := range rs.s.Services() {
+		if !rs.mayMount(service, name) {
+			continue
+		}
+		if s.Service(service.GetId()) == nil {
+			return model.Errorf(model.Precondition, "a service outside your scope mounts volume %s: ask an admin to remove it", name)
+		}
+		return model.Errorf(model.Precondition, "service %s mounts volume %s: remove the service with `skep rm %[1]s`, or deploy it "+
+			"without the volume", model.NameOf(service), name)
+	}
+	for _, u := range rs.copiesNamed(name) {
+		if n := rs.s.Node(u.copy.GetNodeId()); n != nil && down(n) && !u.copy.GetLost() {
+			return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which is down: bring it back, or remove it with "+
+				"`skep nodes rm %[2]s`", name, u.copy.GetHostname())
+		}
+		if held := first(u.record.GetUsers(), func(o *consumer) bool { return o.GetHold() != nil && o.GetNodeId() != "" }); held != nil {
+			return model.Errorf(model.Precondition, "volume %s is %s: try again afterwards", name, held.GetHold().GetText())
+		}
+	}
+	return nil
+}
+
+// mayMount reports whether the spec of a service mounts a volume, in one of its replicas and on some node.
+func (rs *recordSet) mayMount(service *api.Service, name string) bool {
+	for _, m := range service.GetSpec().GetTask().GetContainer().GetMounts() {
+		if m.GetType() != api.Mount_VOLUME {
+			continue
+		}
+		if m.GetSource() == name || strings.Contains(m.GetSource(), "{{") && rs.expandsTo(service, m.GetSource(), name) {
+			return true
+		}
+	}
+	return false
+}
+
+// expandsTo reports whether a template yields a name for one of the slots that a service has or would fill first.
+func (rs *recordSet) expandsTo(service *api.Service, template, name string) bool {
+	slots := []uint64{firstSlot(rs.s, service.GetSpec())}
+	for t := range rs.s.TasksByService(service.GetId()) {
+		if t.GetDesiredState() != api.TaskState_REMOVE {
+			slots = append(slots, t.GetSlot())
+		}
+	}
+	slices.Sort(slots)
+	for _, slot := range slices.Compact(slots) {
+		for n := range rs.s.Nodes() {
+			if expand(standIn(service, slot), template, TemplateNode(n)) == name {
+				return true
+			}
+			if !strings.Contains(template, ".Node.") {
+				break
+			}
+		}
+	}
+	return false
+}
+
+// namedCopy is a copy with its record, whose name differs if it has the node in it.
+type namedCopy struct {
+	record *record
+	copy   *nodeCopy
+}
+
+func (rs *recordSet) copiesNamed(name string) (list []namedCopy) {
+	for _, r := range rs.all() {
+		for _, c := range r.GetCopies() {
+			if c.GetName() == name {
+				list = append(list, namedCopy{r, c})
+			}
+		}
+	}
+	return list
+}
+
+// ConsumersOf returns the slots that have used a volume, whatever the snapshot's scope.
+func ConsumersOf(s *store.Snapshot, name string) (slots []*skepv1.Slot) {
+	for _, u := range open(s).get(name).GetUsers() {
+		slots = append(slots, SlotOf(u))
+	}
+	return slots
+}
+
+// Forget removes a volume that has been deleted from the records, so that its next task starts empty on any node.
+func Forget(tx *store.Tx, random io.Reader, name string) error {
+	rs := open(tx.Snapshot())
+	for _, named := range rs.copiesNamed(name) {
+		for _, u := range consumersOn(named.record, named.copy.GetNodeId()) {
+			removeConsumer(named.record, u)
+		}
+		removeCopy(named.record, named.copy)
+	}
+	r := rs.get(name)
+	r.Users, r.Copies = nil, nil
+	return rs.save(tx, random)
+}

@@ -1,0 +1,107 @@
+package servicecmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+func volumeRemoveCommand(a *cmdutil.App) *cobra.Command {
+	var yes, plan bool
+	c := &cobra.Command{
+		Use:     "rm VOLUME...",
+		Aliases: []string{"remove"},
+		Short:   "Delete volumes on all nodes",
+		Long: `Delete local volumes and their data on all nodes. It lists the copies, and asks first. A service that
+mounts the volume later starts with an empty one, on any node. Backups are kept.
+
+It refuses a volume that a service mounts, even a stopped one, and one that has a copy on a node that is
+down. The containers of ended tasks that mounted the volume are removed with it.`,
+		Example: `  # Wipe a database
+  skep rm shop_db
+  skep volume rm shop_data
+
+  skep volume rm --yes staging_data staging_uploads`,
+		Args: cmdutil.Args(1, -1),
+		RunE: func(c *cobra.Command, names []string) error {
+			all, err := removeVolumes(c.Context(), a, names, true)
+			if err != nil {
+				return err
+			}
+			if !a.JSON {
+				if err := printRemoval(a, all); err != nil {
+					return err
+				}
+			}
+			if !plan {
+				if err := a.Confirm(yes); err != nil {
+					return err
+				}
+				if all, err = removeVolumes(c.Context(), a, names, false); err != nil {
+					return err
+				}
+			}
+			return a.PrintResponse(all, nil)
+		},
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
+	c.Flags().BoolVar(&plan, "plan", false, "show what would be deleted, and change nothing")
+	return c
+}
+
+// removeVolumes deletes volumes in turn, or only checks that it could, and returns the sum of the responses.
+func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, dryRun bool) (*skepv1.RemoveVolumeResponse, error) {
+	d, _, err := a.Manager(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all, seen := new(skepv1.RemoveVolumeResponse), map[string]bool{}
+	for _, name := range names {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		req := &skepv1.RemoveVolumeRequest{Name: name, DryRun: dryRun}
+		resp, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RemoveVolume, req))
+		if err != nil {
+			return nil, err
+		}
+		all.Copies, all.BackedUp = append(all.Copies, resp.GetCopies()...), append(all.BackedUp, resp.GetBackedUp()...)
+		all.Warnings = append(all.Warnings, resp.GetWarnings()...)
+		if !dryRun {
+			a.Infof("removed volume %s", name)
+		}
+	}
+	return all, nil
+}
+
+func printRemoval(a *cmdutil.App, r *skepv1.RemoveVolumeResponse) error {
+	var rows [][]string
+	for _, v := range r.GetCopies() {
+		written := "-"
+		if v.GetWrittenAt() != nil {
+			written = cmdutil.Ago(v.GetWrittenAt().AsTime())
+		}
+		rows = append(rows, []string{v.GetName(), v.GetHostname(), byteSize(v.GetBytes()), written})
+	}
+	if len(rows) == 0 {
+		a.Infof("No node of the swarm has a copy, so only the record will be deleted.")
+	} else {
+		a.Infof("These copies will be deleted:")
+		if err := a.Table([]string{"VOLUME", "NODE", "SIZE", "LAST WRITTEN"}, rows); err != nil {
+			return err
+		}
+	}
+	if slots := r.GetBackedUp(); len(slots) > 0 {
+		a.Infof("The backups of %s are kept.", strings.Join(slots, ", "))
+	}
+	for _, warning := range r.GetWarnings() {
+		a.Infof("warning: %s", warning)
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package storage
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+func TestSharedVolume(t *testing.T) {
+	scenario(t, "replicas start, wait and move together", func(u *user) {
+		u.deploy(serviceSpec("web", 3, nil, "logs:shared"), serviceSpec("app", 1, nil, "logs:shared"))
+		home := u.slot("web").GetCurrent().GetHostname()
+		u.wantOn("web", home, home, home)
+		u.wantOn("app", home)
+		u.change(home, cut)
+		u.wantOn("web")
+		u.change(home, reconnect)
+		u.must(u.moveTo("web", "n1"))
+		u.settle()
+		u.wantOn("web", "n1", "n1", "n1")
+		u.wantOn("app", "n1")
+		u.wantStatus()
+	})
+	scenario(t, "the label repairs a split volume", func(u *user) {
+		u.deploy(serviceSpec("web", 2, nil, "data"))
+		u.wantOn("web", "n1", "n2")
+		if problems := u.oracle.problems(); !strings.Contains(problems, "web.2 has its own copy of volume data") {
+			u.Fatalf("the problems are: %s", problems)
+		}
+		u.must(u.labelVolume("data", model.CopiesShared))
+		u.settle()
+		u.wantOn("web", "n1", "n2") // the update stops nothing
+		u.wantStatus("the shared volume data has data on node n1 and on node n2")
+		u.assignTo("web", "n1")
+		u.wantOn("web", "n1", "n1")
+		u.wantStatus()
+		if u.host("n2").disks["data"] == nil {
+			u.Error("the other copy is gone")
+		}
+	})
+	scenario(t, "one replica stands for all in backups", func(u *user) {
+		u.deploy(serviceSpec("web", 3, map[string]string{model.BackupLabel: hourly}, "logs:shared"))
+		if slots := backups.Slots(u.state.View(), u.service("web")); len(slots) != 1 {
+			u.Errorf("%d slots are backed up", len(slots))
+		}
+	})
+	scenario(t, "reading replicas meet a writer of the same deployment", func(u *user) {
+		specs := []*api.ServiceSpec{serviceSpec("shop_web", 2, nil, "html:ro"), serviceSpec("shop_app", 1, nil, "html")}
+		u.announce(specs...)
+		u.deploy(specs[0])
+		u.deploy(specs[1])
+		home := u.slot("shop_app").GetCurrent().GetHostname()
+		u.wantOn("shop_web", home, home)
+	})
+}
