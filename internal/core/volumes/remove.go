@@ -26,7 +26,7 @@ func CheckRemoval(s *store.Snapshot, name string) error {
 		if s.Service(service.GetId()) == nil {
 			return model.Errorf(model.Precondition, "a service outside your scope mounts volume %s: ask an admin to remove it", name)
 		}
-		return model.Errorf(model.Precondition, "service %s mounts volume %s: remove the service with `skep rm %[1]s`, or deploy it "+
+		return model.Errorf(model.Precondition, "service %s mounts volume %s: remove the service with `skep rm --service %[1]s`, or deploy it "+
 			"without the volume", model.NameOf(service), name)
 	}
 	for _, u := range rs.copiesNamed(name) {

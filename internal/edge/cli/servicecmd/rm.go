@@ -8,20 +8,24 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func rmCommand(a *cmdutil.App) *cobra.Command {
-	var detach bool
+	var detach, services bool
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "rm STACK…",
-		Short: "Remove stacks",
+		Short: "Remove stacks or services",
 		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are
-gone. Volumes stay, with their data.`,
-		Example: `  skep rm shop`,
+gone. Volumes stay, with their data, until skep volume rm deletes them.
+
+With --service, the arguments are services. The next deployment of a file that has one creates it again.`,
+		Example: `  skep rm shop
+  skep rm --service shop_db`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			d, _, err := a.Manager(c.Context())
@@ -30,57 +34,90 @@ gone. Volumes stay, with their data.`,
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), timeout)
 			defer cancel()
-			for _, stack := range given {
-				if err := removeStack(ctx, a, d, stack); err != nil {
+			remove := removeStack
+			if services {
+				remove = removeService
+			}
+			var removed []removal
+			for _, name := range given {
+				r, err := remove(ctx, a, d, name)
+				if err != nil {
 					return err
 				}
+				removed = append(removed, r)
 			}
-			for _, stack := range given {
+			for _, r := range removed {
 				if detach {
 					break
 				}
-				if err := awaitGone(ctx, a, d, stack); err != nil {
-					return cmdutil.Hint(err, "the stacks are removed; a task on a node that is down stops when the node returns: see `docker node ls`")
+				if err := r.await(ctx, a, d); err != nil {
+					return cmdutil.Hint(err, r.name+" is removed; a task on a node that is down stops when the node returns: see `skep nodes`")
 				}
 			}
 			return nil
 		},
 	}
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks are gone")
+	c.Flags().BoolVar(&services, "service", false, "remove services instead of stacks")
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "give up waiting after this time")
 	return c
 }
 
-func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack string) error {
+// removal is a stack or a service that has been removed.
+type removal struct {
+	name string
+	// filters select its tasks; for a service, together with serviceID.
+	filters   client.Filters
+	serviceID string
+}
+
+func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack string) (removal, error) {
+	r := removal{name: stack, filters: deploy.StackFilter(stack)}
 	objects, err := deploy.ObjectsOf(ctx, d, stack)
 	if err != nil {
-		return err
+		return r, err
 	}
 	if len(objects) == 0 {
-		return noStack(ctx, d, stack)
+		return r, noStack(ctx, d, stack)
 	}
-	return deploy.Remove(ctx, d, stack, objects, a.Infof)
+	return r, deploy.Remove(ctx, d, stack, objects, a.Infof)
+}
+
+func removeService(ctx context.Context, a *cmdutil.App, d *client.Client, name string) (removal, error) {
+	found, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
+	if err == nil {
+		_, err = d.ServiceRemove(ctx, found.Service.ID, client.ServiceRemoveOptions{})
+	}
+	if err != nil {
+		return removal{}, fmt.Errorf("remove service %s: %w", name, err)
+	}
+	r := removal{name: found.Service.Spec.Name, serviceID: found.Service.ID}
+	if stack := found.Service.Spec.Labels[stackname.Label]; stack != "" { // a filter cannot name a removed service
+		r.filters = deploy.StackFilter(stack)
+	}
+	a.Infof("removed service %s", r.name)
+	return r, nil
 }
 
 // noStack returns the error for an unknown stack, with a hint at what the name may refer to.
 func noStack(ctx context.Context, d *client.Client, stack string) error {
 	if _, err := d.ServiceInspect(ctx, stack, client.ServiceInspectOptions{}); err == nil {
-		return fmt.Errorf("%s is a service, not a stack: remove it with `docker service rm %s`", stack, stack)
+		return fmt.Errorf("%s is a service, not a stack: remove it with `skep rm --service %s`", stack, stack)
 	}
 	return fmt.Errorf("there is no stack %s: `skep ls` lists all services", stack)
 }
 
-// awaitGone waits until no task of the stack is left running.
-func awaitGone(ctx context.Context, a *cmdutil.App, d *client.Client, stack string) error {
+// await waits until none of the tasks is left running.
+func (r removal) await(ctx context.Context, a *cmdutil.App, d *client.Client) error {
 	out := a.Live()
 	for shown := false; ; shown = true {
-		tasks, err := d.TaskList(ctx, client.TaskListOptions{Filters: deploy.StackFilter(stack)})
+		tasks, err := d.TaskList(ctx, client.TaskListOptions{Filters: r.filters})
 		if err != nil {
 			return fmt.Errorf("list tasks: %w", err)
 		}
 		left := 0
 		for _, t := range tasks.Items {
-			if !finished(t.Status.State) {
+			if !finished(t.Status.State) && (r.serviceID == "" || t.ServiceID == r.serviceID) {
 				left++
 			}
 		}
@@ -92,7 +129,7 @@ func awaitGone(ctx context.Context, a *cmdutil.App, d *client.Client, stack stri
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s of %s still run: %w", planfmt.Plural(left, "task"), stack, ctx.Err())
+			return fmt.Errorf("%s of %s still run: %w", planfmt.Plural(left, "task"), r.name, ctx.Err())
 		case <-time.After(200 * time.Millisecond):
 		}
 	}

@@ -23,7 +23,7 @@ mounts the volume later starts with an empty one, on any node. Backups are kept.
 It refuses a volume that a service mounts, even a stopped one, and one that has a copy on a node that is
 down. The containers of ended tasks that mounted the volume are removed with it.`,
 		Example: `  # Wipe a database
-  skep rm shop_db
+  skep rm --service shop_db
   skep volume rm shop_data
 
   skep volume rm --yes staging_data staging_uploads`,
