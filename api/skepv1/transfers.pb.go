@@ -1011,7 +1011,9 @@ type RemoveVolumeRequest struct {
 	// The name of a volume.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// If true, the removal is checked and returned, but nothing is deleted.
-	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The name or ID of a node. If set, only the unused copy on that node is deleted, and services may mount the volume.
+	Node          string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1060,13 +1062,20 @@ func (x *RemoveVolumeRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *RemoveVolumeRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
 type RemoveVolumeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The copies that were deleted, or would be.
 	Copies []*NodeVolume `protobuf:"bytes,1,rep,name=copies,proto3" json:"copies,omitempty"`
 	// The replicas whose backups may hold the volume, as SERVICE.SLOT.
 	BackedUp []string `protobuf:"bytes,2,rep,name=backed_up,json=backedUp,proto3" json:"backed_up,omitempty"`
-	// One line for each node that could not be asked, and is not known to have a copy.
+	// One line for each copy that may stay, or that is deleted although it is not listed.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1359,10 +1368,11 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x16ListNodeVolumesRequest\"d\n" +
 	"\x17ListNodeVolumesResponse\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"B\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"V\n" +
 	"\x13RemoveVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"|\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\"|\n" +
 	"\x14RemoveVolumeResponse\x12+\n" +
 	"\x06copies\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\x06copies\x12\x1b\n" +
 	"\tbacked_up\x18\x02 \x03(\tR\bbackedUp\x12\x1a\n" +

@@ -36,7 +36,7 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 			err = transfers.Gather(s, t)
 		}
 		if err == nil {
-			_, err = transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, nil)
+			err = checkTarget(s, t)
 		}
 		if err != nil {
 			m.Blocked = err.Error()
@@ -47,6 +47,33 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 			}
 		}
 	}
+}
+
+// checkTarget returns why no node can take a move. A move never goes to a node that has another copy of its volumes.
+func checkTarget(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	place := func(avoid []string) (*api.Node, error) { return transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, avoid) }
+	best, err := place(nil)
+	if err != nil {
+		return err
+	}
+	var taken []string
+	var inTheWay *skepv1.ListedCopy
+	for _, c := range volumes.Copies(s.Whole(), "") {
+		if c.GetLost() || !slices.Contains(transfers.Names(t), c.GetVolume()) {
+			continue
+		}
+		if taken = append(taken, c.GetNodeId()); c.GetNodeId() == best.GetId() {
+			inTheWay = c
+		}
+	}
+	if _, err := place(taken); err == nil || inTheWay == nil {
+		return err
+	}
+	problem := "node " + inTheWay.GetHostname() + " has another copy of volume " + inTheWay.GetVolume() + ", and no other node can take it"
+	if inTheWay.GetRole() == skepv1.ListedCopy_UNUSED {
+		problem += ": " + volumes.DeleteCopyAdvice(inTheWay.GetVolume(), inTheWay.GetHostname())
+	}
+	return model.Errorf(model.Exists, "%s", problem)
 }
 
 // takeData records that a drain moves the service's volumes with its tasks.

@@ -121,6 +121,13 @@ func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup,
 			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
 			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
 	}
+	if len(l.GetBackups()) == 0 && !l.lost {
+		name := volumes.SlotName(l.GetSlot())
+		if other := backups.LastKnown(l.state, transfers.Record(l.state, l.GetSlot())); other != nil && volumes.SlotName(other.GetSlot()) != name {
+			return nil, model.Errorf(model.NotFound, "%s has no backups on the target, but its data was backed up as %s: name that instead",
+				name, volumes.SlotName(other.GetSlot()))
+		}
+	}
 	if l.lost && len(l.GetBackups()) == 0 {
 		return nil, model.Errorf(model.NotFound, "target %s no longer holds the backups of %s: check that it is the right storage, "+
 			"and find out what has deleted them", l.GetTarget(), volumes.SlotName(l.GetSlot()))

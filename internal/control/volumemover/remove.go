@@ -24,7 +24,7 @@ import (
 
 // RemoveVolume implements skepv1.TransfersServer.
 func (m *Mover) RemoveVolume(ctx context.Context, req *skepv1.RemoveVolumeRequest) (*skepv1.RemoveVolumeResponse, error) {
-	r, err := m.planRemoval(ctx, req.GetName())
+	r, err := m.planRemoval(ctx, req.GetName(), req.GetNode())
 	if err == nil && !req.GetDryRun() {
 		err = m.remove(ctx, r)
 	}
@@ -39,13 +39,15 @@ type removal struct {
 	*skepv1.RemoveVolumeResponse
 
 	name string
+	// only is the node whose copy is deleted, or nil if all are.
+	only *api.Node
 	// recorded are the copies that the swarm knows of, and retained the transfers that have kept an old one.
 	recorded []*skepv1.ListedCopy
 	retained []*skepv1.VolumeTransfer
 }
 
-// planRemoval finds the copies of a volume, and checks that the caller may delete them all.
-func (m *Mover) planRemoval(ctx context.Context, name string) (*removal, error) {
+// planRemoval finds the copies of a volume, on one node or on all for "", and checks that the caller may delete them.
+func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, error) {
 	s, err := m.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -57,13 +59,32 @@ func (m *Mover) planRemoval(ctx context.Context, name string) (*removal, error) 
 	if user != nil && !user.Scope.Holds(name) {
 		return nil, model.Errorf(model.Denied, "volume %.255s is outside the scope of user %s: ask an admin", name, user.User)
 	}
-	if err := volumes.CheckRemoval(s, name); err != nil {
+	r := &removal{RemoveVolumeResponse: new(skepv1.RemoveVolumeResponse), name: name}
+	if node != "" {
+		if r.only, err = volumes.NodeNamed(s, node); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.check(s); err != nil {
 		return nil, err
 	}
-	r := &removal{RemoveVolumeResponse: new(skepv1.RemoveVolumeResponse), name: name}
-	r.recorded = slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
+	r.recorded = slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool {
+		return c.GetVolume() != name || !r.includes(c.GetNodeId())
+	})
+	for _, c := range r.recorded {
+		if c.GetNodeRemoved() && !c.GetLost() {
+			r.Warnings = append(r.Warnings, fmt.Sprintf("the removed node %s keeps its copy of %s: if it joins again, tasks can start on "+
+				"that data, so repeat this command first", c.GetHostname(), name))
+		}
+	}
 	if err := cmp.Or(r.addRetained(s.Whole()), m.findCopies(ctx, s.Whole(), r)); err != nil {
 		return nil, err
+	}
+	if r.only != nil {
+		if len(r.GetCopies())+len(r.recorded) == 0 {
+			return nil, model.Errorf(model.NotFound, "node %s has no volume named %s: `skep volume ls` lists the copies", node, name)
+		}
+		return r, nil
 	}
 	consumers := volumes.ConsumersOf(s, name)
 	if len(r.GetCopies())+len(r.recorded)+len(r.retained)+len(consumers) == 0 {
@@ -77,6 +98,17 @@ func (m *Mover) planRemoval(ctx context.Context, name string) (*removal, error) 
 	return r, nil
 }
 
+// check returns why the state does not allow the removal.
+func (r *removal) check(s *store.Snapshot) error {
+	if r.only != nil {
+		return volumes.CheckCopyRemoval(s, r.name, r.only.GetId())
+	}
+	return volumes.CheckRemoval(s, r.name)
+}
+
+// includes reports whether the copy on a node is to be deleted.
+func (r *removal) includes(nodeID string) bool { return r.only == nil || r.only.GetId() == nodeID }
+
 // addRetained adds the old copies that moves and restores have hidden.
 func (r *removal) addRetained(s *store.Snapshot) error {
 	for _, t := range transfers.List(s) {
@@ -84,7 +116,7 @@ func (r *removal) addRetained(s *store.Snapshot) error {
 		case !slices.Contains(transfers.Names(t), r.name):
 		case !transfers.Ended(t) || t.GetCleanup():
 			return model.Errorf(model.Precondition, "the %s has not ended on all nodes: try again afterwards", transfers.Title(t))
-		case transfers.Retains(s, t):
+		case r.only == nil && transfers.Retains(s, t):
 			if err := transfers.CheckNode(s.Node(t.GetFromNodeId())); err != nil {
 				return model.Errorf(model.Precondition, "the %s has kept an old copy, but %v: bring it back, or remove it with `skep nodes rm %s`",
 					transfers.Title(t), err, t.GetFrom())
@@ -104,6 +136,9 @@ func (m *Mover) findCopies(ctx context.Context, s *store.Snapshot, r *removal) e
 	var group errgroup.Group
 	group.SetLimit(listNodes)
 	for n := range s.Nodes() {
+		if !r.includes(n.GetId()) {
+			continue
+		}
 		group.Go(func() error {
 			list, err := m.volumesOf(ctx, n, r.name)
 			mu.Lock()
@@ -138,7 +173,7 @@ func (r *removal) recordedOn(nodeID string) *skepv1.ListedCopy {
 func (r *removal) addCopy(n *api.Node, list []*skepv1.NodeVolume, failure error) error {
 	node, recorded := model.NodeName(n), r.recordedOn(n.GetId())
 	switch {
-	case failure != nil && recorded != nil && !recorded.GetLost():
+	case failure != nil && (r.only != nil || recorded != nil && !recorded.GetLost()):
 		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: %v", r.name, node, failure)
 	case failure != nil:
 		r.Warnings = append(r.Warnings, "a copy that the swarm does not know of would stay: "+failure.Error())
@@ -181,8 +216,11 @@ func (m *Mover) remove(ctx context.Context, r *removal) error {
 		}
 	}
 	return m.update(ctx, func(tx *store.Tx) error {
-		if volumes.CheckRemoval(tx.Snapshot(), r.name) != nil {
+		if r.check(tx.Snapshot()) != nil {
 			return model.Errorf(model.Conflict, "volume %s was deleted, but it has come into use meanwhile: see `skep status`", r.name)
+		}
+		if r.only != nil {
+			return volumes.ForgetCopy(tx, m.cfg.Random, r.name, r.only.GetId())
 		}
 		return volumes.Forget(tx, m.cfg.Random, r.name)
 	})

@@ -185,8 +185,7 @@ func checkRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply) error {
 
 // nameTaken returns the error for a volume that is in the way on the target node.
 func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
-	advice := "choose another node. If it holds nothing of value, an admin can remove it there with `docker volume rm --force " + name +
-		"`, after the stopped containers that mount it"
+	advice := "choose another node, or " + volumes.DeleteCopyAdvice(name, t.GetTo())
 	if slices.ContainsFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
 		return r.GetCurrent().GetNodeId() == t.GetToNodeId() && volumes.Has(r.GetCurrent(), name)
 	}) {

@@ -56,10 +56,11 @@ func noBackupKnown(s *store.Snapshot, record *skepv1.SlotVolumes) string {
 		text, volumes.SlotName(record))
 }
 
-// revertAdvice offers the old copy of a slot's last transfer, and says when that was replaced. It is "" if there is none.
+// revertAdvice offers the old copy of a slot's last transfer, and says when that was replaced. It is "" if there is none
+// on a reachable node.
 func revertAdvice(s *store.Snapshot, record *skepv1.SlotVolumes) (string, time.Time) {
 	t := transfers.Revertible(s, record)
-	if t == nil {
+	if t == nil || transfers.CheckNode(s.Node(t.GetFromNodeId())) != nil {
 		return "", time.Time{}
 	}
 	at := t.GetEndedAt().AsTime()

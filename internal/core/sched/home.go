@@ -136,7 +136,8 @@ func (h *home) filter() (filter, []reason.Code) {
 // avoidance rejects the nodes that have other data under the name of one of the task's volumes.
 func (h *home) avoidance() filter {
 	return filter{
-		"Stay", plural("an older copy of its volume on %s: use it with `skep volume assign`, or remove the service and run `skep volume rm`"),
+		"Stay", plural("an older copy of its volume on %s, as `skep volume ls` shows: use one with `skep volume assign SERVICE NODE`, " +
+			"or delete it with `skep volume rm --node NODE VOLUME`"),
 		func(n *node) bool { return !slices.Contains(h.Avoid, n.GetId()) },
 	}
 }

@@ -90,3 +90,8 @@ func (rs *recordSet) moveAdvice(slot Slot, volume, nodeID string) string {
 		return ""
 	}
 }
+
+// DeleteCopyAdvice returns how to get rid of an unused copy that is in the way. It begins with a verb.
+func DeleteCopyAdvice(volume, node string) string {
+	return fmt.Sprintf("delete that copy with `skep volume rm --node %s %s` if it holds nothing of value", node, volume)
+}

@@ -38,7 +38,8 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) (Assignme
 	for _, u := range a.switched {
 		slots = append(slots, u)
 	}
-	result := Assignment{Switched: visibleNames(tx.Snapshot(), a.switched), Separated: visibleNames(tx.Snapshot(), a.separated)}
+	current := slices.DeleteFunc(slices.Clone(a.switched), rs.isFormer)
+	result := Assignment{Switched: visibleNames(tx.Snapshot(), current), Separated: visibleNames(tx.Snapshot(), a.separated)}
 	return result, rs.redirect(tx, random, slots, func(t *api.Task) bool { return t.GetNodeId() != node.GetId() })
 }
 

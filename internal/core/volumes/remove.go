@@ -30,13 +30,42 @@ func CheckRemoval(s *store.Snapshot, name string) error {
 			"without the volume", model.NameOf(service), name)
 	}
 	for _, u := range rs.copiesNamed(name) {
-		if n := rs.s.Node(u.copy.GetNodeId()); n != nil && down(n) && !u.copy.GetLost() {
-			return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which is down: bring it back, or remove it with "+
-				"`skep nodes rm %[2]s`", name, u.copy.GetHostname())
+		if err := rs.checkDeletable(u); err != nil {
+			return err
 		}
-		if held := first(u.record.GetUsers(), func(o *consumer) bool { return o.GetHold() != nil && o.GetNodeId() != "" }); held != nil {
-			return model.Errorf(model.Precondition, "volume %s is %s: try again afterwards", name, held.GetHold().GetText())
+	}
+	return nil
+}
+
+// CheckCopyRemoval returns why the copy of a volume on one node may not be deleted.
+func CheckCopyRemoval(s *store.Snapshot, name, nodeID string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	rs := open(s)
+	for _, u := range rs.copiesNamed(name) {
+		if u.copy.GetNodeId() != nodeID {
+			continue
 		}
+		if rs.roleOf(u.record, u.copy) != skepv1.ListedCopy_UNUSED {
+			return model.Errorf(model.Precondition, "the copy of volume %s on node %s holds the data of a service: --node deletes only "+
+				"copies that `skep volume ls` shows as unused", name, u.copy.GetHostname())
+		}
+		if err := rs.checkDeletable(u); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDeletable returns why the node of a copy cannot delete it now.
+func (rs *recordSet) checkDeletable(u namedCopy) error {
+	if n := rs.s.Node(u.copy.GetNodeId()); n != nil && down(n) && !u.copy.GetLost() {
+		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which is down: bring it back, or remove it with "+
+			"`skep nodes rm %[2]s`", u.copy.GetName(), u.copy.GetHostname())
+	}
+	if held := first(u.record.GetUsers(), func(o *consumer) bool { return o.GetHold() != nil && o.GetNodeId() != "" }); held != nil {
+		return model.Errorf(model.Precondition, "volume %s is %s: try again afterwards", u.copy.GetName(), held.GetHold().GetText())
 	}
 	return nil
 }
@@ -105,12 +134,27 @@ func ConsumersOf(s *store.Snapshot, name string) (slots []*skepv1.Slot) {
 func Forget(tx *store.Tx, random io.Reader, name string) error {
 	rs := open(tx.Snapshot())
 	for _, named := range rs.copiesNamed(name) {
-		for _, u := range consumersOn(named.record, named.copy.GetNodeId()) {
-			removeConsumer(named.record, u)
-		}
-		removeCopy(named.record, named.copy)
+		named.forget()
 	}
 	r := rs.get(name)
 	r.Users, r.Copies = nil, nil
 	return rs.save(tx, random)
+}
+
+// ForgetCopy removes an unused copy that has been deleted from the records.
+func ForgetCopy(tx *store.Tx, random io.Reader, name, nodeID string) error {
+	rs := open(tx.Snapshot())
+	for _, named := range rs.copiesNamed(name) {
+		if named.copy.GetNodeId() == nodeID {
+			named.forget()
+		}
+	}
+	return rs.save(tx, random)
+}
+
+func (n namedCopy) forget() {
+	for _, u := range consumersOn(n.record, n.copy.GetNodeId()) {
+		removeConsumer(n.record, u)
+	}
+	removeCopy(n.record, n.copy)
 }

@@ -1,12 +1,17 @@
 package storage
 
 import (
+	"crypto/rand"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 func TestSharedVolume(t *testing.T) {
@@ -40,6 +45,33 @@ func TestSharedVolume(t *testing.T) {
 		if u.host("n2").disks["data"] == nil {
 			u.Error("the other copy is gone")
 		}
+	})
+	scenario(t, "an unused copy blocks a drain until it is deleted", func(u *user) {
+		u.deploy(serviceSpec("web", uint64(len(u.hosts)), map[string]string{model.MoveDataLabel: "true"}, "data"))
+		u.must(u.labelVolume("data", model.CopiesShared))
+		u.settle()
+		u.assignTo("web", "n1")
+		blocker := func() string {
+			s := u.state.View()
+			drained := model.Clone(s.Node("n1"))
+			drained.Spec.Availability = api.NodeSpec_DRAIN
+			return preview.PlanNode(s, drained, time.Now())[0].Blocked
+		}
+		if text := blocker(); !strings.Contains(text, "`skep volume rm --node n") {
+			u.Fatalf("the plan of the drain says %q", text)
+		}
+		if err := volumes.CheckCopyRemoval(u.state.View(), "data", "n1"); model.KindOf(err) != model.Precondition {
+			u.Fatalf("the removal of the home: %v", err)
+		}
+		u.must(volumes.CheckCopyRemoval(u.state.View(), "data", "n2"))
+		delete(u.host("n2").disks, "data")
+		u.host("n2").changed()
+		u.must(u.write(func(tx *store.Tx) error { return volumes.ForgetCopy(tx, rand.Reader, "data", "n2") }))
+		u.settle()
+		if text := blocker(); text != "" {
+			u.Errorf("the plan of the drain says %q", text)
+		}
+		u.wantStatus()
 	})
 	scenario(t, "one replica stands for all in backups", func(u *user) {
 		u.deploy(serviceSpec("web", 3, map[string]string{model.BackupLabel: hourly}, "logs:shared"))

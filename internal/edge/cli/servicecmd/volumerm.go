@@ -13,6 +13,7 @@ import (
 
 func volumeRemoveCommand(a *cmdutil.App) *cobra.Command {
 	var yes, plan bool
+	var node string
 	c := &cobra.Command{
 		Use:     "rm VOLUME...",
 		Aliases: []string{"remove"},
@@ -21,15 +22,21 @@ func volumeRemoveCommand(a *cmdutil.App) *cobra.Command {
 mounts the volume later starts with an empty one, on any node. Backups are kept.
 
 It refuses a volume that a service mounts, even a stopped one, and one that has a copy on a node that is
-down. The containers of ended tasks that mounted the volume are removed with it.`,
+down. The containers of ended tasks that mounted the volume are removed with it.
+
+With --node, it deletes only the copy on that node, which skep volume ls must show as unused. Services
+can keep running on their own copies.`,
 		Example: `  # Wipe a database
   skep rm --service shop_db
   skep volume rm shop_data
 
-  skep volume rm --yes staging_data staging_uploads`,
+  skep volume rm --yes staging_data staging_uploads
+
+  # Delete a copy that is in the way of a move
+  skep volume rm --node w2 shop_uploads`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, names []string) error {
-			all, err := removeVolumes(c.Context(), a, names, true)
+			all, err := removeVolumes(c.Context(), a, names, node, true)
 			if err != nil {
 				return err
 			}
@@ -42,7 +49,7 @@ down. The containers of ended tasks that mounted the volume are removed with it.
 				if err := a.Confirm(yes); err != nil {
 					return err
 				}
-				if all, err = removeVolumes(c.Context(), a, names, false); err != nil {
+				if all, err = removeVolumes(c.Context(), a, names, node, false); err != nil {
 					return err
 				}
 			}
@@ -51,11 +58,12 @@ down. The containers of ended tasks that mounted the volume are removed with it.
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
 	c.Flags().BoolVar(&plan, "plan", false, "show what would be deleted, and change nothing")
+	c.Flags().StringVar(&node, "node", "", "delete only the unused copy on this node")
 	return c
 }
 
 // removeVolumes deletes volumes in turn, or only checks that it could, and returns the sum of the responses.
-func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, dryRun bool) (*skepv1.RemoveVolumeResponse, error) {
+func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, node string, dryRun bool) (*skepv1.RemoveVolumeResponse, error) {
 	d, _, err := a.Manager(ctx)
 	if err != nil {
 		return nil, err
@@ -66,14 +74,18 @@ func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, dryRun b
 			continue
 		}
 		seen[name] = true
-		req := &skepv1.RemoveVolumeRequest{Name: name, DryRun: dryRun}
+		req := &skepv1.RemoveVolumeRequest{Name: name, Node: node, DryRun: dryRun}
 		resp, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RemoveVolume, req))
 		if err != nil {
 			return nil, err
 		}
 		all.Copies, all.BackedUp = append(all.Copies, resp.GetCopies()...), append(all.BackedUp, resp.GetBackedUp()...)
 		all.Warnings = append(all.Warnings, resp.GetWarnings()...)
-		if !dryRun {
+		switch {
+		case dryRun:
+		case node != "":
+			a.Infof("removed the copy of volume %s on node %s", name, node)
+		default:
 			a.Infof("removed volume %s", name)
 		}
 	}
