@@ -5,6 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
@@ -38,14 +41,21 @@ func TestRestoreOfPrimarySlot(t *testing.T) {
 	}) {
 		return
 	}
-	wantNewest := func(t *testing.T, s *backupSwarm) {
+	wantNewest := func(t *testing.T, s *backupSwarm, oldCopies ...string) {
 		t.Helper()
 		s.WantRunning(t, "m1", "db", 1, time.Minute)
 		if got := s.ExecInTask(t, "m1", "db", "cat", "/data/rows"); got != "newest" {
 			t.Errorf("the service reads %q", got)
 		}
-		s.must(t, "volume ls db", ", primary")
-		s.must(t, "volume ls db", ", no replica")
+		s.WantCopies(t, "data-1", append(oldCopies, "m1: home, protected: (db.1)")...)
+		s.WantCopies(t, "data-2", append(oldCopies, "m1: home, protected: db.2")...)
+		list := new(skepv1.VolumeOverview)
+		if err := protojson.Unmarshal([]byte(s.must(t, "--json volume ls db", "")), list); err != nil {
+			t.Fatal(err)
+		}
+		if slots := list.GetSlots(); len(slots) != 2 || slots[0].GetPrimary() || !slots[1].GetPrimary() {
+			t.Errorf("slot 2 is not the only primary one: %v", slots)
+		}
 	}
 	t.Run("deployed first", func(t *testing.T) {
 		s := start(t, 0, "--key")
@@ -65,7 +75,7 @@ func TestRestoreOfPrimarySlot(t *testing.T) {
 		s.must(t, "volume restore db.2", "done")
 		s.must(t, "volume restore db.1", "done")
 		s.Docker(t, "m1", "service", "scale", "db=1")
-		wantNewest(t, s)
+		wantNewest(t, s, "m1: old copy: -")
 	})
 	t.Run("another swarm has backed up an empty slot 1", func(t *testing.T) {
 		s := start(t, 0, "--key")

@@ -28,7 +28,7 @@ func TestSharedVolumes(t *testing.T) {
 		return s.NewProject(t, "shop", strings.NewReplacer(pairs...).Replace(sharers))
 	}
 	edited(`api: {<<: *service,`, `api: {image: IMAGE, deploy: {replicas: 2},`).
-		Must(t, "", "deploy --plan --resolve-image never", "several replicas that read volume shop_data")
+		Must(t, "", "deploy --plan --resolve-image never", "its replicas share volume shop_data, so they run on one node")
 	p := edited()
 	p.Must(t, "", harness.DeployAndWait)
 	s.ExecInTask(t, "m1", "shop_db", "sh", "-c", "echo rows >/data/a")

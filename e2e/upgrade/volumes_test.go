@@ -60,13 +60,7 @@ func TestUpgradeVolumes(t *testing.T) {
 		u.WantReady(t, n, "m1")
 		u.WantReady(t, n, "m2")
 	}
-	harness.Eventually(t, time.Minute, "the volume has a record", func() error {
-		out, err := harness.Try(t, 20*time.Second, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "volume", "ls")
-		if err != nil {
-			return err
-		}
-		return harness.Contains(strings.Join(strings.Fields(out), " "), "db.1 data m2 current")
-	})
+	u.WantCopies(t, "data", "m2: home, protected: db.1")
 	wantStarts(1)
 	if out := skep(u.now, "history", "db"); !strings.Contains(out, "revision") {
 		t.Errorf("the history that the old version wrote:\n%s", out)
