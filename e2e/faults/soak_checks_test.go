@@ -113,6 +113,19 @@ func (s *soak) wantNamed(words ...string) {
 	})
 }
 
+// wantLeftCopy waits until status notes that a service with skep.stay=false has left a copy of its volume behind, and
+// `skep volume ls` shows both nodes.
+func (s *soak) wantLeftCopy(service, from, to string) {
+	s.t.Helper()
+	s.await(fmt.Sprintf("%s has left a copy on %s", service, from), func() error {
+		status, _ := s.TrySkep(s.t, time.Minute, s.via, "--json", "status") // the report is valid regardless of the exit code
+		copies, err := s.TrySkep(s.t, time.Minute, s.via, "volume", "ls", service)
+		copies = strings.Join(strings.Fields(copies), " ")
+		return errors.Join(err, harness.Contains(status, service+".1 has left a copy of volume"),
+			harness.Contains(copies, from+" unused, left behind"), harness.Contains(copies, to+" home"))
+	})
+}
+
 // wantFailover waits until the tasks that are not bound to a lost node run elsewhere.
 func (s *soak) wantFailover(lost string) {
 	s.t.Helper()
@@ -158,7 +171,7 @@ func (s *soak) repair() {
 	if moves := s.observer.takeMoves(); len(moves) > 0 {
 		last := moves[len(moves)-1] // only basket may move
 		s.moves += len(moves)
-		s.wantNamed(last.service, last.from, last.to)
+		s.wantLeftCopy(last.service, last.from, last.to)
 		if out, err := s.TrySkep(s.t, time.Minute, s.via, "volume", "dismiss", last.service); err != nil {
 			s.t.Fatalf("skep volume dismiss %s: %v\n%s", last.service, err, out)
 		}
