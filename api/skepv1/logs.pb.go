@@ -52,7 +52,9 @@ type LogQuery struct {
 	Places []*LogPlace `protobuf:"bytes,13,rep,name=places,proto3" json:"places,omitempty"`
 	// If true, read the HTTPS router's access logs of service_ids instead of the logs of tasks. Each service's log then
 	// takes the place of a task's, with the service's ID as the task ID. Only nodes with a router understand it.
-	Https         bool `protobuf:"varint,14,opt,name=https,proto3" json:"https,omitempty"`
+	Https bool `protobuf:"varint,14,opt,name=https,proto3" json:"https,omitempty"`
+	// If true, also read the logs of removed tasks that the node has kept, for service_ids or all.
+	Archived      bool `protobuf:"varint,15,opt,name=archived,proto3" json:"archived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -181,6 +183,13 @@ func (x *LogQuery) GetPlaces() []*LogPlace {
 func (x *LogQuery) GetHttps() bool {
 	if x != nil {
 		return x.Https
+	}
+	return false
+}
+
+func (x *LogQuery) GetArchived() bool {
+	if x != nil {
+		return x.Archived
 	}
 	return false
 }
@@ -327,7 +336,9 @@ type LogLines struct {
 	// True once all existing lines have been sent. Later lines are new.
 	Live bool `protobuf:"varint,3,opt,name=live,proto3" json:"live,omitempty"`
 	// The read positions of tasks for which no line was sent.
-	Places        []*LogPlace `protobuf:"bytes,4,rep,name=places,proto3" json:"places,omitempty"`
+	Places []*LogPlace `protobuf:"bytes,4,rep,name=places,proto3" json:"places,omitempty"`
+	// Sent on its own if a query for archived logs reaches back before this time, up to which the node has deleted some.
+	CompleteSince *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=complete_since,json=completeSince,proto3" json:"complete_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +401,13 @@ func (x *LogLines) GetPlaces() []*LogPlace {
 	return nil
 }
 
+func (x *LogLines) GetCompleteSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CompleteSince
+	}
+	return nil
+}
+
 type LogLine struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Time      *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
@@ -404,7 +422,10 @@ type LogLine struct {
 	File   string `protobuf:"bytes,8,opt,name=file,proto3" json:"file,omitempty"`
 	Offset int64  `protobuf:"varint,9,opt,name=offset,proto3" json:"offset,omitempty"`
 	// True for a context line, which is not itself a match.
-	Beside        bool `protobuf:"varint,10,opt,name=beside,proto3" json:"beside,omitempty"`
+	Beside bool `protobuf:"varint,10,opt,name=beside,proto3" json:"beside,omitempty"`
+	// The service and the slot of a removed task, which the manager no longer knows.
+	ServiceName   string `protobuf:"bytes,11,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
+	Slot          uint64 `protobuf:"varint,12,opt,name=slot,proto3" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,11 +530,25 @@ func (x *LogLine) GetBeside() bool {
 	return false
 }
 
+func (x *LogLine) GetServiceName() string {
+	if x != nil {
+		return x.ServiceName
+	}
+	return ""
+}
+
+func (x *LogLine) GetSlot() uint64 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
 var File_skep_v1_logs_proto protoreflect.FileDescriptor
 
 const file_skep_v1_logs_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/logs.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc4\x03\n" +
+	"\x12skep/v1/logs.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe0\x03\n" +
 	"\bLogQuery\x12\x1f\n" +
 	"\vservice_ids\x18\x01 \x03(\tR\n" +
 	"serviceIds\x12\x19\n" +
@@ -530,7 +565,8 @@ const file_skep_v1_logs_proto_rawDesc = "" +
 	"\x06before\x18\v \x01(\rR\x06before\x12\x14\n" +
 	"\x05after\x18\f \x01(\rR\x05after\x12)\n" +
 	"\x06places\x18\r \x03(\v2\x11.skep.v1.LogPlaceR\x06places\x12\x14\n" +
-	"\x05https\x18\x0e \x01(\bR\x05httpsB\a\n" +
+	"\x05https\x18\x0e \x01(\bR\x05https\x12\x1a\n" +
+	"\barchived\x18\x0f \x01(\bR\barchivedB\a\n" +
 	"\x05_tail\"Y\n" +
 	"\n" +
 	"LogPattern\x12\x12\n" +
@@ -542,12 +578,13 @@ const file_skep_v1_logs_proto_rawDesc = "" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x12\n" +
-	"\x04owed\x18\x04 \x01(\rR\x04owed\"\xa7\x01\n" +
+	"\x04owed\x18\x04 \x01(\rR\x04owed\"\xea\x01\n" +
 	"\bLogLines\x12&\n" +
 	"\x05lines\x18\x01 \x03(\v2\x10.skep.v1.LogLineR\x05lines\x124\n" +
 	"\athrough\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\athrough\x12\x12\n" +
 	"\x04live\x18\x03 \x01(\bR\x04live\x12)\n" +
-	"\x06places\x18\x04 \x03(\v2\x11.skep.v1.LogPlaceR\x06places\"\xfb\x02\n" +
+	"\x06places\x18\x04 \x03(\v2\x11.skep.v1.LogPlaceR\x06places\x12A\n" +
+	"\x0ecomplete_since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rcompleteSince\"\xb2\x03\n" +
 	"\aLogLine\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
 	"\n" +
@@ -562,7 +599,9 @@ const file_skep_v1_logs_proto_rawDesc = "" +
 	"\x04file\x18\b \x01(\tR\x04file\x12\x16\n" +
 	"\x06offset\x18\t \x01(\x03R\x06offset\x12\x16\n" +
 	"\x06beside\x18\n" +
-	" \x01(\bR\x06beside\x1a=\n" +
+	" \x01(\bR\x06beside\x12!\n" +
+	"\fservice_name\x18\v \x01(\tR\vserviceName\x12\x12\n" +
+	"\x04slot\x18\f \x01(\x04R\x04slot\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
@@ -590,20 +629,21 @@ var file_skep_v1_logs_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
 }
 var file_skep_v1_logs_proto_depIdxs = []int32{
-	6, // 0: skep.v1.LogQuery.since:type_name -> google.protobuf.Timestamp
-	6, // 1: skep.v1.LogQuery.until:type_name -> google.protobuf.Timestamp
-	1, // 2: skep.v1.LogQuery.pattern:type_name -> skep.v1.LogPattern
-	2, // 3: skep.v1.LogQuery.places:type_name -> skep.v1.LogPlace
-	4, // 4: skep.v1.LogLines.lines:type_name -> skep.v1.LogLine
-	6, // 5: skep.v1.LogLines.through:type_name -> google.protobuf.Timestamp
-	2, // 6: skep.v1.LogLines.places:type_name -> skep.v1.LogPlace
-	6, // 7: skep.v1.LogLine.time:type_name -> google.protobuf.Timestamp
-	5, // 8: skep.v1.LogLine.attributes:type_name -> skep.v1.LogLine.AttributesEntry
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	6,  // 0: skep.v1.LogQuery.since:type_name -> google.protobuf.Timestamp
+	6,  // 1: skep.v1.LogQuery.until:type_name -> google.protobuf.Timestamp
+	1,  // 2: skep.v1.LogQuery.pattern:type_name -> skep.v1.LogPattern
+	2,  // 3: skep.v1.LogQuery.places:type_name -> skep.v1.LogPlace
+	4,  // 4: skep.v1.LogLines.lines:type_name -> skep.v1.LogLine
+	6,  // 5: skep.v1.LogLines.through:type_name -> google.protobuf.Timestamp
+	2,  // 6: skep.v1.LogLines.places:type_name -> skep.v1.LogPlace
+	6,  // 7: skep.v1.LogLines.complete_since:type_name -> google.protobuf.Timestamp
+	6,  // 8: skep.v1.LogLine.time:type_name -> google.protobuf.Timestamp
+	5,  // 9: skep.v1.LogLine.attributes:type_name -> skep.v1.LogLine.AttributesEntry
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_logs_proto_init() }

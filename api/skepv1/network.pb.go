@@ -1717,7 +1717,9 @@ type OverlayEndpoint struct {
 	NamesFiltered bool `protobuf:"varint,15,opt,name=names_filtered,json=namesFiltered,proto3" json:"names_filtered,omitempty"`
 	// In the ingress network: the ports that the service published when the task was created. The task keeps these
 	// targets while an update changes the service's.
-	Ports         []*MeshPort `protobuf:"bytes,16,rep,name=ports,proto3" json:"ports,omitempty"`
+	Ports []*MeshPort `protobuf:"bytes,16,rep,name=ports,proto3" json:"ports,omitempty"`
+	// True if tasks.SERVICE includes it although it is not routable yet.
+	Discoverable  bool `protobuf:"varint,17,opt,name=discoverable,proto3" json:"discoverable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1841,6 +1843,13 @@ func (x *OverlayEndpoint) GetPorts() []*MeshPort {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *OverlayEndpoint) GetDiscoverable() bool {
+	if x != nil {
+		return x.Discoverable
+	}
+	return false
 }
 
 // PeerKey identifies one node of one encrypted network.
@@ -2763,7 +2772,7 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\vEndpointKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +
-	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\xad\x03\n" +
+	"\atask_id\x18\x02 \x01(\tR\x06taskId\"\xd1\x03\n" +
 	"\x0fOverlayEndpoint\x12&\n" +
 	"\x03key\x18\x01 \x01(\v2\x14.skep.v1.EndpointKeyR\x03key\x12\x1d\n" +
 	"\n" +
@@ -2778,7 +2787,8 @@ const file_skep_v1_network_proto_rawDesc = "" +
 	"\x12leads_to_published\x18\r \x01(\bR\x10leadsToPublished\x12\x14\n" +
 	"\x05names\x18\x0e \x03(\tR\x05names\x12%\n" +
 	"\x0enames_filtered\x18\x0f \x01(\bR\rnamesFiltered\x12'\n" +
-	"\x05ports\x18\x10 \x03(\v2\x11.skep.v1.MeshPortR\x05ports\"A\n" +
+	"\x05ports\x18\x10 \x03(\v2\x11.skep.v1.MeshPortR\x05ports\x12\"\n" +
+	"\fdiscoverable\x18\x11 \x01(\bR\fdiscoverable\"A\n" +
 	"\aPeerKey\x12\x1d\n" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12\x17\n" +

@@ -53,6 +53,8 @@ const (
 	StatusReason_CODE_PORT_UNREACHABLE StatusReason_Code = 24
 	// It waits for a directory that the swarm has created once.
 	StatusReason_CODE_DIRECTORY_MISSING StatusReason_Code = 25
+	// Its container runs, and has neither a health check nor a probe. It is starting only until it listens.
+	StatusReason_CODE_NOT_LISTENING StatusReason_Code = 26
 	// It has ended because its node restarted, was shut down or lost its lease.
 	StatusReason_CODE_NODE_FAULT StatusReason_Code = 40
 	StatusReason_CODE_UNHEALTHY  StatusReason_Code = 41
@@ -85,6 +87,7 @@ var (
 		23: "CODE_ONE_ADDRESS",
 		24: "CODE_PORT_UNREACHABLE",
 		25: "CODE_DIRECTORY_MISSING",
+		26: "CODE_NOT_LISTENING",
 		40: "CODE_NODE_FAULT",
 		41: "CODE_UNHEALTHY",
 		42: "CODE_FORMER_MOUNT",
@@ -109,6 +112,7 @@ var (
 		"CODE_ONE_ADDRESS":            23,
 		"CODE_PORT_UNREACHABLE":       24,
 		"CODE_DIRECTORY_MISSING":      25,
+		"CODE_NOT_LISTENING":          26,
 		"CODE_NODE_FAULT":             40,
 		"CODE_UNHEALTHY":              41,
 		"CODE_FORMER_MOUNT":           42,
@@ -214,11 +218,11 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\x9a\x05\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xb2\x05\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xa1\x04\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xb9\x04\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -234,7 +238,8 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x11CODE_RUNS_AS_ROOT\x10\x16\x12\x14\n" +
 	"\x10CODE_ONE_ADDRESS\x10\x17\x12\x19\n" +
 	"\x15CODE_PORT_UNREACHABLE\x10\x18\x12\x1a\n" +
-	"\x16CODE_DIRECTORY_MISSING\x10\x19\x12\x13\n" +
+	"\x16CODE_DIRECTORY_MISSING\x10\x19\x12\x16\n" +
+	"\x12CODE_NOT_LISTENING\x10\x1a\x12\x13\n" +
 	"\x0fCODE_NODE_FAULT\x10(\x12\x12\n" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
 	"\x11CODE_FORMER_MOUNT\x10*\x12\x16\n" +
