@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// checkStorage refuses the labels for sharing, moves and backups of volumes where they cannot work. A fault that is already stored
-// blocks no other change.
+// checkStorage refuses the labels for sharing, moves and backups of volumes where they cannot work. A fault that is
+// already stored blocks no other change.
 func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	if why := storageFault(s, service); why != "" && !restores(ctx) && (old == nil || why != storageFault(s, old)) {
 		return model.Invalidf("service %s: %s", model.NameOf(service), why)

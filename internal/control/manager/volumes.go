@@ -26,21 +26,8 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 		}
 		s := cursor.Snapshot()
 		if s.Allows(feature.LevelSafety) {
-			if all {
-				if err := m.saveVolumes(ctx, func(s *store.Snapshot, _ time.Time) volumes.Update { return volumes.SettleHomes(s) }); err != nil {
-					return fmt.Errorf("store the homes of volumes: %w", err)
-				}
-				for service := range s.Services() {
-					dirty[service.GetId()] = true
-				}
-			}
-			for _, id := range slices.Sorted(maps.Keys(dirty)) {
-				if err := m.observeVolumes(ctx, id); err != nil {
-					return fmt.Errorf("record the volumes of service %s: %w", id, err)
-				}
-				if err := m.observeBinds(ctx, id); err != nil {
-					return fmt.Errorf("record the bind mounts of service %s: %w", id, err)
-				}
+			if err := m.observeServices(ctx, s, dirty, all); err != nil {
+				return err
 			}
 			all = false
 		}
@@ -129,4 +116,25 @@ func (m *Manager) observeBinds(ctx context.Context, serviceID string) error {
 		return hostdirs.Save(tx, m.random, hostdirs.Observe(tx.Snapshot(), tx.Snapshot().Service(serviceID), tx.Now()))
 	})
 	return err
+}
+
+// observeServices updates the records of the services whose IDs are in dirty. With all, it adds every service first.
+func (m *Manager) observeServices(ctx context.Context, s *store.Snapshot, dirty map[string]bool, all bool) error {
+	if all {
+		if err := m.saveVolumes(ctx, func(s *store.Snapshot, _ time.Time) volumes.Update { return volumes.SettleHomes(s) }); err != nil {
+			return fmt.Errorf("store the homes of volumes: %w", err)
+		}
+		for service := range s.Services() {
+			dirty[service.GetId()] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(dirty)) {
+		if err := m.observeVolumes(ctx, id); err != nil {
+			return fmt.Errorf("record the volumes of service %s: %w", id, err)
+		}
+		if err := m.observeBinds(ctx, id); err != nil {
+			return fmt.Errorf("record the bind mounts of service %s: %w", id, err)
+		}
+	}
+	return nil
 }

@@ -51,7 +51,9 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 
 // checkTarget returns why no node can take a move. A move never goes to a node that has another copy of its volumes.
 func checkTarget(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
-	place := func(avoid []string) (*api.Node, error) { return transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, avoid) }
+	place := func(avoid []string) (*api.Node, error) {
+		return transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, avoid)
+	}
 	best, err := place(nil)
 	if err != nil {
 		return err

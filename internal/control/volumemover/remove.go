@@ -177,7 +177,7 @@ func (r *removal) addCopy(n *api.Node, list []*skepv1.NodeVolume, failure error)
 		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: %v", r.name, node, failure)
 	case failure != nil:
 		r.Warnings = append(r.Warnings, "a copy that the swarm does not know of would stay: "+failure.Error())
-		return nil
+		return nil //nolint:nilerr // it has become a warning
 	case len(list) == 0:
 		return nil
 	}

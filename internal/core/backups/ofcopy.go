@@ -7,9 +7,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// OfCopy returns the status of the slot that has backed up a copy last, or that is going to; nil if none of its writers has
-// backups. A backup that lacks the volume, or that is from before the slot left another copy, is not one of this data. lookup
-// returns the record and the status of a slot, or nil for either.
+// OfCopy returns the status of the slot that has backed up a copy last, or that is going to; nil if none of its writers
+// has backups. A backup that lacks the volume, or that is from before the slot left another copy, is not one of this
+// data. lookup returns the record and the status of a slot, or nil for either.
 func OfCopy(c *skepv1.ListedCopy, lookup func(volumes.Slot) (*skepv1.SlotVolumes, *skepv1.BackupStatus)) (best *skepv1.BackupStatus) {
 	for _, u := range c.GetConsumers() {
 		record, status := lookup(u)

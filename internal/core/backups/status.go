@@ -71,7 +71,8 @@ type Slot struct {
 	Doubt string
 }
 
-// Slots returns the slots of a service that are backed up. Of those that share all their volumes, the first stands for the rest.
+// Slots returns the slots of a service that are backed up. Of those that share all their volumes, the first stands for
+// the rest.
 func Slots(s *store.Snapshot, service *api.Service) []Slot {
 	if !Labeled(service) {
 		return nil

@@ -40,7 +40,8 @@ func hasMissingWriter(s *store.Snapshot, nodeID, volume string, own *skepv1.Slot
 	})
 }
 
-// missingNodeProblems reports a slot that missesNode. Of those that share all their volumes, the first stands for the rest.
+// missingNodeProblems reports a slot that missesNode. Of those that share all their volumes, the first stands for the
+// rest.
 func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
 	if !missesNode(s, record) {
 		return nil
@@ -60,8 +61,8 @@ func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv
 		"let that host join again. %s", slot, current.GetHostname(), volumes.Absence(s, current), ifLost(s, record, volume)))}
 }
 
-// isDisposable reports whether the copies that a slot has left behind are no problem: its service says that its data can be
-// rebuilt, or was removed without having been protected.
+// isDisposable reports whether the copies that a slot has left behind are no problem: its service says that its data
+// can be rebuilt, or was removed without having been protected.
 func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	service := volumes.Service(s, record)
 	return model.OptsOutOfStay(service.GetSpec().GetAnnotations()) || service == nil && !record.GetProtected()
@@ -70,7 +71,9 @@ func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 // disposableNotes names each service that isDisposable and has left data behind.
 func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, record := range volumes.List(e.State, "") {
-		left := slices.DeleteFunc(record.GetOthers(), func(c *skepv1.VolumeCopy) bool { return c.GetLost() || e.State.Node(c.GetNodeId()) == nil })
+		left := slices.DeleteFunc(record.GetOthers(), func(c *skepv1.VolumeCopy) bool {
+			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil
+		})
 		isNoted := len(list) > 0 && list[len(list)-1].GetNames()[0] == record.GetService()
 		if len(left) == 0 || isNoted || !isDisposable(e.State, record) {
 			continue

@@ -15,8 +15,8 @@ import (
 
 // This file advises on the data of a slot whose node is lost.
 
-// ifLost says how a slot can start without its node and lose the least data. It advises a restore only if a backup is known.
-// The backups of volume, which may be "", may be those of another service.
+// ifLost says how a slot can start without its node and lose the least data. It advises a restore only if a backup is
+// known. The backups of volume, which may be "", may be those of another service.
 func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string {
 	owner := record
 	if record.GetCurrent() == nil { // it has not started on the volume yet

@@ -15,8 +15,8 @@ func isSplit(f volumes.Finding) bool {
 	return f.Kind == volumes.Split || f.Kind == volumes.KeptApart || f.Kind == volumes.ReplicatedAndUsed
 }
 
-// splitProblems reports the findings for which isSplit holds, except for a shared volume whose service one of waits asks to
-// choose a copy.
+// splitProblems reports the findings for which isSplit holds, except for a shared volume whose service one of waits
+// asks to choose a copy.
 func splitProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Problem) {
 	for _, f := range e.findings {
 		isAsked := f.Shared && slices.ContainsFunc(waits, func(p *skepv1.Problem) bool {

@@ -22,8 +22,8 @@ func volumeOf(m *api.Mount) *api.Annotations {
 	return &api.Annotations{Name: m.GetSource(), Labels: m.GetVolumeOptions().GetLabels()}
 }
 
-// NewBadVolumeValues describes the bad values that a change introduces in the labels of a service's volumes. old is nil for
-// a new service.
+// NewBadVolumeValues describes the bad values that a change introduces in the labels of a service's volumes. old is nil
+// for a new service.
 func NewBadVolumeValues(old, spec *api.ServiceSpec) (texts []string) {
 	stored := old.GetTask().GetContainer().GetMounts()
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {

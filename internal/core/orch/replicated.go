@@ -170,7 +170,8 @@ func (w *work) reliability(s *slot) int {
 	}
 }
 
-// inUnfinishedRollout reports whether a running task belongs to a rollout that has not succeeded, and may be about to fail.
+// inUnfinishedRollout reports whether a running task belongs to a rollout that has not succeeded, and may be about to
+// fail.
 func (w *work) inUnfinishedRollout(i *item) bool {
 	for _, r := range w.rollouts.GetRollouts() {
 		if rollout.Owns(r, i.Task) && !r.GetStable() && r.GetKind() != rollout.Create {

@@ -108,8 +108,8 @@ func (w *work) delayOver(s *slot, i *item) bool {
 	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
 }
 
-// conflictingTasks returns the other tasks of i's slot that have not terminated. They include tasks that are being removed, and
-// those of a removed service with the same name.
+// conflictingTasks returns the other tasks of i's slot that have not terminated. They include tasks that are being
+// removed, and those of a removed service with the same name.
 func (w *work) conflictingTasks(s *slot, i *item) []*item {
 	var list []*item
 	for _, tasks := range [...][]*item{s.tasks, w.leaving[s.key()]} {

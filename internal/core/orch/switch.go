@@ -168,8 +168,8 @@ func (w *work) lostSince(old, fresh *item) time.Time {
 	return since
 }
 
-// reduceWhilePaused reduces every slot to one task while an update is paused. A running old task is kept, unless the update started
-// the new task next to it and the new task is stable.
+// reduceWhilePaused reduces every slot to one task while an update is paused. A running old task is kept, unless the
+// update started the new task next to it and the new task is stable.
 func (w *work) reduceWhilePaused(slots []*slot) {
 	for _, s := range slots {
 		if fresh, old := w.stranded(s); fresh != nil {

@@ -65,8 +65,8 @@ func (w *work) release(s *slot, i *item) {
 	w.desire(i, api.TaskState_SHUTDOWN)
 }
 
-// excludeUnreachable takes a task out of its slot without shutting it down, until its node has been down for shutdownDelay and its
-// replacement is stable. If no replacement can run, the task keeps its desired state.
+// excludeUnreachable takes a task out of its slot without shutting it down, until its node has been down for
+// shutdownDelay and its replacement is stable. If no replacement can run, the task keeps its desired state.
 func (w *work) excludeUnreachable(s *slot, i *item) {
 	i.excluded = true
 	if w.expired(i) {
@@ -102,8 +102,8 @@ func (s *slot) crashedAfter(i *item) bool {
 // settled reports whether a task's node has been back for long enough to have reported on it.
 func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).Add(settleTime)) }
 
-// dropPendingReplacements removes replacements of a newer revision that are not running yet if the old task turns out to be still
-// running. The update then reaches the slot in the normal order.
+// dropPendingReplacements removes replacements of a newer revision that are not running yet if the old task turns out
+// to be still running. The update then reaches the slot in the normal order.
 func (w *work) dropPendingReplacements(s *slot) {
 	for _, i := range s.live() {
 		starting := i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() < api.TaskState_RUNNING

@@ -22,7 +22,8 @@ func (a advice) unrecovered(b, lost *skepv1.VolumeBackup) string {
 }
 
 func (a advice) superseded(b *skepv1.VolumeBackup) string {
-	text := fmt.Sprintf("backup %.8s of %s has older data, because its volumes were later backed up", b.GetSnapshot(), volumes.SlotName(a.slot))
+	text := fmt.Sprintf("backup %.8s of %s has older data, because its volumes were later backed up",
+		b.GetSnapshot(), volumes.SlotName(a.slot))
 	if b.GetSuccessor() == "" {
 		return text + " by a service outside your scope: ask an admin for those backups"
 	}

@@ -18,8 +18,8 @@ import (
 // hold data that was in use for a while, and their restore must not depend on an event that may have expired.
 const recoveryPeriod = 7 * 24 * time.Hour
 
-// Check returns the warnings about a backup that was selected from the annotated backups of a slot. It fails instead if the
-// swarm may be recovering from the loss of another one, and the user has not named the backup.
+// Check returns the warnings about a backup that was selected from the annotated backups of a slot. It fails instead if
+// the swarm may be recovering from the loss of another one, and the user has not named the backup.
 func Check(
 	s *store.Snapshot, list *skepv1.ListVolumeBackupsResponse, b *skepv1.VolumeBackup, req *skepv1.RestoreVolumeRequest,
 ) (warnings []string, _ error) {

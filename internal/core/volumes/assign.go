@@ -146,8 +146,8 @@ func (a *assignment) target(u use) *nodeCopy {
 	return ensureCopy(u.record, a.node.GetId(), model.NodeName(a.node), name)
 }
 
-// takesHome reports whether the home goes with a consumer that was bound to from. It never passes from a protected writer to
-// an unprotected one, and a consumer that did not use it does not take it from one that does.
+// takesHome reports whether the home goes with a consumer that was bound to from. It never passes from a protected
+// writer to an unprotected one, and a consumer that did not use it does not take it from one that does.
 func (a *assignment) takesHome(u use, from *nodeCopy) bool {
 	if a.shares(u.consumer) {
 		return true
@@ -160,8 +160,8 @@ func (a *assignment) takesHome(u use, from *nodeCopy) bool {
 	})
 }
 
-// moveHome makes a copy the home. The readers of the former home follow. So do its writers if the consumer was one of them,
-// unless they run there.
+// moveHome makes a copy the home. The readers of the former home follow. So do its writers if the consumer was one of
+// them, unless they run there.
 func (a *assignment) moveHome(u use, from, to *nodeCopy) {
 	r, home := u.record, homeOf(u.record)
 	wasAtHome := from == home || a.shares(u.consumer)

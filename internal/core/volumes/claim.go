@@ -135,8 +135,8 @@ func (c *claim) forgetFormerWriters(r *record, replaced *nodeCopy) {
 	c.foundReplaced = true
 }
 
-// misses reports whether a consumer has lost data if its copy was replaced. Removing a service and its volume is the usual way
-// to reset it, unless the service is created again and labels protect the data.
+// misses reports whether a consumer has lost data if its copy was replaced. Removing a service and its volume is the
+// usual way to reset it, unless the service is created again and labels protect the data.
 func (c *claim) misses(u *consumer) bool {
 	if !writes(u) || c.isFormer(u) {
 		return false

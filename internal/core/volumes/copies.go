@@ -12,8 +12,8 @@ import (
 // This file presents the records by copy, which is how users see them.
 
 // Copies returns the copies of the volumes that the service with a name has used, or of all volumes for "". They are
-// ordered by volume, the home first. A slot that is pinned to the node of its bind mounts counts as a volume without a name.
-// The caller owns the result.
+// ordered by volume, the home first. A slot that is pinned to the node of its bind mounts counts as a volume without a
+// name. The caller owns the result.
 func Copies(s *store.Snapshot, service string) []*skepv1.ListedCopy {
 	if service == "" {
 		return CopiesOf(s, nil)
@@ -44,7 +44,8 @@ func CopiesOf(s *store.Snapshot, match func(service string) bool) (list []*skepv
 
 func compareCopies(a, b *skepv1.ListedCopy) int {
 	roles := []skepv1.ListedCopy_Role{skepv1.ListedCopy_HOME, skepv1.ListedCopy_SEPARATE, skepv1.ListedCopy_UNUSED}
-	return cmp.Or(cmp.Compare(slices.Index(roles, a.GetRole()), slices.Index(roles, b.GetRole())), cmp.Compare(a.GetHostname(), b.GetHostname()))
+	byRole := cmp.Compare(slices.Index(roles, a.GetRole()), slices.Index(roles, b.GetRole()))
+	return cmp.Or(byRole, cmp.Compare(a.GetHostname(), b.GetHostname()))
 }
 
 // listed describes a copy, with the consumers that are within the scope of s.
@@ -106,8 +107,8 @@ func ConsumerNames(c *skepv1.ListedCopy) []string {
 	return append(names, former...)
 }
 
-// CopiesIn returns the copies of a response. Leaders before feature.LevelHomes send only slots. The first copy of a volume that
-// one of those uses then counts as the home.
+// CopiesIn returns the copies of a response. Leaders before feature.LevelHomes send only slots. The first copy of a
+// volume that one of those uses then counts as the home.
 func CopiesIn(resp *skepv1.SlotVolumesResponse) []*skepv1.ListedCopy {
 	list := resp.GetCopies()
 	if len(list) > 0 {

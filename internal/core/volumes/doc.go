@@ -1,8 +1,9 @@
 // Package volumes keeps one record for each local volume, and decides from it where a task has its data.
 //
-// A record lists the volume's copies, and its consumers: the slots that have started on it, each bound to one copy. One copy
-// is the home, which has the volume's data; a consumer of any other has a separate copy. Locate is the only function that
-// reads records for placement. If it cannot tell which copy is right, a protected task waits for a user's choice.
+// A record lists the volume's copies, and its consumers: the slots that have started on it, each bound to one copy. One
+// copy is the home, which has the volume's data; a consumer of any other has a separate copy. Locate is the only
+// function that reads records for placement. If it cannot tell which copy is right, a protected task waits for a user's
+// choice.
 //
 // Records change in five ways:
 //

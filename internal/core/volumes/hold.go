@@ -96,14 +96,16 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	}
 	for task := range tx.Snapshot().Whole().TasksByNode(t.GetFromNodeId()) { // those that were to follow the old copy
 		isPending := wanted(task) && !model.Started(task) && !global(rs.s.Service(task.GetServiceId()).GetSpec())
-		if isPending && slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return mounts(task, mount{name: v.GetName()}) }) {
+		isMounted := func(v *skepv1.TransferredVolume) bool { return mounts(task, mount{name: v.GetName()}) }
+		if isPending && slices.ContainsFunc(t.GetVolumes(), isMounted) {
 			slots = append(slots, slotOfTask(task))
 		}
 	}
 	return rs.redirect(tx, random, slots, func(task *api.Task) bool { return task.GetNodeId() != t.GetToNodeId() })
 }
 
-// switchCopy binds a consumer, and the others of its copy, to the new copy of a volume. That replaces the old one as the home.
+// switchCopy binds a consumer, and the others of its copy, to the new copy of a volume. That replaces the old one as
+// the home.
 func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume, now time.Time) {
 	r, from := u.record, u.current()
 	to := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName())

@@ -47,7 +47,8 @@ func (rs *recordSet) converted() map[string]*record {
 	return rs.old
 }
 
-// merge adds the record of one more consumer to r. The ID of a copy is that which a consumer with a service has recorded last.
+// merge adds the record of one more consumer to r. The ID of a copy is that which a consumer with a service has
+// recorded last.
 func merge(r, part *record) *record {
 	u := part.GetUsers()[0]
 	for _, c := range part.GetCopies() {

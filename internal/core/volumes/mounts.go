@@ -44,9 +44,9 @@ func (m mount) perSlot() bool { return isPin(m.name) || strings.Contains(m.sourc
 // shared reports whether all tasks must use one copy of the volume.
 func (m mount) shared() bool { return m.copies == model.CopiesShared }
 
-// replicasSeparate reports whether the replicas of a service, which may be nil, may have their own copies of a volume. Those
-// that write do, because two databases must never meet on one directory. Those that only read do if going to its home would
-// make them meet on another one.
+// replicasSeparate reports whether the replicas of a service, which may be nil, may have their own copies of a volume.
+// Those that write do, because two databases must never meet on one directory. Those that only read do if going to its
+// home would make them meet on another one.
 func replicasSeparate(spec *api.ServiceSpec, m mount) bool {
 	switch {
 	case m.perSlot() || m.shared():

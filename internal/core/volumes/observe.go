@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Observe updates the consumers of a service from its spec, and from where its tasks run. It also adds consumers for tasks that
-// started without a claim: on an older node, or before the swarm kept records.
+// Observe updates the consumers of a service from its spec, and from where its tasks run. It also adds consumers for
+// tasks that started without a claim: on an older node, or before the swarm kept records.
 func Observe(s *store.Snapshot, service *api.Service, now time.Time) Update {
 	rs := open(s)
 	if service == nil {
@@ -107,8 +107,8 @@ func onlyReads(t *api.Task, name string) bool {
 	return slices.ContainsFunc(mountsOf(t), func(m mount) bool { return m.name == name && m.readOnly })
 }
 
-// failOver binds a consumer to the copy on which its task has started. The home goes along, with its idle consumers, unless
-// another writer keeps it. The consumer then has a separate copy.
+// failOver binds a consumer to the copy on which its task has started. The home goes along, with its idle consumers,
+// unless another writer keeps it. The consumer then has a separate copy.
 func (rs *recordSet) failOver(u use, to *nodeCopy, now time.Time) {
 	r, from := u.record, u.current()
 	leave(u.consumer, from, now, false)

@@ -102,7 +102,9 @@ func retireFound(r *record) {
 
 // referenced reports whether a consumer has a copy, or has left it.
 func referenced(r *record, c *nodeCopy) bool {
-	return slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool { return u.GetNodeId() == c.GetNodeId() || leftOn(u, c.GetNodeId()) != nil })
+	return slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool {
+		return u.GetNodeId() == c.GetNodeId() || leftOn(u, c.GetNodeId()) != nil
+	})
 }
 
 // removeCopy removes a copy to which no consumer is bound.

@@ -18,8 +18,8 @@ import (
 // maxReported bounds the volumes of one node that the swarm records without having used them.
 const maxReported = 10_000
 
-// Report returns the changes that follow from a node's report of its local volumes. It never binds a consumer to other data.
-// If repeat is true, repeating the report later may change more.
+// Report returns the changes that follow from a node's report of its local volumes. It never binds a consumer to other
+// data. If repeat is true, repeating the report later may change more.
 func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest) (_ Update, repeat bool) {
 	complete := req.GetComplete() && s.Allows(feature.LevelVolumes)
 	p := &report{recordSet: open(s), node: node, have: map[string]*skepv1.LocalVolume{}, complete: complete}
@@ -146,7 +146,7 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	}
 	consumers := consumersOn(r, c.GetNodeId())
 	switch {
-	case len(consumers) == 0 && !same && slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool { return leftOn(u, c.GetNodeId()).GetLost() }):
+	case len(consumers) == 0 && !same && hasLostData(r, c):
 	case len(consumers) == 0 && have == nil:
 		removeCopy(r, c)
 	case !written(r, c) && have != nil:
@@ -171,8 +171,8 @@ func (p *report) compare(r *record, c *nodeCopy) {
 	}
 }
 
-// dropObsolete removes the consumers of a copy that is gone if they protect no data: they no longer mount it, or their service
-// was removed and had no label that protects its data.
+// dropObsolete removes the consumers of a copy that is gone if they protect no data: they no longer mount it, or their
+// service was removed and had no label that protects its data.
 func (p *report) dropObsolete(r *record, c *nodeCopy) {
 	for _, u := range consumersOn(r, c.GetNodeId()) {
 		removed := Service(p.s, u) == nil && !u.GetStay() && !u.GetGuarded()
@@ -207,4 +207,9 @@ func Measure(tx *store.Tx, random io.Reader, nodeID string, names []string, meas
 		}
 	}
 	return rs.save(tx, random)
+}
+
+// hasLostData reports whether a consumer has left data in a copy, and that data is gone.
+func hasLostData(r *record, c *nodeCopy) bool {
+	return slices.ContainsFunc(r.GetUsers(), func(u *consumer) bool { return leftOn(u, c.GetNodeId()).GetLost() })
 }

@@ -13,9 +13,8 @@ import (
 )
 
 // Resolve returns the record that a user means by the name of a volume, by SERVICE or by SERVICE.SLOT. SERVICE means its
-// only replica, or the first of those that share their volumes. A volume means its home; of the slots there, it prefers one
-// with backups. The error is of kind NotFound if nothing
-// has the name.
+// only replica, or the first of those that share their volumes. A volume means its home; of the slots there, it prefers
+// one with backups. The error is of kind NotFound if nothing has the name.
 func Resolve(s *store.Snapshot, name string) (*skepv1.SlotVolumes, error) {
 	if name == "" {
 		return nil, model.Errorf(model.Invalid, "no volume was named: `skep volume ls` lists them")

@@ -93,7 +93,8 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []stri
 		isFirstUse := old == nil && writer != nil && !recorded
 		if isFirstUse && nodesFor(rs.s, spec, writer) == 0 {
 			list = append(list, fmt.Sprintf("service %s does not see what service %s writes to volume %s, because no node meets the "+
-				"constraints of both. If that is intended, give the volume the label %s", name, writer.GetAnnotations().GetName(), m.name, SeparateLabel))
+				"constraints of both. If that is intended, give the volume the label %s",
+				name, writer.GetAnnotations().GetName(), m.name, SeparateLabel))
 		}
 		switch {
 		case !replicasSplit:

@@ -89,7 +89,8 @@ func withoutGeneratedNames(spec swarm.ServiceSpec, containerName string) swarm.S
 	return spec
 }
 
-// sameSettings compares a deployed spec with the files, apart from images and what a deployment, the swarm or an operator sets.
+// sameSettings compares a deployed spec with the files, apart from images and what a deployment, the swarm or an
+// operator sets.
 func sameSettings(have swarm.ServiceSpec, want compose.Service) bool {
 	a, errA := convert.StoreServiceSpec(withoutGeneratedNames(have, want.ContainerName), nil)
 	b, errB := convert.StoreServiceSpec(withoutGeneratedNames(want.Spec, want.ContainerName), nil)

@@ -42,8 +42,8 @@ func (p *Plan) Apply() {
 	}
 }
 
-// sharesDirectories reports whether a service has several replicas, which under Compose all see the same directories. One that
-// may start without its data does not need that.
+// sharesDirectories reports whether a service has several replicas, which under Compose all see the same directories.
+// One that may start without its data does not need that.
 func sharesDirectories(spec swarm.ServiceSpec) bool {
 	mode := spec.Mode.Replicated
 	hasReplicas := mode != nil && mode.Replicas != nil && *mode.Replicas > 1

@@ -78,9 +78,9 @@ func (u *userServer) follow(ctx context.Context, state replica.State, advertiseH
 			}
 			if k != nil {
 				k.view = state.View
-				if u.cfg.LinkHost != "" {
-					k.hosts = append(k.hosts, u.cfg.LinkHost)
-				}
+			}
+			if k != nil && u.cfg.LinkHost != "" {
+				k.hosts = append(k.hosts, u.cfg.LinkHost)
 			}
 			u.setKnown(k)
 		} else {

@@ -46,7 +46,8 @@ func isCopy(c *skepv1.ListedCopy, found *skepv1.NodeVolume) bool {
 	return c.GetNodeId() == found.GetNodeId() && c.GetVolume() == found.GetName()
 }
 
-// copyName names a copy, with a link to the page of the slot that backs it up, or else of one that uses it. backup may be nil.
+// copyName names a copy, with a link to the page of the slot that backs it up, or else of one that uses it. backup may
+// be nil.
 func copyName(c *skepv1.ListedCopy, backup *skepv1.BackupStatus) cell {
 	name := text(cmp.Or(c.GetVolume(), "Bind mounts"))
 	consumers := c.GetConsumers()

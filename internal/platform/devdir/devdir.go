@@ -1,7 +1,8 @@
 // Package devdir recognizes the nodes of `skep dev` by their directories, DIR/NAME/NODE. The host has no route to such a
 // node and would send its packets to the gateway, so hints must not name its address.
 //
-// It has no state and only reads files. Package devnet creates the directories; unlike that, this one builds on every system.
+// It has no state and only reads files. Package devnet creates the directories; unlike that, this one builds on every
+// system.
 package devdir
 
 import (
@@ -10,10 +11,11 @@ import (
 )
 
 const (
-	// DefaultDir and DefaultName are the defaults of `skep dev --dir` and `--name`.
-	DefaultDir  = "/var/lib/skep-dev"
+	// DefaultDir is the default of `skep dev --dir`.
+	DefaultDir = "/var/lib/skep-dev"
+	// DefaultName is the default of `skep dev --name`.
 	DefaultName = "dev"
-	// SwarmFile, in DIR/NAME, describes a swarm.
+	// SwarmFile is the file in DIR/NAME that describes a swarm.
 	SwarmFile = "swarm.json"
 )
 

@@ -36,7 +36,7 @@ func (u *user) volumeMessages() (texts []string) {
 	return texts
 }
 
-// followAdvice takes one step of one message literally. It must succeed and end the message, and no task may lose sight of
+// followAdvice takes one step of one message literally. It must succeed and end the message, and no task may lose access to
 // data that the message has not named.
 func (u *user) followAdvice() error {
 	if len(u.volumeMessages()) == 0 {

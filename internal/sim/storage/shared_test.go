@@ -2,6 +2,7 @@ package storage
 
 import (
 	"crypto/rand"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +56,8 @@ func TestSharedVolume(t *testing.T) {
 			s := u.state.View()
 			drained := model.Clone(s.Node("n1"))
 			drained.Spec.Availability = api.NodeSpec_DRAIN
-			return preview.PlanNode(s, drained, time.Now())[0].Blocked
+			plan := preview.PlanNode(s, drained, time.Now())
+			return plan[slices.IndexFunc(plan, func(m preview.NodeMove) bool { return m.Service == "web" })].Blocked
 		}
 		if text := blocker(); !strings.Contains(text, "`skep volume rm --node n") {
 			u.Fatalf("the plan of the drain says %q", text)
