@@ -236,6 +236,8 @@ func (s *soak) healed() {
 		if s.faults[soakCrash] >= 3 || s.faults[soakKill] >= 3 || s.faults[soakKillFenced] >= 3 {
 			problems = slices.DeleteFunc(problems, func(p string) bool { return strings.Contains(p, "crash loop") })
 		}
+		// The nodes share the directory of single, but it is on a local file system, so status cannot know that.
+		problems = slices.DeleteFunc(problems, func(p string) bool { return strings.Contains(p, "service single uses "+s.shared) })
 		if err != nil || len(problems) > 0 {
 			return harness.Unexpected(strings.Join(problems, "; "), err)
 		}

@@ -75,6 +75,8 @@ func TestVolumeHome(t *testing.T) {
 	p := s.NewProject(t, "shop", "")
 	home, other := s.uniteCopies(t, p)
 
+	s.refused(t, "volume move shop_uploads --to "+other, "`skep volume rm --node "+other+" shop_uploads`")
+	s.refused(t, "volume rm --yes --node "+home+" shop_uploads", "holds the data of a service")
 	s.must(t, "volume move shop_uploads --to m1", "done")
 	s.wantUploads(t, "m1", home)
 	s.WantCopies(t, "shop_uploads", "m1: home, shared: "+uploadsUsers, home+": old copy: -", other+": unused: -")
@@ -82,7 +84,9 @@ func TestVolumeHome(t *testing.T) {
 
 	s.removeUploads(t, p, other)
 	s.deployUploads(t, p, harness.DeployAndWait)
-	s.wantUploads(t, s.WantRunning(t, "m1", "shop_worker", 1, time.Minute)[0].Node, "")
+	home = s.WantRunning(t, "m1", "shop_worker", 1, time.Minute)[0].Node
+	s.wantUploads(t, home, "")
+	s.removeCopyInTheWay(t, home)
 	s.must(t, "rm shop", "")
 	s.removeNodeOfDatabase(t)
 }
@@ -171,7 +175,7 @@ func (s *backupSwarm) removeUploads(t *testing.T, p *harness.Project, other stri
 	s.WantReady(t, "m1", other)
 
 	host := s.NewExternalHost(t)
-	blog, shop := operatorOf(t, s.Swarm, host, "blog"), operatorOf(t, s.Swarm, host, "shop")
+	blog, shop := s.NewOperator(t, host, "blog").Skep, s.NewOperator(t, host, "shop").Skep
 	if out, err := blog("--json", "volume", "ls"); err != nil || strings.Contains(out, "shop") {
 		t.Errorf("the operator of another stack lists: %v\n%s", err, out)
 	}
@@ -190,6 +194,23 @@ func (s *backupSwarm) removeUploads(t *testing.T, p *harness.Project, other stri
 	s.WantCopies(t, "shop_uploads")
 	if files := s.uploadedFiles(t); len(files) > 0 {
 		t.Errorf("the removal has left %s", files)
+	}
+}
+
+// removeCopyInTheWay follows the advice of a move that is refused, while the tasks keep running at the home.
+func (s *backupSwarm) removeCopyInTheWay(t *testing.T, home string) {
+	other := "w1"
+	if home == other {
+		other = "w2"
+	}
+	s.Docker(t, other, "volume", "create", "shop_uploads")
+	remove, before := "volume rm --node "+other+" shop_uploads", s.uploadsTasks(t)
+	s.refused(t, "volume move shop_uploads --to "+other, "`skep "+remove+"`")
+	s.must(t, remove+" --yes", "removed the copy of volume shop_uploads on node "+other)
+	s.refused(t, remove+" --yes", "has no volume named shop_uploads")
+	s.must(t, "volume move shop_uploads --plan --to "+other, "")
+	if now := s.uploadsTasks(t); !slices.Equal(now, before) {
+		t.Errorf("the removal has replaced the tasks %s with %s", before, now)
 	}
 }
 

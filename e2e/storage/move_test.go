@@ -232,7 +232,7 @@ func (s *moving) daemonRestart(t *testing.T) {
 func (s *moving) teams(t *testing.T) {
 	home, _ := s.nodes(t)
 	host := s.NewExternalHost(t)
-	blog, shop := operatorOf(t, s.Swarm, host, "blog"), operatorOf(t, s.Swarm, host, "shop")
+	blog, shop := s.NewOperator(t, host, "blog").Skep, s.NewOperator(t, host, "shop").Skep
 	if out, err := blog("volume", "ls"); err != nil || strings.Contains(out, "shop") {
 		t.Errorf("another team lists: %v\n%s", err, out)
 	}
@@ -245,27 +245,6 @@ func (s *moving) teams(t *testing.T) {
 		t.Fatalf("its own team may not move the volume: %v\n%s", err, out)
 	}
 	s.wantWrites(t, home, time.Minute)
-}
-
-// operatorOf adds an operator of one stack, and returns a function that runs skep as that user.
-func operatorOf(t *testing.T, s *harness.Swarm, host *harness.ExternalHost, stack string) (skep func(args ...string) (string, error)) {
-	t.Helper()
-	dir := t.TempDir()
-	file := filepath.Join(dir, "user.dockercontext")
-	if out, err := s.Skep(t, "m1", "user", "add", stack+"-operator", "--role", "operator", "--stack", stack, "-o", file); err != nil {
-		t.Fatalf("skep user add: %v\n%s", err, out)
-	}
-	harness.Run(t, "docker", "--config", dir, "context", "import", "user", file)
-	skep = func(args ...string) (string, error) {
-		return harness.Try(t, 2*time.Minute, "nsenter", append([]string{
-			"--net=" + host.NetNS, "env", "-u", "DOCKER_HOST", "NO_PROXY=*", "DOCKER_CONFIG=" + dir, "DOCKER_CONTEXT=user", harness.SkepBinary(t),
-		}, args...)...)
-	}
-	harness.Eventually(t, 30*time.Second, "the user has access", func() error {
-		_, err := skep("ls")
-		return err
-	})
-	return skep
 }
 
 // removedStack moves the volume while no service has it, and reverts a second move.
