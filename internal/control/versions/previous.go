@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -75,6 +76,19 @@ func failedRotation(s *store.Snapshot, service *api.Service) bool {
 		return RotatedAway(s, r) && slices.Contains(rotated, r.GetSecretName())
 	})
 	return history.Incomplete(s, service) && (brought || onlyRotated(was, is))
+}
+
+// valuesOfFailedRotation returns the names of the secrets whose rotation has failed in a service, and whose new values
+// its next spec keeps. A later update does not make them a target for rollbacks.
+func valuesOfFailedRotation(s *store.Snapshot, service *api.Service, next *api.ServiceSpec) []string {
+	hasFailed := rollout.Verdict(rollout.Current(rollout.Of(s, service))) == rollout.VerdictFailed
+	if service.GetPreviousSpec() == nil || !hasFailed || !failedRotation(s, service) {
+		return nil
+	}
+	changed := history.NewValues(service.GetSpec(), next)
+	return slices.DeleteFunc(history.NewValues(service.GetPreviousSpec(), service.GetSpec()), func(name string) bool {
+		return slices.Contains(changed, name)
+	})
 }
 
 // Restored returns the spec that a rollback to a revision writes.

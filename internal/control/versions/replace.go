@@ -29,6 +29,7 @@ type Write struct {
 // it is, except that an identical spec resumes it, as in Docker, and so does another reaction to its failures.
 func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	record, old := rollout.Of(tx.Snapshot(), s), s.GetSpec()
+	failedValues := valuesOfFailedRotation(tx.Snapshot(), s, w.Spec)
 	current, same, sameTemplate := rollout.Current(record), history.Same(old, w.Spec), orch.SameTemplate(old, w.Spec)
 	if !sameTemplate {
 		succeedIfUnused(tx.Snapshot(), s, current)
@@ -54,9 +55,9 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	}
 	rollout.Supersede(record, start)
 	if keepsPrevious && !onlyRotated(s.GetPreviousSpec(), w.Spec) {
-		var untried []string
+		untried := failedValues
 		if rollout.Verdict(current) != rollout.VerdictFailed { // otherwise another failure says nothing about a new value
-			untried = history.NewValues(old, w.Spec)
+			untried = append(untried, history.NewValues(old, w.Spec)...)
 		}
 		RefreshPrevious(tx.Snapshot(), s, untried...)
 	}
@@ -164,7 +165,7 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	s.Spec, s.PreviousSpec = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
 	start := startOf(tx, s, rollout.Rollback, nil)
-	if start.Stable, start.Trigger = stable, trigger; trigger != nil {
+	if start.Stable, start.Trigger = stable || hasRun(tx.Snapshot(), s), trigger; trigger != nil {
 		start.Kind = rollout.AutomaticRollback
 	}
 	record.Previous = verdict

@@ -204,6 +204,7 @@ func TestRollbackTarget(t *testing.T) {
 		{"rotations during a bad release", "v2 paused =two paused =three updating", all, "v1 three"},
 		{"a failed rotation during a release", "v2 updating =two paused", all, "v1 one"},
 		{"bad release during a rotation", "=two updating v2 updating", all, "v1 two"},
+		{"a bad release after a failed rotation", "=two paused v2 paused", all, "v1 one"},
 		{"failed rotation", "v2 ok =two paused", all, "v2 one"},
 		{"failed rotations", "=two paused =three paused =four paused", all, "v1 one"},
 		{"the rotation after a failed one", "=two updating auto", []string{"=three"}, "v1 three"},
