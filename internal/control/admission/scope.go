@@ -14,15 +14,20 @@ import (
 // finder resolves the references in a service's spec: objects in the user's scope, and objects that the service
 // already uses. Only a user with access to those can have added them.
 type finder struct {
-	s   *store.Snapshot
-	old *api.ServiceSpec
+	s *store.Snapshot
+	// old is nil for a new service.
+	old *api.Service
 }
 
+// find returns an object, or nil. One that was removed is found only for the service that it is kept for.
 func (f finder) find(table model.Table, id string) model.Object {
-	if o := f.s.Get(table, id); o != nil || !refersTo(f.old, id) {
+	if refersTo(f.old.GetSpec(), id) {
+		return f.s.Whole().Get(table, id)
+	}
+	if o := f.s.Get(table, id); !model.IsRemoved(o) || refersTo(f.old.GetPreviousSpec(), id) {
 		return o
 	}
-	return f.s.Whole().Get(table, id)
+	return nil
 }
 
 // refersTo reports whether a service uses the secret, config or network with an id.
@@ -46,7 +51,7 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 			continue
 		}
 		old, _ := e.Old.(*api.Service)
-		f, spec := finder{s, old.GetSpec()}, service.GetSpec()
+		f, spec := finder{s, old}, service.GetSpec()
 		if err := checkSecrets(f, spec.GetTask().GetContainer().GetSecrets()); err != nil {
 			return err
 		}

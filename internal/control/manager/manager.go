@@ -121,6 +121,7 @@ func (m *Manager) RunTerm(ctx context.Context) error {
 	group.Go(func() error { return m.runPlacement(ctx) })
 	group.Go(func() error { return m.runMoves(ctx) })
 	group.Go(func() error { return m.runVolumes(ctx) })
+	group.Go(func() error { return m.runPayloads(ctx) })
 	group.Go(func() error { return m.runCluster(ctx) })
 	group.Go(func() error { return m.runRoles(ctx) })
 	group.Go(func() error { return m.runLevel(ctx) })

@@ -5,7 +5,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
@@ -16,7 +15,7 @@ import (
 
 // GetConfig returns a config with its data.
 func (o *Ops) GetConfig(ctx context.Context, req *api.GetConfigRequest) (*api.GetConfigResponse, error) {
-	c, _, err := txn.Read[*api.Config](ctx, o.state, model.Configs, req.GetConfigId())
+	c, err := readPayload[*api.Config](ctx, o.state, model.Configs, req.GetConfigId())
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -32,7 +31,7 @@ func (o *Ops) ListConfigs(ctx context.Context, req *api.ListConfigsRequest) (*ap
 	}
 	for _, c := range selectable[*api.Config](state, model.Configs, req.GetFilters()) {
 		a := c.GetSpec().GetAnnotations()
-		if matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
+		if !model.IsRemoved(c) && matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Configs = append(resp.Configs, c)
 		}
 	}
@@ -83,7 +82,7 @@ func (o *Ops) UpdateConfig(ctx context.Context, req *api.UpdateConfigRequest) (*
 	}
 	var updated *api.Config
 	err = o.update(ctx, func(tx *store.Tx) error {
-		old, err := txn.Lookup[*api.Config](tx.Snapshot(), model.Configs, req.GetConfigId())
+		old, err := lookupPayload[*api.Config](tx.Snapshot(), model.Configs, req.GetConfigId())
 		if err != nil {
 			return err
 		}

@@ -31,16 +31,32 @@ func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, u
 		return err
 	}
 	return o.update(ctx, func(tx *store.Tx) error {
-		old, err := txn.Lookup[model.Object](tx.Snapshot(), table, id)
+		old, err := lookupPayload[model.Object](tx.Snapshot(), table, id)
 		if err != nil {
 			return err
 		}
 		if volume := volumeWithSecret(tx.Snapshot(), old); table == model.Secrets && volume != "" {
 			return model.Invalidf("secret '%s' %s: %s", model.NameOf(old), clustervol.SecretInUse, volume)
 		}
-		if err := versions.CheckRemoval(tx, table, model.NameOf(old), func(c *api.ContainerSpec) bool { return uses(c, id) }); err != nil {
-			return err
-		}
-		return tx.Remove(table, id)
+		return versions.Remove(tx, old, func(c *api.ContainerSpec) bool { return uses(c, id) })
 	})
+}
+
+// lookupPayload is txn.Lookup for a secret or config. It does not find one that has been removed and is only kept for
+// an update.
+func lookupPayload[T model.Object](s *store.Snapshot, table model.Table, id string) (none T, _ error) {
+	o, err := txn.Lookup[T](s, table, id)
+	if err == nil && model.IsRemoved(o) {
+		return none, model.NotFoundError(table.String(), id)
+	}
+	return o, err
+}
+
+// readPayload is lookupPayload on the state that the caller may see.
+func readPayload[T model.Object](ctx context.Context, state txn.State, table model.Table, id string) (none T, _ error) {
+	_, s, err := txn.Read[T](ctx, state, table, id)
+	if err != nil {
+		return none, err
+	}
+	return lookupPayload[T](s, table, id)
 }

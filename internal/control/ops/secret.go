@@ -27,7 +27,7 @@ func redacted(s *api.Secret) *api.Secret {
 
 // GetSecret returns a secret without its data.
 func (o *Ops) GetSecret(ctx context.Context, req *api.GetSecretRequest) (*api.GetSecretResponse, error) {
-	s, _, err := txn.Read[*api.Secret](ctx, o.state, model.Secrets, req.GetSecretId())
+	s, err := readPayload[*api.Secret](ctx, o.state, model.Secrets, req.GetSecretId())
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -43,7 +43,7 @@ func (o *Ops) ListSecrets(ctx context.Context, req *api.ListSecretsRequest) (*ap
 	}
 	for _, s := range selectable[*api.Secret](state, model.Secrets, req.GetFilters()) {
 		a := s.GetSpec().GetAnnotations()
-		if !s.GetInternal() && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
+		if !s.GetInternal() && !model.IsRemoved(s) && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Secrets = append(resp.Secrets, redacted(s))
 		}
 	}
@@ -128,7 +128,7 @@ func (o *Ops) UpdateSecret(ctx context.Context, req *api.UpdateSecretRequest) (*
 	}
 	var updated *api.Secret
 	err = o.update(ctx, func(tx *store.Tx) error {
-		old, err := txn.Lookup[*api.Secret](tx.Snapshot(), model.Secrets, req.GetSecretId())
+		old, err := lookupPayload[*api.Secret](tx.Snapshot(), model.Secrets, req.GetSecretId())
 		if err != nil {
 			return err
 		}

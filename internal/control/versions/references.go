@@ -44,13 +44,10 @@ func ReferencedBy(s *store.Snapshot, uses func(*api.ContainerSpec) bool) []strin
 	return names
 }
 
-// CheckRemoval refuses the removal of a secret or config that a service needs: for its spec, for a task that is meant to
-// run, or for the rollback of an unfinished update. The tasks of removed services do not count.
-func CheckRemoval(tx *store.Tx, table model.Table, name string, uses func(*api.ContainerSpec) bool) error {
+// checkTasks refuses the removal of a secret or config that a service needs for a task that is meant to run, or for the
+// rollback of an unfinished update. The tasks of removed services do not count.
+func checkTasks(tx *store.Tx, table model.Table, name string, uses func(*api.ContainerSpec) bool) error {
 	s := tx.Snapshot()
-	if users := ReferencedBy(s, uses); len(users) > 0 {
-		return inUse(table, name, users, nil)
-	}
 	var users, reasons []string
 	hidden := false
 	for service := range s.Whole().Services() {
@@ -110,7 +107,7 @@ func neededByTasks(s *store.Snapshot, service *api.Service, uses func(*api.Conta
 		// a minute after its node, and until then can return to its slot.
 		lost := t.GetSlot() == 0 && t.GetNodeId() != "" && orch.Lost(s.Node(t.GetNodeId()))
 		if meantToRun(t) && !lost && uses(t.GetSpec().GetContainer()) {
-			return fmt.Sprintf("task %s of %s still uses it: wait until the task is replaced (see `docker service ps %[2]s`)", t.GetId(), name)
+			return fmt.Sprintf("task %s of %s still uses it: wait until the task is replaced (see `skep ps %[2]s`)", t.GetId(), name)
 		}
 	}
 	return ""

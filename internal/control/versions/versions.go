@@ -104,6 +104,9 @@ func (v Kind) KeepNumber(old, updated model.Object) {
 // CheckFormer refuses a label by which an object would become a former version of another one. A former version may
 // keep its label, or lose it, and is an object like others then.
 func (v Kind) CheckFormer(a, old *api.Annotations) error {
+	if _, removed := a.GetLabels()[model.RemovedLabel]; removed {
+		return model.Invalidf("label %s of %s %s is reserved: remove it", model.RemovedLabel, v.table, a.GetName())
+	}
 	of, set := a.GetLabels()[v.formerLabel]
 	if was, had := old.GetLabels()[v.formerLabel]; !set || had && of == was {
 		return nil
@@ -219,7 +222,7 @@ func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChan
 
 func (v Kind) changes(s *store.Snapshot, what, noun string, was, is map[string]string) []*skepv1.SettingChange {
 	describe := func(id string) string {
-		if o := s.Get(v.table, id); o != nil {
+		if o := s.Get(v.table, id); o != nil && !model.IsRemoved(o) {
 			return fmt.Sprintf("%s %d", noun, v.number(s, o))
 		}
 		return "a removed " + noun

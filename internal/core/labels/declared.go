@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -185,13 +186,13 @@ func internal() []Label {
 		model.LacksLabel, model.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
 		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, model.ProtectsLabel, containeropt.UserNSLabel,
 		netspec.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
-	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel)
+	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
 	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
 	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
-	add([]Object{Secret, Config}, model.FilesSourceLabel)
+	add([]Object{Secret, Config}, model.FilesSourceLabel, model.RemovedLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service}, model.RunLabel)
 	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)

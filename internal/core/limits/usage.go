@@ -143,7 +143,7 @@ func tallyOf(s *store.Snapshot, q Quota) *tally {
 
 // add counts an object if it belongs to the quota. A sign of -1 takes it out again.
 func (t *tally) add(o model.Object, sign int64) {
-	if o == nil || !t.quota.holds(model.NameOf(o)) {
+	if o == nil || model.IsRemoved(o) || !t.quota.holds(model.NameOf(o)) {
 		return
 	}
 	switch o := o.(type) {

@@ -28,6 +28,22 @@ const (
 	ConfigVersionLabel = "skep.config.version"
 )
 
+// RemovedLabel marks a secret or config that a user has removed while an unfinished update needed it, and holds its name.
+// Users do not see such an object.
+const RemovedLabel = "skep.removed"
+
+// IsRemoved reports whether an object, which may be nil, is a secret or config with RemovedLabel.
+func IsRemoved(o Object) bool {
+	switch o := o.(type) {
+	case *api.Secret:
+		return o.GetSpec().GetAnnotations().GetLabels()[RemovedLabel] != ""
+	case *api.Config:
+		return o.GetSpec().GetAnnotations().GetLabels()[RemovedLabel] != ""
+	default:
+		return false
+	}
+}
+
 const (
 	// NoRestartLabel is on a service, and lists the secrets whose new values do not restart its tasks.
 	NoRestartLabel = "skep.secret.no-restart"
