@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -35,6 +36,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/agent"
 	"github.com/skep-dev/skep/internal/worker/gossip"
+	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -121,6 +123,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
 		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
 		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
+		Docker: hostfs.Docker{DataRoot: cfg.DataRoot},
 	})
 	return m, nil
 }
@@ -456,6 +459,9 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	}
 	if labels[netspec.LocalAddrLabel] != "" {
 		labels[netspec.AdvertiseAddrLabel] = m.saved.IP()
+	}
+	if stale := (hostfs.Docker{DataRoot: m.cfg.DataRoot}).Stale(); len(stale) > 0 {
+		labels[hostdirs.StaleLabel] = strings.Join(stale, ",")
 	}
 	announcePorts(labels, ports.ManagerLabel, m.saved.ListenAddr, m.saved.AdvertiseAddr)
 	announcePorts(labels, ports.DaemonLabel, m.cfg.UIAddr, m.cfg.MetricsAddr)

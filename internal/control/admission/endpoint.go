@@ -88,7 +88,7 @@ func nameIn(s *store.Snapshot, service *api.Service) string {
 
 // CheckService checks a valid spec against the rest of the state.
 func CheckService(s *store.Snapshot, spec *api.ServiceSpec, id string) error {
-	f := finder{s, s.Service(id).GetSpec()}
+	f := finder{s, s.Service(id)}
 	if err := checkNetworks(f, spec); err != nil {
 		return err
 	}

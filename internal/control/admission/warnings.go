@@ -2,6 +2,7 @@ package admission
 
 import (
 	"fmt"
+	"iter"
 	"path"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/constraint"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -35,19 +37,30 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		DataWarnings(old, spec),
 		volumes.Warnings(s, old, spec),
 		volumes.BindWarnings(s, spec),
+		hostdirs.StaleMounts(spec, eligibleNodes(s, spec)),
 		globalWarnings(s, old, spec),
 		backups.Warnings(s, spec),
 	)
+}
+
+// eligibleNodes returns the nodes that meet the constraints of a service.
+func eligibleNodes(s *store.Snapshot, spec *api.ServiceSpec) iter.Seq[*api.Node] {
+	return func(yield func(*api.Node) bool) {
+		constraints, _ := teams.Constraints(s, spec) // validated when stored
+		for n := range s.Whole().Nodes() {
+			if constraint.MatchAll(constraints, n) && !yield(n) {
+				return
+			}
+		}
+	}
 }
 
 // globalWarnings warns of new constraints that stop a global service on all nodes. They are accepted, because that is
 // how a global service is switched off.
 func globalWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 	matches := func(spec *api.ServiceSpec) bool {
-		constraints, _ := teams.Constraints(s, spec) // validated when stored
-		for n := range s.Whole().Nodes() {
-			if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && n.GetStatus().GetState() != api.NodeStatus_DOWN &&
-				constraint.MatchAll(constraints, n) {
+		for n := range eligibleNodes(s, spec) {
+			if n.GetSpec().GetAvailability() != api.NodeSpec_DRAIN && n.GetStatus().GetState() != api.NodeStatus_DOWN {
 				return true
 			}
 		}
@@ -96,7 +109,8 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 		spec.GetAnnotations().GetName(), strings.Join(shared, " and "), during, ifSafe)}
 }
 
-// DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new service.
+// DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new
+// service.
 func DataWarnings(old, spec *api.ServiceSpec) []string {
 	name, stays := spec.GetAnnotations().GetName(), model.Stays(spec.GetAnnotations())
 	mounts := spec.GetTask().GetContainer().GetMounts()

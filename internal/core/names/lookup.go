@@ -141,7 +141,7 @@ func (t *Table) lookup(network, name string) Answer {
 	}
 	if tasks {
 		for _, e := range m.byAlias[rest] {
-			a.endpoint(e)
+			a.peer(e)
 		}
 	}
 	if a.Known {
@@ -175,17 +175,30 @@ func (a *Answer) service(t *Table, network, id string) {
 			a.Addrs = append(a.Addrs, v.Addr)
 		}
 	}
-	if !own && !s.Virtual {
-		a.tasks(t, network, id)
+	if own || s.Virtual {
+		return
 	}
-}
-
-// tasks adds all tasks of a service.
-func (a *Answer) tasks(t *Table, network, id string) {
 	for e := range t.tasks[id] {
 		if e.Network == network {
 			a.endpoint(e)
 		}
+	}
+}
+
+// tasks adds the tasks of a service, for tasks.SERVICE.
+func (a *Answer) tasks(t *Table, network, id string) {
+	for e := range t.tasks[id] {
+		if e.Network == network {
+			a.peer(e)
+		}
+	}
+}
+
+// peer is like endpoint, but includes a task that has yet to listen. Some programs look for their peers first.
+func (a *Answer) peer(e *Endpoint) {
+	a.Known = true
+	if e.Routable || e.Discoverable {
+		a.Addrs = append(a.Addrs, e.Addrs...)
 	}
 }
 

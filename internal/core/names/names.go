@@ -58,6 +58,8 @@ type Endpoint struct {
 	Filtered bool `json:",omitempty"`
 	// Routable is set while the endpoint may receive new connections.
 	Routable bool `json:",omitempty"`
+	// Discoverable is set if tasks.SERVICE includes it before that.
+	Discoverable bool `json:",omitempty"`
 }
 
 // Place is an address in a network.

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -73,6 +74,7 @@ func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.Ove
 	reachable := model.Routable(t) && n.alive()
 	// Members of a clustered application must discover each other before they can become healthy.
 	named := reachable || t.GetDesiredState() == api.TaskState_RUNNING && n.alive()
+	discoverable := named && t.GetStatus().GetState() == api.TaskState_STARTING && reason.OfTask(t).Has(reason.NotListening)
 	for _, a := range t.GetNetworks() {
 		if !model.Overlay(a.GetNetwork()) || len(a.GetAddresses()) == 0 {
 			continue
@@ -86,7 +88,7 @@ func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.Ove
 		if model.Ingress(a.GetNetwork()) {
 			e.Ports = taskPorts(t)
 		} else if named {
-			e.Names = ownNames(t, n.stored)
+			e.Names, e.Discoverable = ownNames(t, n.stored), discoverable
 		}
 		filterNames(e, t, a.GetNetwork(), owners)
 		out[a.GetNetwork().GetId()] = e

@@ -29,6 +29,7 @@ const (
 	NotReady              = skepv1.StatusReason_CODE_NOT_READY
 	RunsAsRoot            = skepv1.StatusReason_CODE_RUNS_AS_ROOT
 	DirectoryMissing      = skepv1.StatusReason_CODE_DIRECTORY_MISSING
+	NotListening          = skepv1.StatusReason_CODE_NOT_LISTENING
 	OneAddress            = skepv1.StatusReason_CODE_ONE_ADDRESS
 	PortUnreachable       = skepv1.StatusReason_CODE_PORT_UNREACHABLE
 	NodeFault             = skepv1.StatusReason_CODE_NODE_FAULT

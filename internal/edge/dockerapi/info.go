@@ -33,7 +33,7 @@ func (a *API) info(w http.ResponseWriter, r *http.Request) error {
 	facts := a.daemon.Facts()
 	info := &system.Info{
 		ID: facts.ID, Name: facts.Name, DockerRootDir: facts.RootDir, Labels: facts.Labels, Debug: facts.Debug,
-		ServerVersion: facts.Version, GenericResources: facts.GenericResources, ExperimentalBuild: a.config.Experimental,
+		ServerVersion: httpapi.EngineVersion(facts.Version), GenericResources: facts.GenericResources, ExperimentalBuild: a.config.Experimental,
 		OSType: "linux", NCPU: goruntime.NumCPU(), NGoroutines: goruntime.NumGoroutine(), SystemTime: time.Now().Format(time.RFC3339Nano),
 		LoggingDriver: docker.DefaultLogDriver, IndexServerAddress: "https://index.docker.io/v1/",
 		Plugins: system.PluginsInfo{
@@ -165,13 +165,13 @@ func (a *API) version(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out := system.VersionResponse{
-		Platform: system.PlatformInfo{Name: "Skep"}, Version: facts.Version,
+		Platform: system.PlatformInfo{Name: "Skep"}, Version: httpapi.EngineVersion(facts.Version),
 		APIVersion: httpapi.MaxVersion, MinAPIVersion: httpapi.MinVersion, Os: "linux", Arch: goruntime.GOARCH,
 		GitCommit: facts.Commit, GoVersion: goruntime.Version(), KernelVersion: kernelVersion(info), BuildTime: facts.BuildTime,
 		Experimental: a.config.Experimental,
 	}
 	out.Components = []system.ComponentVersion{{
-		Name: "Engine", Version: facts.Version,
+		Name: "Engine", Version: out.Version,
 		Details: map[string]string{
 			"ApiVersion": out.APIVersion, "Arch": out.Arch, "BuildTime": out.BuildTime, "Experimental": fmt.Sprint(a.config.Experimental),
 			"GitCommit": out.GitCommit, "GoVersion": out.GoVersion, "KernelVersion": out.KernelVersion,

@@ -21,7 +21,7 @@ type Handler func(w http.ResponseWriter, r *http.Request) error
 
 // Config configures a Router.
 type Config struct {
-	// ServerVersion appears in the Server header: "Docker/<version> (linux)".
+	// ServerVersion is that of Skep. The Server header has its EngineVersion: "Docker/<version> (linux)".
 	ServerVersion string
 	// Experimental is the Docker-Experimental header.
 	Experimental bool
@@ -144,7 +144,7 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Api-Version", MaxVersion)
 	h.Set("Docker-Experimental", fmt.Sprint(rt.config.Experimental))
 	h.Set("Ostype", "linux")
-	h.Set("Server", "Docker/"+rt.config.ServerVersion+" (linux)")
+	h.Set("Server", "Docker/"+EngineVersion(rt.config.ServerVersion)+" (linux)")
 	out := &response{ResponseWriter: w}
 	leave, err := rt.serve(out, r, found, values, version, versioned)
 	status := rt.finish(out, r, version, err)

@@ -97,7 +97,7 @@ func TestRoutes(t *testing.T) {
 		t.Errorf("answers to clients before 1.24 are %s", resp.header.Get("Content-Type"))
 	}
 	resp := do(t, rt, "GET", "/images/json", "")
-	want := map[string]string{"Server": "Docker/1.2.3 (linux)", "Ostype": "linux", "Docker-Experimental": "false"}
+	want := map[string]string{"Server": "Docker/29.6.0+skep.1.2.3 (linux)", "Ostype": "linux", "Docker-Experimental": "false"}
 	for k, v := range want {
 		if resp.header.Get(k) != v {
 			t.Errorf("%s: %q, want %q", k, resp.header.Get(k), v)

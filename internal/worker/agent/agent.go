@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/layers"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -37,6 +38,11 @@ type Engine interface {
 // Storage is the part of an engine that manages images and volumes.
 type Storage interface {
 	Images
+	Volumes
+}
+
+// Volumes is the part of an engine that manages volumes.
+type Volumes interface {
 	runtime.VolumeIdentifier
 	runtime.VolumeContents
 	runtime.VolumeTransfers
@@ -69,6 +75,8 @@ type Config struct {
 	Hostname string
 	// Dir holds the task database.
 	Dir string
+	// Docker redirects the bind mounts of Docker's directories, as the engine does.
+	Docker hostfs.Docker
 	// Keys encrypt the task database; nil leaves it unencrypted.
 	Keys   Keys
 	Engine Engine

@@ -8,9 +8,12 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -20,6 +23,9 @@ const (
 	// tasks listen immediately and a few never do.
 	listenPollFirst = 5 * time.Millisecond
 	listenPollMax   = 100 * time.Millisecond
+	// announceAfter is when a task that does not listen yet is announced. Most listen sooner, and so cost the managers no
+	// write.
+	announceAfter = 100 * time.Millisecond
 )
 
 // listening waits, with a timeout, until a load-balanced task listens on its ports or exits. This delays the RUNNING
@@ -44,6 +50,7 @@ func (m *managed) listening(
 		if expected.Met(sockets) {
 			return c, nil
 		}
+		m.announce(task, c)
 		select {
 		case <-exit:
 			return m.w.cfg.Engine.Inspect(ctx, c.ID)
@@ -55,6 +62,21 @@ func (m *managed) listening(
 		case <-time.After(poll.Next()):
 		}
 	}
+}
+
+// announce lets other tasks find a running container under tasks.SERVICE before it listens, as with Docker. A health
+// check or a probe decides that instead.
+func (m *managed) announce(task *api.Task, c *container.InspectResponse) {
+	now := m.status()
+	isChecked := c.State.Health != nil || task.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+	started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt) // without one, it has started long ago
+	isDue := time.Since(started).Abs() >= announceAfter
+	if isChecked || !isDue || reason.OfStatus(now).Has(reason.NotListening) {
+		return
+	}
+	s := proto.CloneOf(now) // keep the timestamp: the state has not changed
+	reason.SetError(s, s.GetErr(), reason.OfStatus(now).With(reason.NotListening))
+	m.record(s)
 }
 
 // exposed returns the ports that a container's image and configuration expose.

@@ -88,7 +88,7 @@ func (r *routeWait) report(c *container.InspectResponse, closed string) {
 	r.reported, r.nextReport = closed, time.Now().Add(nextProgress)
 	s := newStatus(now, now.GetState(), r.m.w.cfg.Clock())
 	s.Message += text
-	reason.SetError(s, blocked, reason.Reason{})
+	reason.SetError(s, blocked, reason.OfStatus(now))
 	if blocked == now.GetErr() {
 		s.Timestamp = now.GetTimestamp() // progress does not change the state
 	}

@@ -506,10 +506,15 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 		case health == container.Unhealthy:
 			return m.killUnhealthy(ctx, task, id)
 		}
-		poll := slow
-		switch waiting, err := route.check(ctx, c); {
-		case err != nil:
+		waiting, err := route.check(ctx, c)
+		if err != nil {
 			return nil, err
+		}
+		if waiting {
+			m.announce(task, c)
+		}
+		poll := slow
+		switch {
 		case health == container.Starting:
 		case waiting && route.recent():
 			poll = fast

@@ -46,7 +46,7 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 	case skepv1.VolumeCall_MEASURE_ANONYMOUS:
 		reply.Anonymous = a.worker.measureAnonymous(ctx, call.GetNames())
 	case skepv1.VolumeCall_FIND_PATHS:
-		reply.Paths, err = hostfs.Find(ctx, call.GetNames())
+		reply.Paths, err = hostfs.Find(ctx, call.GetNames(), a.cfg.Docker)
 	case skepv1.VolumeCall_PULL:
 		_, err = a.pullFor(ctx, call)
 	case skepv1.VolumeCall_LOCK:

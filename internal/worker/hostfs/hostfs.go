@@ -13,8 +13,9 @@ import (
 )
 
 // Find returns those of some paths that exist.
-func Find(ctx context.Context, paths []string) ([]string, error) {
-	return interruptibly(ctx, func() ([]string, error) { return slices.DeleteFunc(slices.Clone(paths), missing), nil })
+func Find(ctx context.Context, paths []string, docker Docker) ([]string, error) {
+	absent := func(path string) bool { return missing(docker.Redirect(path)) }
+	return interruptibly(ctx, func() ([]string, error) { return slices.DeleteFunc(slices.Clone(paths), absent), nil })
 }
 
 // missing reports whether a path certainly does not exist. One that cannot be examined may hold data.

@@ -16,7 +16,7 @@ func TestFindAndLocal(t *testing.T) {
 		t.Fatal(err)
 	}
 	paths := []string{dir, dir + "/file", dir + "/socket", dir + "/missing", dir + "/file/below"}
-	if found, err := Find(t.Context(), paths); err != nil || !slices.Equal(found, paths[:3]) {
+	if found, err := Find(t.Context(), paths, Docker{}); err != nil || !slices.Equal(found, paths[:3]) {
 		t.Errorf("found %q: %v", found, err)
 	}
 	for i, path := range paths {

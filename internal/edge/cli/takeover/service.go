@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/runs"
 )
 
@@ -117,6 +118,10 @@ func (t *translation) mounts(list []mount.Mount) {
 			if ok && slices.Contains([]string{"/var/run/docker.sock", "/run/docker.sock"}, o.Source) {
 				list[i].Source = socket
 				t.notes = append(t.notes, "it talks to Skep instead of Docker, at "+socket)
+				continue
+			}
+			if dir := hostpath.DockerDir(o.Source); dir != "" {
+				t.notes = append(t.notes, fmt.Sprintf("%s is stale once Docker is stopped: rename it then, and the mount leads to Skep's data", dir))
 				continue
 			}
 			t.notes = append(t.notes, fmt.Sprintf("the nodes need %s, which is not copied", o.Source))

@@ -80,7 +80,7 @@ func meanings(u *skepv1.NetworkUpdate) names.Update {
 	for _, e := range u.GetEndpoints() {
 		m := names.Endpoint{
 			Key: nameKey(e.GetKey()), Service: e.GetServiceId(), Name: e.GetName(), Aliases: e.GetAliases(), Names: e.GetNames(),
-			Routable: e.GetRoutable(), Filtered: e.GetNamesFiltered(),
+			Routable: e.GetRoutable(), Discoverable: e.GetDiscoverable(), Filtered: e.GetNamesFiltered(),
 		}
 		for _, text := range e.GetAddresses() {
 			if a := bareAddr(text); a.IsValid() {

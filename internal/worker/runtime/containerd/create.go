@@ -118,6 +118,9 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 		}
 		warnings = append(warnings, err.Error()+". Storage-opt discarded.") // as with other limits that the machine lacks
 	}
+	if err := createDockerEnv(c.rootfs); err != nil {
+		return "", nil, err
+	}
 	lookupUser := func() (specs.User, error) { return ocispec.LookupUser(layers(archive.Layers(c.rootfs)), cfg.User, nil) }
 	if opts.OnRoot != nil {
 		user, err := lookupUser()

@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/programs"
+	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/build"
@@ -291,7 +292,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	e.forwarder = forwarder.New(logs)
 	if e.volumes, err = volumes.Open(volumes.Config{
 		Dir: filepath.Join(cfg.Root, "volumes"), Records: e.db.Bucket(volumes.Records()), Users: e.volumeUsers, Running: e.volumeRuns,
-		Publish:           e.bus.Publish,
+		Publish: e.bus.Publish, Docker: hostfs.Docker{DataRoot: cfg.Root},
 		RecursiveReadOnly: e.oci.RecursiveReadOnly, Plugins: e.PluginFinder(), Log: cfg.Log,
 	}); err != nil {
 		return nil, err

@@ -205,6 +205,7 @@ func (p *plan) bind(ctx context.Context, spec string) error {
 		point.Mode = cmp.Or(point.Mode, volumeMode)
 		return p.volume(ctx, volume.CreateRequest{Name: parts[0], Driver: p.Host.VolumeDriver}, point, "", nocopy)
 	}
+	parts[0] = p.s.cfg.Docker.Redirect(parts[0])
 	if _, err := os.Stat(parts[0]); errors.Is(err, fs.ErrNotExist) {
 		if hint := dockerHint(parts[0]); hint != "" { // creating a directory there would not help
 			return model.Errorf(model.Invalid, "invalid mount config for type \"bind\": bind source path does not exist: %s%s", parts[0], hint)
@@ -250,7 +251,8 @@ func (p *plan) mount(ctx context.Context, m *mount.Mount) error {
 			return invalid("invalid propagation mode: %s", o.Propagation)
 		}
 		point.Propagation, point.Mode = o.Propagation, p.Relabel[filepath.Clean(m.Target)]
-		if _, err := os.Stat(m.Source); errors.Is(err, fs.ErrNotExist) {
+		source := p.s.cfg.Docker.Redirect(m.Source)
+		if _, err := os.Stat(source); errors.Is(err, fs.ErrNotExist) {
 			if !o.CreateMountpoint {
 				return invalid("bind source path does not exist: %s%s", m.Source, dockerHint(m.Source))
 			}
@@ -258,7 +260,7 @@ func (p *plan) mount(ctx context.Context, m *mount.Mount) error {
 				return fmt.Errorf("make bind mount source: %w", err)
 			}
 		}
-		return p.hostPath(m.Source, point, o)
+		return p.hostPath(source, point, o)
 	case mount.TypeVolume:
 		if filepath.IsAbs(m.Source) {
 			return invalid("mount source must not be an absolute path: %s", m.Source)

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/plugin"
+	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -45,6 +46,8 @@ type Config struct {
 	Publish func(events.Message)
 	// RecursiveReadOnly returns nil if a mount can be made read-only with all that is mounted below it.
 	RecursiveReadOnly func() error
+	// Docker redirects the bind mounts of Docker's directories.
+	Docker hostfs.Docker
 	// Plugins finds volume plugins.
 	Plugins plugin.Finder
 	Log     *slog.Logger
