@@ -54,6 +54,8 @@ type LogLine struct {
 	Live bool `json:"live,omitempty"`
 	// Note is sent on its own, with the Node that it concerns.
 	Note string `json:"note,omitempty"`
+	// Notice is sent on its own, and says which logs of removed tasks could not be searched.
+	Notice string `json:"notice,omitempty"`
 	// Error is why the stream ends early.
 	Error string `json:"error,omitempty"`
 }

@@ -125,6 +125,9 @@ docker-socket: /var/run/docker.sock
 # default option for containers that use the default log driver, e.g. max-size=10m
 #log-opt: []
 
+# keep the logs of removed tasks for this long, e.g. 72h; 0 keeps none
+#log-retention: 168h0m0s
+
 # address to serve /metrics for Prometheus at, without encryption (default: none)
 #metrics-addr: ""
 

@@ -212,6 +212,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		UIAddr:        d.UIAddr,
 		AuditLog:      auditLogConfig(&d),
 		StopTasks:     d.StopTasks,
+		LogRetention:  d.LogRetention,
 		Ready: func() {
 			if err := unit.Ready(); err != nil {
 				log.Error("cannot notify systemd that the daemon is ready", slog.Any("error", err))

@@ -80,6 +80,8 @@ type Config struct {
 	Stopping func(atMost time.Duration)
 	// ShareLayers lets the node download image layers from other nodes, and serve its own on the swarm port.
 	ShareLayers bool
+	// LogRetention is how long the logs of removed tasks are kept; zero keeps none.
+	LogRetention time.Duration
 	// StopTasks stops all containers when the daemon stops.
 	StopTasks bool
 	Debug     bool

@@ -37,6 +37,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/agent"
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/hostfs"
+	"github.com/skep-dev/skep/internal/worker/logarchive"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -123,7 +124,8 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
 		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
 		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
-		Docker: hostfs.Docker{DataRoot: cfg.DataRoot},
+		Docker:     hostfs.Docker{DataRoot: cfg.DataRoot},
+		LogArchive: &logarchive.Archive{Dir: filepath.Join(dir, "worker", "logs"), MaxAge: cfg.LogRetention},
 	})
 	return m, nil
 }

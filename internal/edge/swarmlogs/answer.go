@@ -67,6 +67,8 @@ func newRequest(r *http.Request) (request, error) {
 	if q.Until, err = Moment(v, "until"); err != nil {
 		return out, err
 	}
+	isSearch := q.GetSince() != nil || q.GetUntil() != nil || q.GetPattern() != nil
+	q.Archived = isSearch && !q.GetHttps()
 	var tail, around int
 	for _, n := range []struct {
 		name string
@@ -199,6 +201,9 @@ func (a *answer) take(p Part) error {
 	if p.Note != "" {
 		return a.write([]client.LogLine{{Note: p.Note, Node: a.names.node(p.NodeID)}})
 	}
+	if p.Notice != "" {
+		return a.write([]client.LogLine{{Notice: p.Notice}})
+	}
 	lines := p.Lines
 	if a.last > 0 && !a.live {
 		a.kept = append(a.kept, lines...)
@@ -265,8 +270,8 @@ func printLine(b *bytes.Buffer, l client.LogLine) {
 	case l.Live:
 	case l.Error != "":
 		fmt.Fprintf(b, "-- the log ends here: %s --\n", l.Error)
-	case l.Note != "":
-		fmt.Fprintf(b, "-- %s --\n", l.Note)
+	case l.Note != "" || l.Notice != "":
+		fmt.Fprintf(b, "-- %s --\n", cmp.Or(l.Note, l.Notice))
 	default:
 		fmt.Fprintf(b, "%s %s@%s | ", l.Time, l.Task, l.Node)
 		if l.Bytes != nil {
@@ -304,7 +309,10 @@ func (n *names) of(l *skepv1.LogLine) taskName {
 		return name
 	}
 	short := l.GetTaskId()[:min(12, len(l.GetTaskId()))]
-	name := taskName{service: l.GetServiceId(), task: l.GetServiceId() + "." + short, node: n.node(l.GetNodeId())}
+	name := taskName{service: cmp.Or(l.GetServiceName(), l.GetServiceId()), node: n.node(l.GetNodeId())}
+	if name.task = name.service + "." + short; l.GetSlot() != 0 {
+		name.task = fmt.Sprintf("%s.%d", name.service, l.GetSlot())
+	}
 	if cursor, err := n.reader.manager.Follow(); err == nil {
 		if t := cursor.Snapshot().Task(l.GetTaskId()); t != nil {
 			name.service = t.GetServiceAnnotations().GetName()

@@ -58,6 +58,8 @@ type Part struct {
 	// Note is a status message about the node NodeID. Problem is the equivalent for older clients, or ""
 	// if the node has recovered.
 	Note, NodeID, Problem string
+	// Notice says which logs of removed tasks could not be searched.
+	Notice string
 }
 
 // Read passes the lines that a query asks for to emit, one call after the other, until there are no more. The
@@ -81,6 +83,11 @@ func (r *Reader) Read(ctx context.Context, from Selection, query *skepv1.LogQuer
 		if len(m.GetLines()) == 0 && !m.GetLive() {
 			return nil
 		}
+		if m.GetLive() {
+			if err := one.gaps.report(one.pass); err != nil {
+				return err
+			}
+		}
 		return one.pass(Part{Lines: m.GetLines(), Live: m.GetLive()})
 	})
 	if work.Err() != nil {
@@ -99,6 +106,7 @@ type reading struct {
 	merger    *logflow.Merger
 	asked     map[string]bool // nodes, by id
 	stop      func()          // ends all sources
+	gaps      gaps
 
 	passing sync.Mutex // held while emit runs
 	emit    func(Part) error
@@ -121,8 +129,11 @@ func (r *reading) nodes(ctx context.Context, send logflow.SendFunc) error {
 		if r.query.GetHttps() {
 			ids = routingNodes(s.Whole())
 		}
+		if first && r.query.GetArchived() && len(r.selection.Services) > 0 {
+			ids = append(ids, r.archivingNodes(s.Whole(), ids)...)
+		}
 		for _, id := range ids {
-			if !r.asked[id] {
+			if !r.asked[id] && s.Whole().Node(id) != nil {
 				r.asked[id] = true
 				r.merger.Add(r.node(id, s))
 			}
@@ -355,6 +366,9 @@ func (n *nodeLog) got(m *skepv1.LogLines) error {
 		if err := n.pass(Part{Note: fmt.Sprintf("node %s answers again", n.name), NodeID: n.id}); err != nil {
 			return err
 		}
+	}
+	if m.GetCompleteSince() != nil {
+		n.gaps.addDeleted(m.GetCompleteSince().AsTime())
 	}
 	n.live = n.live || m.GetLive()
 	for _, p := range m.GetPlaces() {

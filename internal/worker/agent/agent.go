@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/worker/hostfs"
 	"github.com/skep-dev/skep/internal/worker/layers"
+	"github.com/skep-dev/skep/internal/worker/logarchive"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -69,7 +70,7 @@ type Images interface {
 }
 
 // Config configures an Agent. All fields are required except Keys, Networks, Plugins, Attachments, Trust, Leases, Tunnels,
-// Peers, CSIPlugins, Clock and Registerer.
+// Peers, CSIPlugins, LogArchive, Clock and Registerer.
 type Config struct {
 	NodeID   string
 	Hostname string
@@ -77,6 +78,8 @@ type Config struct {
 	Dir string
 	// Docker redirects the bind mounts of Docker's directories, as the engine does.
 	Docker hostfs.Docker
+	// LogArchive keeps the logs of removed tasks.
+	LogArchive *logarchive.Archive
 	// Keys encrypt the task database; nil leaves it unencrypted.
 	Keys   Keys
 	Engine Engine
@@ -224,6 +227,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.worker.resume()
 	a.worker.group.Go(func() { a.worker.csi.Run(ctx) }) // after resume, or it would find no task for any volume
 	a.worker.group.Go(func() { a.worker.watchAnonymous(ctx) })
+	if a.cfg.LogArchive != nil {
+		a.worker.group.Go(func() { a.worker.pruneLogs(ctx) })
+	}
 	if a.cfg.Plugins != nil {
 		a.worker.group.Go(func() { a.worker.prunePlugins(ctx) })
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
+	"github.com/skep-dev/skep/internal/worker/logarchive"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -48,14 +49,15 @@ func (a *Agent) serveLogs(ctx context.Context, conn *tunnel.Conn) error {
 	out := logflow.NewPulse(conn)
 	beats.Go(func() { out.Beat(ctx, logBeat, func() error { return sendLines(out, new(skepv1.LogLines)) }) })
 	r := &lineReader{agent: a, query: q, find: find, merger: logflow.NewMerger(logHold)}
+	r.tell = func(lines *skepv1.LogLines) error { return sendLines(out, lines) }
 	if q.GetHttps() {
 		for _, id := range q.GetServiceIds() { // each access log takes the place of a task's log
-			r.merger.Add(r.source(&api.Task{Id: id, ServiceId: id}, true))
+			r.merger.Add(r.newTaskLog(&api.Task{Id: id, ServiceId: id}).source(true))
 		}
 	} else {
 		r.merger.Add(r.tasks)
 	}
-	return r.merger.Run(ctx, func(lines *skepv1.LogLines) error { return sendLines(out, lines) })
+	return r.merger.Run(ctx, r.tell)
 }
 
 // sendLines writes a length-prefixed message.
@@ -74,6 +76,8 @@ type lineReader struct {
 	query  *skepv1.LogQuery
 	find   *logs.Finder
 	merger *logflow.Merger
+	// tell sends a message to the manager.
+	tell func(*skepv1.LogLines) error
 }
 
 // tasks adds a source for each task that the query selects and, with follow, for tasks that start later.
@@ -91,7 +95,12 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 				continue
 			}
 			began[m.id] = true
-			r.merger.Add(r.source(task, first))
+			r.merger.Add(r.newTaskLog(task).source(first))
+		}
+		if first {
+			if err := r.addArchived(began); err != nil {
+				return err
+			}
 		}
 		if !r.query.GetFollow() || len(selector.GetServiceIds())+len(selector.GetNodeIds()) == 0 && settled(selector, tasks, began) {
 			return nil
@@ -127,13 +136,16 @@ func settled(s *api.LogSelector, tasks []*managed, began map[string]bool) bool {
 	return n == len(s.GetTaskIds())
 }
 
-// source returns the source for one task's log. tail is false for tasks that started after the query, which are read
-// from the beginning.
-func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
-	t := &taskLog{
+func (r *lineReader) newTaskLog(task *api.Task) *taskLog {
+	return &taskLog{
 		lineReader: r, task: task, lines: make(chan *skepv1.LogLines, logBatch/4), told: time.Now(),
 		filter: logs.Filter{Before: int(r.query.GetBefore()), After: int(r.query.GetAfter())},
 	}
+}
+
+// source returns the source for the log. tail is false for tasks that started after the query, which are read from the
+// beginning.
+func (t *taskLog) source(tail bool) logflow.Source {
 	return func(ctx context.Context, send logflow.SendFunc) error {
 		ctx, cancel := context.WithCancel(ctx)
 		var reading sync.WaitGroup
@@ -143,7 +155,7 @@ func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
 			defer close(t.lines)
 			err := t.read(ctx, tail)
 			if err != nil && ctx.Err() == nil && model.KindOf(err) != model.NotFound && model.KindOf(err) != model.Unimplemented {
-				r.agent.cfg.Log.Warn("read logs of task", slog.String("task_id", task.GetId()), slog.Any("error", err))
+				t.agent.cfg.Log.Warn("read logs of task", slog.String("task_id", t.task.GetId()), slog.Any("error", err))
 			}
 		})
 		for first := range t.lines {
@@ -159,10 +171,12 @@ func (r *lineReader) source(task *api.Task, tail bool) logflow.Source {
 type taskLog struct {
 	*lineReader
 
-	task   *api.Task
-	filter logs.Filter
-	lines  chan *skepv1.LogLines
-	place  runtime.LogPlace // position after the last line read
+	task *api.Task
+	// archived is the log of a removed task, or nil.
+	archived *logarchive.Log
+	filter   logs.Filter
+	lines    chan *skepv1.LogLines
+	place    runtime.LogPlace // position after the last line read
 	// earlier is the number of upcoming matches to skip because they precede the requested tail.
 	earlier int
 	any     bool // a line was sent
@@ -223,7 +237,7 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 	if !t.any && t.place != (runtime.LogPlace{}) {
 		end.Places = []*skepv1.LogPlace{{TaskId: t.task.GetId(), File: t.place.File, Offset: t.place.Offset, Owed: uint32(t.filter.Owed)}}
 	}
-	if err := t.send(ctx, end); err != nil || !t.query.GetFollow() {
+	if err := t.send(ctx, end); err != nil || !t.query.GetFollow() || t.archived != nil {
 		return err
 	}
 	follow := ctx
@@ -262,6 +276,9 @@ func (t *taskLog) start(ctx context.Context, tail int) (from runtime.LogPlace, l
 
 // logs reads the log of the task's container, or the access log of its service.
 func (t *taskLog) logs(ctx context.Context, o runtime.LogOptions, each func(runtime.LogLine) error) error {
+	if t.archived != nil {
+		return runtime.ReadLogFile(ctx, t.archived.Path, o, nil, each)
+	}
 	if !t.query.GetHttps() {
 		return t.agent.cfg.Engine.Logs(ctx, t.task.GetStatus().GetContainer().GetContainerId(), o, each)
 	}
@@ -307,10 +324,14 @@ func (t *taskLog) next(ctx context.Context) func(runtime.LogLine) error {
 			found = false
 		}
 		lines := t.filter.Next(found, func() *skepv1.LogLine {
-			return &skepv1.LogLine{
+			line := &skepv1.LogLine{
 				Time: timestamppb.New(l.Time), ServiceId: t.task.GetServiceId(), TaskId: t.task.GetId(), NodeId: t.agent.cfg.NodeID,
 				Stderr: l.Stderr, Data: slices.Clone(l.Data), Attributes: l.Attrs, File: l.Place.File, Offset: l.Place.Offset,
 			}
+			if t.archived != nil {
+				line.ServiceName, line.Slot = t.archived.ServiceName, t.archived.Slot
+			}
+			return line
 		})
 		switch {
 		case len(lines) > 0:

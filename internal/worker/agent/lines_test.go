@@ -62,9 +62,9 @@ func readLogs(t *testing.T, e logEngine, q *skepv1.LogQuery) (got string, places
 	a := &Agent{cfg: Config{NodeID: "n1", Engine: e, Log: slog.New(slog.DiscardHandler)}}
 	r := &lineReader{agent: a, query: q, find: find, merger: logflow.NewMerger(0)}
 	for _, id := range []string{"t1", "t2"} {
-		r.merger.Add(r.source(&api.Task{
+		r.merger.Add(r.newTaskLog(&api.Task{
 			Id: id, Status: &api.TaskStatus{RuntimeStatus: &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}},
-		}, true))
+		}).source(true))
 	}
 	live := 0
 	if err := r.merger.Run(t.Context(), func(m *skepv1.LogLines) error {

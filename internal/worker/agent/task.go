@@ -667,6 +667,7 @@ func (m *managed) dispose(ctx context.Context) bool {
 			_, err = m.end(ctx, task, c.ID)
 		}
 		if err == nil {
+			m.w.archiveLog(c)
 			err = m.w.cfg.Engine.Remove(ctx, c.ID, true, true)
 		}
 	}

@@ -115,6 +115,8 @@ type Daemon struct {
 	AuditLogOpts   []string
 	// Generic are resources that services can reserve, each KIND=AMOUNT or KIND=NAME.
 	Generic []string
+	// LogRetention is how long the logs of removed tasks are kept; zero keeps none.
+	LogRetention time.Duration
 	// RemoveUnusedImages is how long a pulled image must be unused before it is removed; zero keeps all.
 	RemoveUnusedImages time.Duration
 	// ShareLayers lets the node exchange image layers directly with other nodes.
@@ -195,6 +197,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 		"default log driver of containers: json-file, local, syslog, journald, fluentd, gelf, none, or a plugin")
 	fs.StringArrayVar(&d.LogOpts, "log-opt", nil,
 		"default option for containers that use the default log driver, e.g. max-size=10m (repeatable)")
+	fs.DurationVar(&d.LogRetention, "log-retention", 7*24*time.Hour, "keep the logs of removed tasks for this long, e.g. 72h; 0 keeps none")
 	fs.StringVar(&d.AuditLogDriver, "audit-log-driver", "",
 		"log driver that the audit log is forwarded to: syslog, journald, fluentd or gelf (default: none)")
 	fs.StringArrayVar(&d.AuditLogOpts, "audit-log-opt", nil,
@@ -333,6 +336,9 @@ func (d *Daemon) check() error {
 	}
 	if _, err := d.NetworkDefaults(); err != nil {
 		return err
+	}
+	if d.LogRetention < 0 {
+		return settingError("log-retention", d.LogRetention.String(), "--log-retention %s is negative: use 0 to keep no logs", d.LogRetention)
 	}
 	if d.RemoveUnusedImages < 0 || d.RemoveUnusedImages > 0 && d.RemoveUnusedImages < time.Minute {
 		return settingError("remove-unused-images", d.RemoveUnusedImages.String(),

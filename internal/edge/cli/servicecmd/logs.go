@@ -34,9 +34,10 @@ func logsCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Print the standard output and standard error of containers in chronological order. Each line is prefixed
 with its task and node.
 
-With --grep, each node searches all its retained logs and sends only matching lines. If a node does not
-respond, the command reports it and continues with the others; the exit code is then 1, unless it is
-following the logs. Following continues across a leader change.
+With --grep, --since or --until, the command also searches the logs of removed tasks, which nodes keep
+for seven days by default. Each node sends only matching lines. If a node does not respond, the command
+reports it and continues with the others; the exit code is then 1, unless it is following the logs.
+Following continues across a leader change.
 
 With --https, print the requests that the HTTPS routers of all nodes handled for a service or a stack: the
 client, method, host and path, protocol, status, size of the response, duration, task and, after a failure,
@@ -121,6 +122,8 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 			return err
 		case l.Error != "":
 			return fmt.Errorf("read logs: %s", l.Error)
+		case l.Notice != "":
+			a.Infof("%s", l.Notice)
 		case l.Note != "":
 			missing[l.Node] = true
 			if _, err := fmt.Fprintln(a.Err, l.Note); err != nil {

@@ -34,7 +34,8 @@
   };
   const key = (l) => l.taskId + l.place;
   const origin = (l) => clock(l.time) + ' ' + l.task + ' ' + l.node + ' ';
-  const notice = (l) => (l.note || l.error ? '-- ' + (l.note || l.error) + ' --' : '');
+  const message = (l) => l.note || l.notice || l.error;
+  const notice = (l) => (message(l) ? '-- ' + message(l) + ' --' : '');
   const row = (l) => {
     if (notice(l)) return make('p', { className: 'note', textContent: notice(l) });
     const severity = level(l.line || '');
@@ -102,7 +103,7 @@
   const take = (lines) => {
     lines = lines.filter((l) => {
       if (l.live) older.textContent = newest ? 'Load earlier lines' : 'No lines yet';
-      if (l.note || l.error) return true;
+      if (message(l)) return true;
       if (!l.time || keys.has(key(l))) return false;
       keys.add(key(l));
       oldest ??= l.time;

@@ -83,19 +83,11 @@ func (e *Engine) Logs(ctx context.Context, ref string, opts runtime.LogOptions, 
 	if err := docker.LogReadable(s.Host.LogConfig); err != nil {
 		return err
 	}
-	read := jsonlog.Options{Tail: opts.Tail, Since: opts.Since, Until: opts.Until}
+	var end <-chan struct{}
 	if opts.Follow {
-		read.Follow = e.logEnd(ctx, c)
+		end = e.logEnd(ctx, c)
 	}
-	return jsonlog.ReadFrom(ctx, e.logPath(c.id), jsonlog.Place(opts.From), read, func(x jsonlog.Entry, behind jsonlog.Place) error {
-		if x.Stderr && !opts.Stderr || !x.Stderr && !opts.Stdout {
-			return nil
-		}
-		return write(runtime.LogLine{
-			Time: x.Time, Stderr: x.Stderr, Data: x.Data, Partial: x.Partial(),
-			Attrs: x.Attrs, Place: runtime.LogPlace(behind),
-		})
-	})
+	return runtime.ReadLogFile(ctx, e.logPath(c.id), opts, end, write)
 }
 
 // logEnd returns a channel that closes when a container that runs, or is still to be
