@@ -24,7 +24,7 @@ import (
 func (a *API) forward(w http.ResponseWriter, r *http.Request, pattern string, at place) error {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	takesOver := pattern == "/exec/{id}/start" || pattern == "/containers/{name...}/attach"
+	takesOver := pattern == "/exec/{id}/start" || pattern == "/containers/{name...}/attach" || pattern == "/containers/{name...}/forward"
 	if takesOver { // a client that closes its input is still connected
 		ctx, cancel = context.WithCancel(context.WithoutCancel(r.Context()))
 		defer cancel()

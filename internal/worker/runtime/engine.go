@@ -14,6 +14,7 @@ type Engine interface { //nolint:interfacebloat // the union of the interfaces b
 	Inspector
 	Streams
 	ExecController
+	PortDialer
 	Pauser
 	Images
 	ImageEditor

@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"io"
+	"net"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -24,6 +25,12 @@ type Streams interface {
 	ExecStart(ctx context.Context, execID string, io Stdio) error
 	// ExecInspect returns the state of a command.
 	ExecInspect(ctx context.Context, execID string) (*container.ExecInspectResponse, error)
+}
+
+// PortDialer connects to the ports of containers.
+type PortDialer interface {
+	// DialPort connects to a TCP port from inside a running container: on loopback, or else on one of its addresses.
+	DialPort(ctx context.Context, id string, port uint16) (net.Conn, error)
 }
 
 // ExecController acts on an exec that has started.

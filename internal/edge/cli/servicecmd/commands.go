@@ -13,6 +13,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		deployCommand(a),
 		execCommand(a),
+		forwardCommand(a),
 		explainCommand(a),
 		historyCommand(a),
 		loadCommand(a),

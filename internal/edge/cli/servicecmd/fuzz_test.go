@@ -29,3 +29,13 @@ func FuzzParseRevision(f *testing.F) {
 		}
 	})
 }
+
+func FuzzParsePorts(f *testing.F) {
+	f.Add("8080:80")
+	f.Add("0")
+	f.Fuzz(func(t *testing.T, s string) {
+		if local, port, err := parsePorts(s); err == nil && (port == 0 || max(local, port) > 65535) {
+			t.Errorf("%q is %d:%d", s, local, port)
+		}
+	})
+}

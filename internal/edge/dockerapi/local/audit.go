@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
-// annotateEntry describes a request that enters a container for the audit log: the container's service, and the command
-// or the path.
+// annotateEntry describes a request that enters a container for the audit log: the container's service, and the command,
+// the path or the port.
 func (a *API) annotateEntry(r *http.Request) {
 	id := target(r)
 	if exec := r.PathValue("id"); exec != "" {
@@ -32,6 +32,8 @@ func (a *API) annotateEntry(r *http.Request) {
 	switch {
 	case strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/archive"):
 		authz.SetChange(r, "path: "+r.URL.Query().Get("path"))
+	case strings.HasSuffix(strings.TrimSuffix(r.URL.Path, "/"), "/forward"):
+		authz.SetChange(r, "port: "+r.URL.Query().Get("port"))
 	case r.PathValue("name") != "" && r.Method == http.MethodPost && httpapi.PeekJSON(r, &exec) == nil && len(exec.Cmd) > 0:
 		authz.SetChange(r, describeExec(&exec))
 	}

@@ -60,6 +60,10 @@ func (a *API) containerRoutes() []httpapi.Route {
 			Pattern: "POST /containers/{name...}/exec", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
 			Summary: "created an exec in container", Advice: execAdvice, Handler: a.createExec,
 		},
+		{
+			Pattern: "POST /containers/{name...}/forward", Role: users.Admin, Scope: httpapi.OwnContainers, Remote: true,
+			Audit: httpapi.AuditSession, Summary: "forwarded a connection to container", Advice: execAdvice, Handler: a.forwardPort,
+		},
 		{Pattern: "POST /containers/{name...}/kill", Role: users.Admin, Remote: true, Summary: "killed container", Handler: a.killContainer},
 		{Pattern: "POST /containers/{name...}/pause", Role: users.Admin, Summary: "paused container", Handler: a.pauseContainer},
 		{Pattern: "POST /containers/{name...}/unpause", Role: users.Admin, Summary: "unpaused container", Handler: a.unpauseContainer},

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	goruntime "runtime"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/platform/nsthread"
 	"github.com/skep-dev/skep/internal/worker/userns"
 )
 
@@ -62,36 +62,12 @@ func RemoveNamespace(path string) error {
 	return nil
 }
 
-// onThread runs f on a thread whose namespace f may change. The thread returns to its old
-// namespace before it is used for anything else.
-func onThread(f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		goruntime.LockOSThread()
-		old, err := netns.Get()
-		if err != nil {
-			goruntime.UnlockOSThread()
-			done <- err
-			return
-		}
-		defer old.Close() //nolint:errcheck // a read-only descriptor
-		err = f()
-		if back := netns.Set(old); back != nil {
-			done <- errors.Join(err, back) // the thread stays locked and dies with this goroutine
-			return
-		}
-		goruntime.UnlockOSThread()
-		done <- err
-	}()
-	return <-done
-}
-
 // unshareTo makes a namespace and mounts it at path.
 func unshareTo(path string, owner userns.Mapping, helper string) error {
 	if !owner.IsZero() {
 		return userns.NewNetwork(owner, helper, path)
 	}
-	return onThread(func() error {
+	return nsthread.Run(func() error {
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			return err
 		}
@@ -101,7 +77,7 @@ func unshareTo(path string, owner userns.Mapping, helper string) error {
 
 // Within runs f in a namespace.
 func Within(ns netns.NsHandle, f func() error) error {
-	return onThread(func() error {
+	return nsthread.Run(func() error {
 		if err := netns.Set(ns); err != nil {
 			return fmt.Errorf("enter network namespace: %w", err)
 		}

@@ -3,6 +3,7 @@ package fake
 import (
 	"context"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -336,6 +337,11 @@ func (e *Engine) ExecInspect(_ context.Context, execID string) (*container.ExecI
 		r.ExitCode = &code
 	}
 	return r, nil
+}
+
+// DialPort implements runtime.PortDialer. The containers have no network, so it always fails.
+func (e *Engine) DialPort(_ context.Context, id string, port uint16) (net.Conn, error) {
+	return nil, model.Errorf(model.Precondition, "container %s accepts no connection on port %d", id, port)
 }
 
 // ExecResize implements runtime.ExecController.
