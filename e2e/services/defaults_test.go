@@ -39,7 +39,7 @@ func testDefaults(t *testing.T, s *harness.Swarm, m string) {
 	}
 	skep(set...)
 	defer skep("defaults", "rm", "all", "--stack", "firm")
-	if out := skep("defaults", "ls"); !strings.Contains(out, "0/1") || !strings.Contains(out, "docker service update --force firm_web") {
+	if out := skep("defaults", "ls"); !strings.Contains(out, "0/1") || !strings.Contains(out, "skep restart firm_web") {
 		t.Errorf("with an existing task:\n%s", out)
 	}
 	if got := inside("firm_web", facts); got != usual {

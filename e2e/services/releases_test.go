@@ -60,7 +60,7 @@ func TestReleases(t *testing.T) {
 		t.Errorf("the job is at iteration %s", runs)
 	}
 	deploy("3", 3, serve, false, "exit (3)")
-	deploy("3", 3, serve, false, "exit (3)", "docker service update --force shop_migrate")
+	deploy("3", 3, serve, false, "exit (3)", "skep restart shop_migrate")
 	deploy("4", 0, "exit 4", false, "was rolled back", "exit (4)")
 	for _, target := range []string{"shop", "shop_web"} {
 		out, err := skep("history", target)

@@ -134,7 +134,7 @@ func taskViolations(s *store.Snapshot, owners teams.Owners, defaults containerop
 			continue
 		}
 		if !containeropt.HardeningOf(t).Covers(gets) {
-			list = append(list, fmt.Sprintf("its running tasks lack the defaults %s: new tasks get them (docker service update --force %s)",
+			list = append(list, fmt.Sprintf("its running tasks lack the defaults %s: new tasks get them (skep restart %s)",
 				strings.Join(gets.Values(), ", "), a.GetName()))
 		}
 		if !constraint.MatchAll(allowed, n) {

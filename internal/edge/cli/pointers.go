@@ -41,7 +41,7 @@ func needLinux() (commands []*cobra.Command) {
 		{"dev", "Run a multi-node swarm on this host for development and tests", ""},
 		{"down", "Stop the node on this host and all its containers", "to remove an application, use `skep rm STACK`"},
 		{"recover", "Inspect a node's data root and suggest how to recover the node", "to restore data, use `skep volume restore`"},
-		{"restart", "Restart this node's daemon while its containers keep running", "`docker service update --force` restarts a service"},
+		{"restart", "Restart this node's daemon while its containers keep running", "to restart a service, name it"},
 		{"up", "Start a node on this host, and create or join a swarm", "to run an application, use `skep deploy`"},
 	} {
 		advice := fmt.Sprintf("`skep %s` manages a node, which needs Linux and the full skep package: run it on the server", node.name)

@@ -58,8 +58,11 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)
 	a.AddFlags(root)
+	node := nodeCommands(a)
+	restart := slices.IndexFunc(node, func(c *cobra.Command) bool { return c.Name() == "restart" })
+	node[restart] = servicecmd.RestartCommand(a, node[restart])
 	root.AddCommand(slices.Concat(
-		nodeCommands(a), swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a),
+		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a),
 		dockerHabits(), []*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
 	)...)
 	arrange(root)

@@ -36,6 +36,8 @@ const (
 type Options struct {
 	// Prune removes the services of the stack that are not in the files.
 	Prune bool
+	// Only are the services to deploy, by their keys or names; empty for all. The others stay as they are.
+	Only []string
 	// RegistryAuth sends the registry credentials of the local docker client to the swarm.
 	RegistryAuth bool
 	// Resolve selects when images are pinned to their current digest. Empty means ResolveAuto.
@@ -69,6 +71,9 @@ type Options struct {
 
 // Deployment is one deployment of a stack. Call Prepare, Plan and Run in this order, from one goroutine at a time.
 type Deployment struct {
+	// leftOut are the names of the services that Options.Only omits.
+	leftOut []string
+
 	docker *client.Client
 	skep   *skepclient.Client
 	o      Options
@@ -129,9 +134,13 @@ func (p *Deployment) BuildPending() bool {
 // Prepare converts bind mounts, loads and builds images, inspects the existing services and resolves image digests. It
 // does not change the swarm.
 func (p *Deployment) Prepare(ctx context.Context) error {
+	if err := p.checkOnly(); err != nil {
+		return err
+	}
 	if err := p.resolveBinds(ctx); err != nil {
 		return err
 	}
+	p.narrow()
 	if p.o.LoadImages != nil {
 		if err := p.o.LoadImages(ctx); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -44,6 +45,9 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 		return nil, fmt.Errorf("plan the deployment: %w", err)
 	}
 	p.supersedes, p.leaderDeploys, p.recordsMessage = plan.GetSupersedes(), plan.GetLeaderDeploys(), plan.GetRecordsMessage()
+	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
+		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
+	})
 	unchanged := map[string]bool{}
 	for _, step := range plan.GetSteps() {
 		if step.GetAction() != specdiff.PlanKeep {

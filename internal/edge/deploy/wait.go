@@ -195,6 +195,9 @@ func progressOf(p *skepv1.RolloutProgress, g goal) progress {
 
 // String formats the progress as one line.
 func (p progress) String() string {
+	if p.name == "" { // no manager has answered yet
+		return p.state
+	}
 	if p.verb == scheduled {
 		return p.name + ": " + scheduled
 	}
@@ -236,14 +239,14 @@ func Transient(err error) bool {
 	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// tolerate tolerates transient errors, such as a leader change.
+// tolerate tolerates transient errors, such as a leader change, from the first poll on.
 func (w *watch) tolerate(ctx context.Context, err error) error {
-	if w.progress.name != "" && ctx.Err() == nil && Transient(err) {
+	if ctx.Err() == nil && Transient(err) {
 		w.progress.state = oneLine(err.Error())
 		w.startOver()
 		return nil
 	}
-	if ctx.Err() != nil && w.progress.name != "" {
+	if ctx.Err() != nil && w.progress != (progress{}) {
 		return nil // the caller reports what has not converged
 	}
 	return err

@@ -240,7 +240,7 @@ func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
 	case last != nil && !judged && (w.failures >= failuresAllowed || gaveUp != nil):
 		return fmt.Errorf("service %s: %s\nsee `skep logs %[1]s` and `skep explain %[1]s`", name, last.GetText())
 	case gaveUp != nil && !judged:
-		return fmt.Errorf("service %s: %s\nits restart policy allows no other attempt: `docker service update --force %[1]s` makes one",
+		return fmt.Errorf("service %s: %s\nits restart policy allows no other attempt: `skep restart %[1]s` makes one",
 			name, gaveUp.GetText())
 	case w.goal != completed && !judged && w.starts.keepFailing(p.GetWanted(), w.deadline):
 		return fmt.Errorf("service %s: %s\nsee `skep logs %[1]s` and `skep explain %[1]s`", name, w.starts.diagnosis)

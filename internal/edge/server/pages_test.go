@@ -374,7 +374,7 @@ func TestServiceActions(t *testing.T) {
 	b.wants(text, "Last lines of web.1", "hello", "oops", "Close")
 
 	form, text := b.plan(url.Values{"action": {"remove"}, "service": {"web"}})
-	b.wants(text, "All tasks of web stop", "docker service rm web")
+	b.wants(text, "All tasks of web stop", "skep rm --service web")
 	b.apply(form, "services")
 	_, _, text = b.do("GET", "service?name=web", nil)
 	b.wants(text, "There is no service web")

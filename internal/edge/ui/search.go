@@ -41,10 +41,10 @@ func searchPage(v *view) []section {
 	for _, n := range slices.SortedFunc(v.s.Networks(), byName) {
 		add("Network", link(model.NameOf(n), "networks"), blank)
 	}
-	for _, s := range slices.SortedFunc(v.s.Secrets(), byName) {
+	for _, s := range visiblePayloads(v.s.Secrets()) {
 		add("Secret", link(model.NameOf(s), "secrets"), blank)
 	}
-	for _, c := range slices.SortedFunc(v.s.Configs(), byName) {
+	for _, c := range visiblePayloads(v.s.Configs()) {
 		add("Config", linkTo("config", model.NameOf(c)), blank)
 	}
 	t.Rows, t.Pager = paged(v, "page", t.Rows)

@@ -3,6 +3,7 @@ package ui
 import (
 	"bytes"
 	"cmp"
+	"iter"
 	"slices"
 	"unicode/utf8"
 
@@ -38,7 +39,7 @@ func secretsPage(v *view) []section {
 		Empty:   nothing("No secrets", "Create one here, or with `docker secret create NAME FILE`."),
 	}
 	var someSecrets []*api.Secret
-	someSecrets, secrets.Pager = paged(v, "page", slices.SortedFunc(v.s.Secrets(), byName))
+	someSecrets, secrets.Pager = paged(v, "page", visiblePayloads(v.s.Secrets()))
 	for _, s := range someSecrets {
 		name, action := cell{text(model.NameOf(s))}, v.button("rotate", "secret", s.GetId())
 		if of := s.GetSpec().GetAnnotations().GetLabels()[model.FormerSecretLabel]; of != "" {
@@ -52,7 +53,7 @@ func secretsPage(v *view) []section {
 		Empty:   nothing("No configs", "Create one here, with `docker config create NAME FILE`, or under `configs` in a compose file."),
 	}
 	var someConfigs []*api.Config
-	someConfigs, configs.Pager = paged(v, "configs", slices.SortedFunc(v.s.Configs(), byName))
+	someConfigs, configs.Pager = paged(v, "configs", visiblePayloads(v.s.Configs()))
 	for _, c := range someConfigs {
 		name := cell{linkTo("config", model.NameOf(c))}
 		if c.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] != "" {
@@ -89,4 +90,9 @@ func configPage(v *view) []section {
 		content.Blocks = append(content.Blocks, footnotes("truncated", "", []string{"The content is truncated: " + inspect}))
 	}
 	return []section{head.section(), content}
+}
+
+// visiblePayloads returns the secrets or configs that have not been removed, by name.
+func visiblePayloads[T model.Object](all iter.Seq[T]) []T {
+	return slices.DeleteFunc(slices.SortedFunc(all, byName), func(o T) bool { return model.IsRemoved(o) })
 }

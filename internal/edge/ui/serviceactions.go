@@ -153,7 +153,7 @@ func planRestart(ctx context.Context, c *caller, form url.Values) (*plan, error)
 		return nil, err
 	}
 	s.Spec.TaskTemplate.ForceUpdate++
-	p.Command = "docker service update --force " + s.Spec.Name
+	p.Command = "skep restart " + s.Spec.Name
 	return c.planUpdate(ctx, s, p)
 }
 
@@ -248,9 +248,9 @@ func planRemove(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return nil, err
 	}
-	p.Warning = "All tasks of " + s.Spec.Name + " stop, and their logs are deleted."
+	p.Warning = "All tasks of " + s.Spec.Name + " stop, and their logs are no longer available under that name."
 	p.Lines = []planfmt.Line{{Text: "remove service " + s.Spec.Name, More: []string{"its volumes, secrets, configs and networks are kept"}}}
-	p.Command, p.Seen = "docker service rm "+s.Spec.Name, s.ID
+	p.Command, p.Seen = "skep rm --service "+s.Spec.Name, s.ID
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.ServiceRemove(ctx, s.ID, client.ServiceRemoveOptions{})
 		p.Back = "services"

@@ -110,7 +110,8 @@ func planRemoveStack(ctx context.Context, c *caller, form url.Values) (*plan, er
 	}
 	slices.Sort(ids)
 	p.Lines, p.Seen = append(p.Lines, planfmt.Line{Text: "volumes are kept, with their data"}), fmt.Sprint(ids)
-	p.Warning = "All tasks of " + name + " stop. Their logs are deleted, and the stack's secrets cannot be recovered."
+	p.Warning = "All tasks of " + name + " stop. Their logs are no longer available under that name, " +
+		"and the stack's secrets cannot be recovered."
 	if confirmation == name {
 		p.Apply = func(ctx context.Context) (string, error) {
 			// Closing the page must not leave half a stack.

@@ -149,7 +149,7 @@ func Notes(s *store.Snapshot, service *api.Service) []string {
 		notes = append(notes, fmt.Sprintf("its containers get by default: %s (see `skep defaults ls`)", strings.Join(h.GetGets(), ", ")))
 	}
 	if h.GetBehind() > 0 {
-		notes = append(notes, fmt.Sprintf("%d of %d tasks started before that; they get it with `docker service update --force %s`",
+		notes = append(notes, fmt.Sprintf("%d of %d tasks started before that; they get it with `skep restart %s`",
 			h.GetBehind(), h.GetRunning(), h.GetName()))
 	}
 	return notes

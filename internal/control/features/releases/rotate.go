@@ -119,7 +119,7 @@ func rotatable(s *store.Snapshot, id string) (*api.Secret, error) {
 	a := secret.GetSpec().GetAnnotations()
 	if d := secret.GetSpec().GetDriver(); d != nil {
 		return nil, model.Errorf(model.Precondition,
-			"secret %s gets its value from the driver %s: change it there, and run `docker service update --force` on the services that use it",
+			"secret %s gets its value from the driver %s: change it there, and run `skep restart SERVICE` for each service that uses it",
 			a.GetName(), d.GetName())
 	}
 	if of := a.GetLabels()[model.FormerSecretLabel]; of != "" {

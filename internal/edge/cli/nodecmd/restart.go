@@ -3,7 +3,6 @@ package nodecmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/platform/process"
 )
 
@@ -18,25 +18,13 @@ import (
 // must not fail because a manager is locked.
 const readyTimeout = time.Minute
 
+// restartCommand is what `skep restart` does without arguments. servicecmd.RestartCommand describes it.
 func restartCommand(a *cmdutil.App) *cobra.Command {
 	var dataRoot string
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "restart",
 		Short: "Restart this node's daemon while its containers keep running",
-		Long: `Restart the daemon on this host with the flags from skep up. Containers keep running, and DNS keeps
-working during the restart. The packages run this after each upgrade.
-
-If no node runs here, the command changes nothing.`,
-		Example: `  # After replacing the binaries
-  skep restart`,
-		Args: func(_ *cobra.Command, given []string) error {
-			if len(given) > 0 {
-				return fmt.Errorf("`skep restart` restarts this node's daemon, and takes no name: to restart the tasks of a service, "+
-					"run `docker service update --force %s`", given[0])
-			}
-			return nil
-		},
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := cmdutil.RequireRoot("restarting a node"); err != nil {
 				return err
@@ -47,7 +35,8 @@ If no node runs here, the command changes nothing.`,
 		},
 	}
 	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, as passed to skep up")
-	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute, "give up after this time")
+	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute,
+		"give up after this time; for services, the default is "+deploy.DefaultTimeout.String())
 	return c
 }
 

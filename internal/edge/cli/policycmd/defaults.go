@@ -167,7 +167,7 @@ func printDefaults(a *cmdutil.App, r *skepv1.ListDefaultsResponse) error {
 	if len(behind) > 0 {
 		a.Infof("\nExisting tasks keep running unchanged. To replace them, service by service:")
 		for _, name := range behind[:min(len(behind), maxBehind)] {
-			a.Infof("  docker service update --force %s", name)
+			a.Infof("  skep restart %s", name)
 		}
 		if more := len(behind) - maxBehind; more > 0 {
 			a.Infof("  and %s", planfmt.Plural(more, "more service"))

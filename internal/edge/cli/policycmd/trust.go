@@ -106,7 +106,7 @@ func trustRmCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Remove the rule for images, or with --key remove a key that you no longer trust. Running tasks are
 not affected. New tasks of services whose images are signed only with that key stay pending,
 including replacements for tasks that exit, and the command lists these services. Sign their images
-with another key, then run docker service update --force for each.`,
+with another key, then run skep restart SERVICE for each.`,
 		Example: `  skep trust rm 'registry.example/shop/*' --key old.pub --dry-run
   skep trust rm 'registry.example/shop/*'`,
 		Args: cmdutil.Args(1, 1),

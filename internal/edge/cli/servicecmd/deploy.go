@@ -86,6 +86,9 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
   skep deploy --plan compose.yaml
   skep deploy --as-planned 4f1c2a77b0c93d5e compose.yaml
 
+  # Update the database, and leave the other services as they are
+  skep deploy --service db --wait compose.yaml
+
   # Merge two files into the stack shop
   skep deploy --name shop compose.yaml production.yaml
 
@@ -106,6 +109,7 @@ node for 30 seconds, or after --timeout. A failure does not cancel updates that 
 	c.Flags().BoolVar(&o.CopyFiles, "copy-files", false,
 		"copy the files that services mount from the project, and keep its data directories in volumes; the stack remembers this")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove services of the stack that are not in the files")
+	c.Flags().StringSliceVar(&o.Only, "service", nil, "deploy only this service, without its dependencies (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	c.Flags().StringArrayVar(&o.load, "load", nil, "load the images of this archive onto this node first (repeatable)")

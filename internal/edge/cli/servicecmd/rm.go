@@ -26,7 +26,7 @@ gone. Volumes stay, with their data, until skep volume rm deletes them.
 With --service, the arguments are services. The next deployment of a file that has one creates it again.`,
 		Example: `  skep rm shop
   skep rm --service shop_db`,
-		Args:    cmdutil.Args(1, -1),
+		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
 			d, _, err := a.Manager(c.Context())
 			if err != nil {
