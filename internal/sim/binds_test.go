@@ -253,9 +253,13 @@ func TestBindDirectoryOfALostNode(t *testing.T) {
 						w.check(w.any("POST", "/skep/v1/volumes/assign", assignment(name, w.machines[2]), nil))
 					}
 				}
-				if w.check(w.any("DELETE", "/nodes/"+home.id, nil, nil)); way != "release" {
+				switch w.check(w.any("DELETE", "/nodes/"+home.id, nil, nil)); way {
+				case "assign":
 					w.await("it waits for the data", time.Minute, w.names("service web waits", dir+" is missing"))
 					w.check(os.Mkdir(dir, 0o700))
+				case "node rm":
+					w.await("it waits for the node", time.Minute, w.names("which is not in the swarm", "skep volume release web.1"))
+					w.check(errors.Join(w.volume("release", "web"), w.volume("release", "worker")))
 				}
 				if w.together(2, "web", "worker"); way == "release" {
 					w.staysClear()

@@ -49,11 +49,15 @@ var rolloutMutants = []mutant{
 
 // volumeMutants remove one mechanism of volumes each. TestRandomVolumes in the package storage detects them.
 var volumeMutants = []mutant{
-	{"protection", "starts without its write", []edit{{"core/volumes/locate.go", "c.required = q.protected ||", "c.required = false &&"}}},
-	{"tasks follow", "to the protected volume", []edit{{"core/volumes/locate.go", "source := q.source(r, m)", "source := (*user)(nil)"}}},
+	{"protection", "starts without its write", []edit{
+		{"core/volumes/choose.go", "taken.required = q.protected || waitsWithPeer", "taken.required = false && waitsWithPeer"},
+	}},
+	{"tasks follow", "to the protected volume", []edit{
+		{"core/volumes/choose.go", "if hasReplicas && !anyOn(", "if true || hasReplicas && !anyOn("},
+	}},
 	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
-	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(b.splits(r), b.unused(r))", "slices.Concat(b.unused(r))"}}},
+	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(rs.splits(r), rs.unused(r))", "rs.unused(r)"}}},
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 
@@ -70,7 +74,7 @@ var teamMutants = []mutant{
 var unitMutants = []mutant{
 	{"an exited task does not run", "--- FAIL", []edit{{"worker/agent/exit.go", "if !ok || !c.State.Running {", "if ok || !ok {"}}},
 	{"a wait fails after a rollback", "--- FAIL", []edit{
-		{"edge/deploy/watch.go", "return true, w.observeRollback(name, next)", "return false, nil"},
+		{"edge/deploy/watch.go", "return true, w.observeRollback(p, next)", "return false, nil"},
 	}},
 	{"a new spec replaces a run", "--- FAIL", []edit{{"core/runs/decide.go", "== Running && d.outdated() &&", "== Running && false &&"}}},
 }

@@ -209,6 +209,11 @@ func (o *renewalLab) join() {
 	if err := r.save(o.t.Context(), id); err != nil {
 		o.t.Fatal(err)
 	}
+	o.update(func(tx *store.Tx) error { // as its first session does; otherwise the join counts as failed
+		n := model.Clone(tx.Snapshot().Node(r.creds.NodeID()))
+		n.Description = new(api.NodeDescription)
+		return tx.Update(n)
+	})
 	r.start()
 	o.nodes = append(o.nodes, r)
 }

@@ -1,4 +1,6 @@
 // Package nsthread runs functions on threads that may enter another network namespace.
+//
+// It has no state. The function enters the namespace itself, and this package takes the thread back.
 package nsthread
 
 import (
