@@ -131,6 +131,8 @@ func (a *assignment) assign(u use) {
 			a.moveHome(u, from, to)
 		}
 		a.offerHome(use{writer, r})
+	} else if a.shares(u.consumer) && home != nil && home != to && !anyOn(r, home, a.isActiveWriter) {
+		a.moveHome(u, from, to) // only readers are left to choose for
 	}
 	for _, o := range group {
 		o.Assigned = !writes(o) && to != homeOf(r)

@@ -65,6 +65,8 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 1798701905, 24899, map[string]int{})
 	// A protected service followed an unprotected one to an empty copy, instead of taking over a removed service's data.
 	playSequence(t, 1798732243, 9738, map[string]int{})
+	// Only a reader was left to choose between the copies of a shared volume, and its choice did not move the home.
+	playWith(t, 20270101, 689, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
