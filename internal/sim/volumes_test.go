@@ -204,6 +204,10 @@ func TestStayWaitsForItsNode(t *testing.T) {
 					w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("db", manager), nil))
 				default:
 					w.check(w.any("DELETE", "/nodes/"+home.id, nil, nil))
+					w.stays("it still waits", time.Minute, w.onlyOn("db", nil))
+					w.check(errors.Join(w.names("not in the swarm", "skep volume release db.1")(), w.volume("release", "db")))
+					w.await("it starts elsewhere", 30*time.Second, w.onlyOn("db", manager))
+					return
 				}
 				w.await("it starts elsewhere", 30*time.Second, w.onlyOn("db", manager))
 				if way != "release" {
@@ -258,8 +262,7 @@ func TestWipedVolumeIsNoticed(t *testing.T) {
 
 		wipe(w.createOn(home, cache("cache")), "cache")
 		w.await("without the label it starts", 10*time.Second, w.onlyOn("cache", home))
-		w.await("status reports it", 10*time.Second, w.names("volume cache of cache.1 was deleted"))
-		w.check(errors.Join(w.volume("dismiss", "cache"), w.allClear()))
+		w.stays("data that can be rebuilt is not missed", 10*time.Second, w.allClear)
 	})
 }
 
@@ -284,7 +287,15 @@ func TestVolumeWithoutStay(t *testing.T) {
 		w.net.Heal()
 		w.await("the replacement stays", 30*time.Second, w.onlyOn("shop_cache", manager))
 		w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }))
-		w.stays("status names both copies", time.Minute, w.names("two copies", "m1", "m2"))
+		w.sleep(20 * time.Second)
+		w.stays("status notes the copy, and has no problem", time.Minute, func() error {
+			var overview struct{ Notes []struct{ Text string } }
+			err := w.any("GET", "/skep/v1/overview", nil, &overview)
+			if notes := fmt.Sprint(overview.Notes); !strings.Contains(notes, "has left a copy of volume shop_cache on node m2") {
+				return fmt.Errorf("the notes are %s: %w", notes, err)
+			}
+			return w.allClear()
+		})
 
 		user := func(name, role, stack string) *apiUser {
 			return w.addUser("/skep/v1/users", map[string]any{"name": name, "role": role, "stacks": []string{stack}}, time.Hour)
