@@ -127,11 +127,8 @@ func TestRenamedBesideUnprotectedWriter(t *testing.T) {
 
 	s.Docker(t, "m1", "service", "rm", "db")
 	create("pg")
-	s.WantProblem(t, "m1", time.Minute, "volume data has data on node w1", "`skep volume assign pg.1 NODE`")
-	if _, err := s.Skep(t, "m1", "volume", "assign", "pg.1", "w1"); err != nil {
-		t.Fatal(err)
-	}
-	s.WantRunning(t, "m1", "pg", 1, time.Minute)
+	s.WantRunning(t, "m1", "pg", 1, time.Minute) // at the home, which the other writer has not taken
+	s.WantProblem(t, "m1", time.Minute, "web.1 has its own copy of volume data on node m1", "where pg.1 has its data")
 	if got := s.ExecInTask(t, "m1", "pg", "cat", "/data/file"); got != "kept" {
 		t.Errorf("the task reads %q", got)
 	}
