@@ -32,6 +32,7 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) (Assignme
 	}
 	a := &assignment{recordSet: rs, node: node, now: tx.Now()}
 	for _, u := range uses {
+		a.anticipateWriting(u)
 		a.assign(u)
 	}
 	slots := []Slot{slot}
@@ -55,7 +56,9 @@ func (rs *recordSet) checkUnknownCopy(slot Slot, uses []use, node *api.Node) err
 	slots := []Slot{slot}
 	for _, u := range uses {
 		for _, o := range rs.sharers(u) {
-			slots = append(slots, o)
+			if !rs.isFormer(o) {
+				slots = append(slots, o)
+			}
 		}
 	}
 	for _, slot := range slots {
@@ -68,12 +71,16 @@ func (rs *recordSet) checkUnknownCopy(slot Slot, uses []use, node *api.Node) err
 	return nil
 }
 
-// sharers returns the other consumers that must use the same copy as one.
+// sharers returns the other consumers that must use the same copy as one: for a shared volume, those that have the
+// label too, and those at the home.
 func (rs *recordSet) sharers(u use) []*consumer {
 	if !rs.shares(u.consumer) {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(u.record.GetUsers()), func(o *consumer) bool { return o == u.consumer || !rs.shares(o) })
+	return slices.DeleteFunc(slices.Clone(u.record.GetUsers()), func(o *consumer) bool {
+		isAtHome := homeOf(u.record) != nil && o.GetNodeId() == u.record.GetHomeNodeId() && !rs.isExtraReplica(o)
+		return o == u.consumer || !rs.shares(o) && !isAtHome
+	})
 }
 
 // hasLeft reports whether a consumer has left a copy on a node that still exists, even if it is empty.
@@ -101,6 +108,18 @@ type assignment struct {
 	switched, separated []*consumer
 }
 
+// anticipateWriting makes a stopped reader a writer if its next task will write, since the choice is made for that task.
+func (a *assignment) anticipateWriting(u use) {
+	if writes(u.consumer) || a.isFormer(u.consumer) || runningOn(a.s, u) != nil {
+		return
+	}
+	next := standIn(Service(a.s, u), u.GetSlot())
+	if slices.ContainsFunc(mountsOf(next), func(m mount) bool { return m.name == u.record.GetName() && !m.readOnly }) {
+		u.ReadOnly = false
+		a.refresh(u.record, u.consumer)
+	}
+}
+
 // assign binds a consumer to the copy on the node.
 func (a *assignment) assign(u use) {
 	r, from, home, to := u.record, u.current(), homeOf(u.record), a.target(u)
@@ -122,17 +141,18 @@ func (a *assignment) assign(u use) {
 		}
 		bind(o, to)
 	}
-	if writer := first(group, writes); writer != nil {
+	writer := first(group, writes)
+	if writer != nil || to == home {
 		for _, o := range consumersOn(r, to.GetNodeId()) {
 			o.Unconfirmed = false
 		}
+	}
+	if writer != nil {
 		retireFound(r)
 		if home != nil && home != to && a.takesHome(u, from) {
 			a.moveHome(u, from, to)
 		}
 		a.offerHome(use{writer, r})
-	} else if a.shares(u.consumer) && home != nil && home != to && !anyOn(r, home, a.isActiveWriter) {
-		a.moveHome(u, from, to) // only readers are left to choose for
 	}
 	for _, o := range group {
 		o.Assigned = !writes(o) && to != homeOf(r)

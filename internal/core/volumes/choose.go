@@ -169,13 +169,16 @@ func (q *query) join(r *record, m mount, c *nodeCopy) choice {
 	return taken
 }
 
-// adopt chooses among the copies that no service uses.
+// adopt chooses among the copies of a volume that has no home for the task.
 func (q *query) adopt(r *record, m mount) choice {
 	list := q.foundCopies(r)
 	if likely := slices.DeleteFunc(slices.Clone(list), q.hasOnlyImageFiles); len(likely) > 0 {
 		list = likely
 	}
 	list = append(list, q.orphanedCopies(r)...)
+	if own := copyOn(r, consumerOf(r, q.slot).GetNodeId()); q.protected && hasData(own) && q.eligible(own) && !slices.Contains(list, own) {
+		list = append(list, own) // it has read that copy, to which an extra replica writes
+	}
 	required := q.protected || q.isCommand() && len(list) == 1
 	switch {
 	case len(list) > 1 && q.onEveryNode(m):

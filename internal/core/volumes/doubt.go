@@ -173,9 +173,11 @@ func (q *query) onEveryNode(m mount) bool {
 }
 
 func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
-	return fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`, "+
-		"or start without it with `skep volume release %[3]s`", m.name, describe(copies...), SlotName(q.slot)) +
-		q.remarkBesides(copies...)
+	text := fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`", m.name, describe(copies...), SlotName(q.slot))
+	if q.checkStopped(q.slot) == nil {
+		text += ", or start without it with `skep volume release " + SlotName(q.slot) + "`"
+	}
+	return text + q.remarkBesides(copies...)
 }
 
 func (q *query) askToUnite(m mount, copies []*nodeCopy) string {

@@ -108,6 +108,9 @@ func (rs *recordSet) splits(r *record) (list []Finding) {
 		return nil
 	}
 	common := copyOn(r, reference.GetNodeId())
+	if common.GetLost() { // status reports that instead
+		return nil
+	}
 	for _, u := range active {
 		dismissed := u.GetAccepted() && reference.GetAccepted()
 		intended := rs.copiesLabel(u) == model.CopiesSeparate || rs.copiesLabel(reference) == model.CopiesSeparate

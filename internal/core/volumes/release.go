@@ -74,7 +74,7 @@ func (rs *recordSet) releasedWith(u use) ([]*consumer, error) {
 		return others, nil
 	}
 	for _, o := range others {
-		if err := rs.checkStopped(o); err != nil && writes(o) {
+		if err := rs.checkStopped(o); err != nil && writes(o) && !rs.isFormer(o) {
 			return nil, err
 		}
 	}

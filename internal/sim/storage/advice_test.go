@@ -174,7 +174,7 @@ func (u *user) checkHidden(text string, before []*skepv1.ListedCopy) {
 		}
 		namesVolume := regexp.MustCompile(`volume (\S+, )*` + c.GetVolume() + `\b`).MatchString(text)
 		givesUp := strings.Contains(text, "without the data")
-		if !givesUp && (!namesVolume || !strings.Contains(text, "node "+c.GetHostname())) {
+		if !givesUp && (!namesVolume || !regexp.MustCompile("node (named )?"+c.GetHostname()).MatchString(text)) {
 			u.oracle.fail("the advice has hidden volume %s on node %s", c.GetVolume(), c.GetHostname())
 		}
 	}

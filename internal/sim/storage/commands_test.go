@@ -67,6 +67,11 @@ func TestFoundSequences(t *testing.T) {
 	playSequence(t, 1798732243, 9738, map[string]int{})
 	// Only a reader was left to choose between the copies of a shared volume, and its choice did not move the home.
 	playWith(t, 20270101, 689, map[string]int{}, true)
+	// A moved reader became a writer while an extra replica wrote to its copy, and started empty on another node.
+	playWith(t, 20270101, 1770, map[string]int{}, true)
+	// The choice for a job that had become a writer did not count, and one for a shared volume left its writer behind.
+	playWith(t, 20270101, 925, map[string]int{}, true)
+	playWith(t, 20270101, 3502, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
