@@ -34,8 +34,8 @@
   };
   const key = (l) => l.taskId + l.place;
   const origin = (l) => clock(l.time) + ' ' + l.task + ' ' + l.node + ' ';
-  const message = (l) => l.note || l.notice || l.error;
-  const notice = (l) => (message(l) ? '-- ' + message(l) + ' --' : '');
+  const remark = (l) => l.note || l.notice || l.error;
+  const notice = (l) => (remark(l) ? '-- ' + remark(l) + ' --' : '');
   const row = (l) => {
     if (notice(l)) return make('p', { className: 'note', textContent: notice(l) });
     const severity = level(l.line || '');
@@ -103,7 +103,7 @@
   const take = (lines) => {
     lines = lines.filter((l) => {
       if (l.live) older.textContent = newest ? 'Load earlier lines' : 'No lines yet';
-      if (message(l)) return true;
+      if (remark(l)) return true;
       if (!l.time || keys.has(key(l))) return false;
       keys.add(key(l));
       oldest ??= l.time;
