@@ -62,7 +62,7 @@ func TestForward(t *testing.T) {
 	wantEcho(t, dial())
 	p.Must(t, "", "restart shop_db")
 	wantEcho(t, dial())
-	p.Must(t, "", "audit ls", "shop-operator", "forwarded a connection")
+	p.Must(t, "", "audit ls", "shop-operator", "service: shop_db; port: 5432")
 
 	open := dial()
 	if _, err := open.Write([]byte("x")); err != nil {
