@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,8 +32,8 @@ type rig struct {
 	state *replica.Memory
 	s     *Server
 	root  *pki.Root
-	// managers are the nodes in raft.
-	managers []string
+	// managers holds the IDs of the nodes in raft, which the server also reads in the background.
+	managers atomic.Value
 	// tokens are the limited ones that were made.
 	tokens []string
 }
@@ -76,7 +77,8 @@ func inRig(t *testing.T, test func(*rig)) {
 
 func (r *rig) members() []*api.RaftMember {
 	var list []*api.RaftMember
-	for _, id := range r.managers {
+	ids, _ := r.managers.Load().([]string)
+	for _, id := range ids {
 		list = append(list, &api.RaftMember{NodeId: id})
 	}
 	return list

@@ -30,7 +30,7 @@ func (r *rig) hadSession(id string) {
 // participants returns the IDs of a worker that has had a session, and of a manager that is only in raft.
 func (r *rig) participants() []string {
 	worker, manager := r.joining("worker token"), r.joining("manager token")
-	r.managers = []string{manager}
+	r.managers.Store([]string{manager})
 	r.hadSession(worker)
 	return []string{worker, manager}
 }

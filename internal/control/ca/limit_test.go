@@ -242,7 +242,7 @@ func TestReturn(t *testing.T) {
 func TestLostManagerReturnsAsWorker(t *testing.T) {
 	inRig(t, func(r *rig) {
 		kept, lost := r.enroll("manager token"), r.enroll("manager token")
-		r.managers = []string{kept.id}
+		r.managers.Store([]string{kept.id})
 		time.Sleep(100 * 24 * time.Hour)
 		for n, want := range map[*enrolled]string{&kept: pki.ManagerRole, &lost: pki.WorkerRole} {
 			if err := r.comeBack(*n, csr(t)); err != nil {
