@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -33,7 +34,7 @@ func (a *API) info(w http.ResponseWriter, r *http.Request) error {
 	facts := a.daemon.Facts()
 	info := &system.Info{
 		ID: facts.ID, Name: facts.Name, DockerRootDir: facts.RootDir, Labels: facts.Labels, Debug: facts.Debug,
-		ServerVersion: httpapi.EngineVersion(facts.Version), GenericResources: facts.GenericResources, ExperimentalBuild: a.config.Experimental,
+		ServerVersion: engineversion.Of(facts.Version), GenericResources: facts.GenericResources, ExperimentalBuild: a.config.Experimental,
 		OSType: "linux", NCPU: goruntime.NumCPU(), NGoroutines: goruntime.NumGoroutine(), SystemTime: time.Now().Format(time.RFC3339Nano),
 		LoggingDriver: docker.DefaultLogDriver, IndexServerAddress: "https://index.docker.io/v1/",
 		Plugins: system.PluginsInfo{
@@ -165,7 +166,7 @@ func (a *API) version(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out := system.VersionResponse{
-		Platform: system.PlatformInfo{Name: "Skep"}, Version: httpapi.EngineVersion(facts.Version),
+		Platform: system.PlatformInfo{Name: "Skep"}, Version: engineversion.Of(facts.Version),
 		APIVersion: httpapi.MaxVersion, MinAPIVersion: httpapi.MinVersion, Os: "linux", Arch: goruntime.GOARCH,
 		GitCommit: facts.Commit, GoVersion: goruntime.Version(), KernelVersion: kernelVersion(info), BuildTime: facts.BuildTime,
 		Experimental: a.config.Experimental,

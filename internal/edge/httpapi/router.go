@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/users"
 )
 
@@ -144,7 +145,7 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Api-Version", MaxVersion)
 	h.Set("Docker-Experimental", fmt.Sprint(rt.config.Experimental))
 	h.Set("Ostype", "linux")
-	h.Set("Server", "Docker/"+EngineVersion(rt.config.ServerVersion)+" (linux)")
+	h.Set("Server", "Docker/"+engineversion.Of(rt.config.ServerVersion)+" (linux)")
 	out := &response{ResponseWriter: w}
 	leave, err := rt.serve(out, r, found, values, version, versioned)
 	status := rt.finish(out, r, version, err)

@@ -18,10 +18,10 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -183,7 +183,7 @@ func (s *status) tidyProblems() {
 func newStatus(host string, i system.Info) status {
 	s := status{Host: host, Problems: []string{}, Node: nodeStatus{
 		ID: i.Swarm.NodeID, Name: i.Name, Addr: i.Swarm.NodeAddr, State: string(i.Swarm.LocalNodeState), Manager: i.Swarm.ControlAvailable,
-		Version: httpapi.SkepVersion(i.ServerVersion), Dir: i.DockerRootDir, Running: i.ContainersRunning,
+		Version: engineversion.Skep(i.ServerVersion), Dir: i.DockerRootDir, Running: i.ContainersRunning,
 	}}
 	if s.Node.State == "" {
 		s.Node.State = string(swarm.LocalNodeStateInactive)

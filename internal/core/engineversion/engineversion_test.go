@@ -1,4 +1,4 @@
-package httpapi
+package engineversion
 
 import "testing"
 
@@ -8,11 +8,11 @@ func TestEngineVersion(t *testing.T) {
 		"0.27.0+47ddac7":       "29.6.0+skep.0.27.0.47ddac7",
 		"0.27.0+47ddac7-dirty": "29.6.0+skep.0.27.0.47ddac7-dirty",
 	} {
-		if got := EngineVersion(skep); got != want {
+		if got := Of(skep); got != want {
 			t.Errorf("the engine version of %s is %s, want %s", skep, got, want)
 		}
 		for _, reported := range []string{want, skep} { // by this version, and by an earlier one
-			if got := SkepVersion(reported); got != skep {
+			if got := Skep(reported); got != skep {
 				t.Errorf("Skep's part of %s is %s, want %s", reported, got, skep)
 			}
 		}

@@ -1,23 +1,25 @@
-package httpapi
+// Package engineversion converts between the version of Skep and the one that its Docker API reports. It has no state,
+// and is shared by the daemon and the clients for other systems.
+package engineversion
 
 import "strings"
 
-// dockerVersion is the first release of Docker Engine that serves MaxVersion.
+// dockerVersion is the first release of Docker Engine that serves httpapi.MaxVersion.
 const dockerVersion = "29.6.0"
 
 // skepMark separates Docker's version from Skep's.
 const skepMark = "+skep."
 
-// EngineVersion returns the version that the Docker API reports for a version of Skep, such as
+// Of returns the version that the Docker API reports for a version of Skep, such as
 // 29.6.0+skep.0.27.0.47ddac7 for 0.27.0+47ddac7. Clients compare it with the releases of Docker, and ignore what
 // follows the plus.
-func EngineVersion(skep string) string {
+func Of(skep string) string {
 	return dockerVersion + skepMark + strings.Replace(skep, "+", ".", 1)
 }
 
-// SkepVersion is the inverse of EngineVersion. It returns other versions, such as those of Skep before 0.27.0, as they
+// Skep is the inverse of Of. It returns other versions, such as those of Skep before 0.27.0, as they
 // are.
-func SkepVersion(engine string) string {
+func Skep(engine string) string {
 	_, skep, found := strings.Cut(engine, skepMark)
 	if !found {
 		return engine
