@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -93,7 +94,7 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		list = append(list, copyProblem(record, code, c, fmt.Sprintf(format, args...)))
 	}
 	for _, c := range record.GetOthers() {
-		switch {
+		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
 		case current == nil: // released with its node; there is one copy until a task starts
 		case c.GetLost():
 			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, "+
@@ -110,13 +111,13 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which %[6]s: "+
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), revert, volumes.Absence(s, c))
+				slot, volumes.Names(c), node, c.GetHostname(), revert, volumes.Absence(s, c))
 		default:
 			add("volume-left-behind", c,
 				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+
 					"Skep does not copy data between them. "+
 					"If the data in use is right, run `skep volume dismiss %[1]s`. To go back, %[5]s%[6]s",
-				slot, volumes.Names(c), current.GetHostname(), c.GetHostname(), volumes.AssignAdvice(s, record, c.GetNodeId()),
+				slot, volumes.Names(c), node, c.GetHostname(), volumes.AssignAdvice(s, record, c.GetNodeId()),
 				volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
 		}
 	}

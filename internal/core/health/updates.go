@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // update is the evaluation of a service's update.
@@ -70,7 +71,9 @@ func (e *evaluation) judgeWaiting(v *service) {
 	u.text = rollout.Details(v.rollout)
 	why, since, task := e.blocked(v)
 	if reason.OfTask(task).Has(reason.NodeDown) {
-		u.advice = "it continues when a node that is down returns: see `docker node ls`"
+		u.advice = "it continues when a node that is down returns: see `skep nodes`"
+	} else if task != nil && volumes.Locate(e.State, task).Undecided != "" { // the text names the choice
+		u.advice = ""
 	}
 	if why == "" && e.lasted(timeOf(waiting.GetSince()), Grace) {
 		switch waiting.GetCode() { //nolint:exhaustive // the others are no problem, or the tasks show it

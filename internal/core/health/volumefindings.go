@@ -10,19 +10,19 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// isSplit reports whether a finding is about services that mount the same volume and do not share its data.
-func isSplit(f volumes.Finding) bool {
-	return f.Kind == volumes.Split || f.Kind == volumes.KeptApart || f.Kind == volumes.ReplicatedAndUsed
+// isProblem reports whether a finding is about services that mount the same volume, and do not share its data or must not.
+func isProblem(f volumes.Finding) bool {
+	return slices.Contains([]volumes.FindingKind{volumes.Split, volumes.KeptApart, volumes.ReplicatedAndUsed, volumes.Duplicate}, f.Kind)
 }
 
-// splitProblems reports the findings for which isSplit holds, except for a shared volume whose service one of waits
+// findingProblems reports the findings for which isProblem holds, except for a shared volume whose service one of waits
 // asks to choose a copy.
-func splitProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Problem) {
+func findingProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Problem) {
 	for _, f := range e.findings {
 		isAsked := f.Shared && slices.ContainsFunc(waits, func(p *skepv1.Problem) bool {
 			return p.GetCode() == undecided && p.GetNames()[0] == f.Slot.GetService()
 		})
-		if isSplit(f) && !isAsked {
+		if isProblem(f) && !isAsked {
 			p := findingProblem(e.State, f)
 			p.Severity, list = Impaired, append(list, p)
 		}
@@ -33,7 +33,7 @@ func splitProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Probl
 // volumeFindingNotes notes the data that is apart from its users in a way that may be intended.
 func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, f := range e.findings {
-		if !isSplit(f) {
+		if !isProblem(f) {
 			list = append(list, findingProblem(e.State, f))
 		}
 	}
@@ -77,6 +77,9 @@ func findingProblem(s *store.Snapshot, f volumes.Finding) *skepv1.Problem {
 	case volumes.Unused:
 		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s uses volume %s on node %s, and node %s has another copy: "+
 			"if that has the right data, %s", slot, f.Volume, f.Node, f.OtherNode, assign)
+	case volumes.Duplicate:
+		p.Code, p.Text = "volume-two-writers", fmt.Sprintf("%s runs the same program as %s on volume %s on node %s, which corrupts a "+
+			"database: if a service was renamed, remove the old one with `skep rm --service NAME`", slot, other, f.Volume, f.Node)
 	case volumes.Unmounted:
 		p.Code, p.Text = "volume-unused", fmt.Sprintf("%s no longer mounts volume %s, whose data is on node %s: mount it again",
 			slot, f.Volume, f.Node)

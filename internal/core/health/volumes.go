@@ -25,7 +25,7 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	waits := e.waitingProblems()
-	list = slices.Concat(waits, list, splitProblems(e, waits))
+	list = slices.Concat(waits, list, findingProblems(e, waits))
 	if more := len(list) - maxGroups; more > 0 {
 		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
 			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
@@ -47,6 +47,8 @@ func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
 				}
 				if list = append(list, p); code == waiting {
 					e.needs[p] = volumes.Locate(e.State, t).NodeID
+				} else if volumes.SharesAll(v.record.GetSpec()) { // one choice ends the wait of all its replicas
+					break
 				}
 			}
 		}

@@ -48,7 +48,8 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) (Assignme
 func (rs *recordSet) checkUnknownCopy(slot Slot, uses []use, node *api.Node) error {
 	known := slices.ContainsFunc(uses, func(u use) bool {
 		isSharedHome := rs.shares(u.consumer) && u.record.GetHomeNodeId() == node.GetId()
-		return hasData(copyOn(u.record, node.GetId())) || u.hasLeft(node) || isSharedHome
+		there := copyOn(u.record, node.GetId())
+		return hasData(there) || anyOn(u.record, there, rs.runsOnCopy) || u.hasLeft(node) || isSharedHome
 	})
 	if known || hasDirectories(rs.s, slot, node.GetId()) {
 		return nil
@@ -126,7 +127,7 @@ func (a *assignment) assign(u use) {
 	// A user who chooses between copies that status has shown needs no reminder of the others.
 	unites := a.shares(u.consumer) && anyOn(r, to, writes)
 	shown := unites || u.hasLeft(a.node) || hasData(to) && u.GetUnconfirmed()
-	inUse := anyOn(r, to, func(o *consumer) bool { return runningOn(a.s, o).GetId() == a.node.GetId() })
+	inUse := anyOn(r, to, a.runsOnCopy)
 	isUnverified := to == from || !shown && !written(r, to)
 	if to.GetLost() || isUnverified && !inUse {
 		to.Id, to.Lost = "", false // the next claim or report records whatever is there

@@ -176,11 +176,6 @@ func (q *query) adopt(r *record, m mount) choice {
 		list = likely
 	}
 	list = append(list, q.orphanedCopies(r)...)
-	for _, c := range r.GetCopies() {
-		if q.protected && q.hasProtectedReader(r, c) && !slices.Contains(list, c) {
-			list = append(list, c)
-		}
-	}
 	required := q.protected || q.isCommand() && len(list) == 1
 	switch {
 	case len(list) > 1 && q.onEveryNode(m):
@@ -194,11 +189,4 @@ func (q *query) adopt(r *record, m mount) choice {
 	default:
 		return choice{mount: m, copy: list[0], required: required}
 	}
-}
-
-// hasProtectedReader reports whether a copy that the task could use has a protected reader, and is no longer a found
-// one because an extra replica has written to it.
-func (q *query) hasProtectedReader(r *record, c *nodeCopy) bool {
-	isReader := func(u *consumer) bool { return !writes(u) && (u.GetProtected() || sameSlot(u, q.slot)) }
-	return hasData(c) && q.eligible(c) && written(r, c) && anyOn(r, c, isReader)
 }

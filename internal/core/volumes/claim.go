@@ -71,7 +71,7 @@ type claim struct {
 // add any.
 func (c *claim) identify(claimed []*skepv1.LocalVolume) ([]mount, map[string]string) {
 	ids := map[string]string{}
-	return slices.DeleteFunc(mountsOf(c.task), func(m mount) bool {
+	return slices.DeleteFunc(labeledMounts(c.service.GetSpec(), c.task), func(m mount) bool {
 		sent := named(claimed, expand(c.task, m.source, TemplateNode(c.node)))
 		ids[m.name] = sent.GetId()
 		identified := isPin(m.name) || sent != nil && len(sent.GetId()) <= maxIDLength
@@ -158,7 +158,7 @@ func (c *claim) bind(m mount) {
 	u.ReadOnly = u.GetReadOnly() && m.readOnly
 	c.refresh(u.record, u.consumer)
 	if rebinds || u.GetNodeId() == c.node.GetId() {
-		bind(u.consumer, copyOn(u.record, c.node.GetId()))
+		c.bindStarted(u.consumer, copyOn(u.record, c.node.GetId()))
 		c.offerHome(u)
 	}
 }

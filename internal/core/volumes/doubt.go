@@ -174,7 +174,7 @@ func (q *query) onEveryNode(m mount) bool {
 
 func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
 	text := fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`", m.name, describe(copies...), SlotName(q.slot))
-	if q.checkStopped(q.slot) == nil {
+	if mayRelease(q.s, q.slot) {
 		text += ", or start without it with `skep volume release " + SlotName(q.slot) + "`"
 	}
 	return text + q.remarkBesides(copies...)

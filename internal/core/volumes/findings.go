@@ -28,6 +28,8 @@ const (
 	Unused
 	// Unmounted is a volume that a service has stopped mounting, and that no other uses.
 	Unmounted
+	// Duplicate is a copy to which two services write with the same program, as after a rename without --prune.
+	Duplicate
 )
 
 // Finding is a condition that lasts until a user corrects or dismisses it.
@@ -52,7 +54,7 @@ func Findings(s *store.Snapshot) (list []Finding) {
 		if !mayHaveHome(r) {
 			continue
 		}
-		for _, f := range slices.Concat(rs.splits(r), rs.unused(r)) {
+		for _, f := range slices.Concat(rs.splits(r), rs.unused(r), rs.duplicates(r)) {
 			if f.Other != nil && !sees(s, f.Other) {
 				f.Other = nil
 			}
@@ -90,6 +92,11 @@ func (rs *recordSet) reference(r *record, active []*consumer) *consumer {
 
 func (rs *recordSet) hasTask(u *consumer) bool { return len(Wanted(rs.s, u)) > 0 }
 
+// runsOnCopy reports whether a consumer's task runs on the node of its copy.
+func (rs *recordSet) runsOnCopy(u *consumer) bool {
+	return u.GetNodeId() != "" && runningOn(rs.s, u).GetId() == u.GetNodeId()
+}
+
 func finding(kind FindingKind, r *record, u *consumer, other *nodeCopy) Finding {
 	own := copyOn(r, u.GetNodeId())
 	return Finding{
@@ -102,15 +109,14 @@ func (rs *recordSet) splits(r *record) (list []Finding) {
 	if len(r.GetCopies()) < 2 {
 		return nil
 	}
-	active := rs.active(r)
+	active := slices.DeleteFunc(rs.active(r), func(u *consumer) bool { // status reports a task that waits for a lost copy
+		return copyOn(r, u.GetNodeId()).GetLost() && !rs.runsOnCopy(u)
+	})
 	reference := rs.reference(r, active)
 	if reference == nil {
 		return nil
 	}
 	common := copyOn(r, reference.GetNodeId())
-	if common.GetLost() { // status reports that instead
-		return nil
-	}
 	for _, u := range active {
 		dismissed := u.GetAccepted() && reference.GetAccepted()
 		intended := rs.copiesLabel(u) == model.CopiesSeparate || rs.copiesLabel(reference) == model.CopiesSeparate

@@ -33,7 +33,7 @@ func (rs *recordSet) offerHome(u use) {
 
 // settleHome ends each change of a record. A home that has lost its writers is given up. It passes to an active writer on
 // another copy unless a main writer keeps it, which an unprotected one cannot do against a protected one. A former writer
-// keeps it too, so removing or renaming a service changes nothing.
+// keeps it too, so removing or renaming a service changes nothing, and so does any consumer of a shared volume.
 func (rs *recordSet) settleHome(r *record) {
 	if !mayBeHome(r, homeOf(r)) {
 		setHome(r, nil)
@@ -43,7 +43,7 @@ func (rs *recordSet) settleHome(r *record) {
 		if own == homeOf(r) || !mayBeHome(r, own) || !rs.isActiveWriter(u) {
 			continue
 		}
-		keeps := func(o *consumer) bool { return rs.isMainWriter(o) && isAsProtected(o, u) }
+		keeps := func(o *consumer) bool { return rs.shares(o) || rs.isMainWriter(o) && isAsProtected(o, u) }
 		if !anyOn(r, homeOf(r), keeps) {
 			setHome(r, own)
 		}

@@ -84,7 +84,7 @@ func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 		at.Held = cmp.Or(at.Held, u.GetHold().GetText())
 	}
 	var best choice
-	for _, m := range mountsOf(t) {
+	for _, m := range labeledMounts(spec, t) {
 		r := rs.get(m.name)
 		c := q.choose(r, m)
 		at.Held, at.Undecided = cmp.Or(at.Held, c.held), cmp.Or(at.Undecided, c.undecided, q.conflict(best, c))

@@ -87,6 +87,18 @@ func mountsOf(t *api.Task) []mount {
 	return list
 }
 
+// labeledMounts is mountsOf with the labels that the task's service has now. They describe a volume, not a revision, so
+// the tasks of all revisions agree on them.
+func labeledMounts(spec *api.ServiceSpec, t *api.Task) []mount {
+	list := mountsOf(t)
+	for _, now := range mountsOf(standIn(&api.Service{Id: t.GetServiceId(), Spec: spec}, t.GetSlot())) {
+		if i := slices.IndexFunc(list, func(m mount) bool { return m.name == now.name }); i >= 0 {
+			list[i].copies = now.copies
+		}
+	}
+	return list
+}
+
 // recordName returns the name of the record for a mount's source.
 func recordName(t *api.Task, source string) string {
 	node := lifecycle.TemplateNode{ID: anyNode, Hostname: anyNode}

@@ -76,7 +76,7 @@ func (rs *recordSet) observe(service *api.Service, m mount, tasks []*api.Task, n
 			return
 		}
 		u := rs.ensureConsumer(slot, m)
-		bind(u.consumer, copyOf(t))
+		rs.bindStarted(u.consumer, copyOf(t))
 		u.ServiceId, u.After = service.GetId(), t.GetMeta().GetCreatedAt()
 		u.Assigned = m.readOnly && !written(r, u.current()) && slices.ContainsFunc(r.GetUsers(), writes)
 		rs.offerHome(u)
@@ -112,11 +112,11 @@ func onlyReads(t *api.Task, name string) bool {
 func (rs *recordSet) failOver(u use, to *nodeCopy, now time.Time) {
 	r, from := u.record, u.current()
 	leave(u.consumer, from, now, false)
-	bind(u.consumer, to)
+	rs.bindStarted(u.consumer, to)
 	isIdle := func(o *consumer) bool { return !o.GetProtected() && !wantedOn(rs.s, o, from.GetNodeId()) }
 	keepsHome := func(o *consumer) bool {
 		canReturn := rs.isServiceWriter(o) && !unavailable(rs.s.Node(from.GetNodeId()))
-		return rs.isMainWriter(o) && (canReturn || !isIdle(o))
+		return rs.shares(o) || rs.isMainWriter(o) && (canReturn || !isIdle(o))
 	}
 	leavesHome := from != nil && from == homeOf(r) && rs.isActiveWriter(u.consumer)
 	if leavesHome && !anyOn(r, from, keepsHome) {

@@ -77,6 +77,14 @@ func bind(u *consumer, c *nodeCopy) {
 	}
 }
 
+// bindStarted is bind for a consumer whose task starts. An extra replica has no claim to data that was there before it,
+// so such a copy remains a found one.
+func (rs *recordSet) bindStarted(u *consumer, c *nodeCopy) {
+	remainsFound := c.GetFound() && hasData(c) && !c.GetSeeded() && rs.isExtraReplica(u)
+	bind(u, c)
+	c.Found = c.GetFound() || remainsFound
+}
+
 // leftOn returns the copy on a node that a consumer has left, or nil.
 func leftOn(u *consumer, nodeID string) *skepv1.FormerUse {
 	return first(u.GetLeft(), func(f *skepv1.FormerUse) bool { return f.GetNodeId() == nodeID })

@@ -171,6 +171,17 @@ func Writes(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) bool {
 	})
 }
 
+// NodeInUse returns the name of the node on which a slot uses one of the volumes of a copy, or "". That is the node of
+// its current copy, unless its volumes are apart.
+func NodeInUse(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) string {
+	for _, u := range open(s).uses(slot) {
+		if Has(c, u.current().GetName()) {
+			return u.current().GetHostname()
+		}
+	}
+	return ""
+}
+
 // Tasks returns the tasks of a slot.
 func Tasks(s *store.Snapshot, slot Slot) []*api.Task {
 	service := Service(s, slot)

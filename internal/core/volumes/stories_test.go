@@ -170,7 +170,7 @@ func (w *world) slot(name string) *skepv1.Slot {
 // specOf reads a service. A mount is VOLUME, optionally followed by :ro, and by :shared or :separate for the label
 // skep.copies. The options are replicas=N, mode=job, on=NODE for a constraint, and skep's labels without their prefix.
 func specOf(name string, words []string) *api.ServiceSpec {
-	container := new(api.ContainerSpec)
+	container := &api.ContainerSpec{Image: name}
 	spec := &api.ServiceSpec{
 		Annotations: &api.Annotations{Name: name, Labels: map[string]string{}},
 		Task:        &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: container}},

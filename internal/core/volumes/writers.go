@@ -61,11 +61,37 @@ func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
 		return nil
 	}
 	for existing := range s.Services() {
-		if old := existing.GetSpec(); Exclusive(old) && Duplicated(old, spec) != "" && proto.Equal(programSettings(old), programSettings(spec)) {
+		if old := existing.GetSpec(); Exclusive(old) && isTwin(old, spec) {
 			return DuplicateError(old, spec, "give it another environment")
 		}
 	}
 	return nil
+}
+
+// duplicates returns a finding if two services that differ only in their names write to one copy, and no label allows that.
+func (rs *recordSet) duplicates(r *record) []Finding {
+	writers := slices.DeleteFunc(rs.active(r), func(u *consumer) bool {
+		return !rs.isActiveWriter(u) || rs.shares(u) || !rs.hasTask(u)
+	})
+	for i, u := range writers {
+		spec := Service(rs.s, u).GetSpec()
+		twin := first(writers[:i], func(o *consumer) bool {
+			meet := o.GetNodeId() == u.GetNodeId() && !sameService(o, u)
+			dismissed := o.GetAccepted() && u.GetAccepted()
+			return meet && !dismissed && isTwin(Service(rs.s, o).GetSpec(), spec)
+		})
+		if twin != nil {
+			f := finding(Duplicate, r, u, nil)
+			f.Other = SlotOf(twin)
+			return []Finding{f}
+		}
+	}
+	return nil
+}
+
+// isTwin reports whether two services run the same program with the same settings on the same mount.
+func isTwin(a, b *api.ServiceSpec) bool {
+	return Duplicated(a, b) != "" && proto.Equal(programSettings(a), programSettings(b))
 }
 
 // programSettings returns what tells a service's program how to use its data, and on which nodes.

@@ -21,7 +21,7 @@ var (
 	// advisedStep matches a command or a label, with the words that make it depend on another step.
 	advisedStep = regexp.MustCompile("( and run )?`skep (volume (?:assign|dismiss|release|move|rm) [^`]+|drain [^`]+)`|" +
 		`label skep\.copies=(\w+)`)
-	namedNode   = regexp.MustCompile(`node (n\d)\b`)
+	namedNode   = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced)?`)
 	namedVolume = regexp.MustCompile(`volume (data|logs)\b`)
 )
 
@@ -120,11 +120,11 @@ func (u *user) takeStep(text string, step []string) error {
 	return nil
 }
 
-// chooseNode returns a node of the swarm that a message names, or "".
+// chooseNode returns a node of the swarm that a message names as having data, or "".
 func (u *user) chooseNode(text string) string {
 	var names []string
 	for _, match := range namedNode.FindAllStringSubmatch(text, -1) {
-		if u.state.View().Node(u.host(match[1]).id) != nil {
+		if match[2] == "" && u.state.View().Node(u.host(match[1]).id) != nil {
 			names = append(names, match[1])
 		}
 	}
@@ -154,12 +154,12 @@ func (u *user) moveAsAdvised(args []string) error {
 	return nil
 }
 
-// writtenCopies returns the copies that have data, and a writer that is still needed.
+// writtenCopies returns the copies that have the data of a writer that is still needed.
 func (u *user) writtenCopies() []*skepv1.ListedCopy {
 	return slices.DeleteFunc(volumes.Copies(u.state.View(), ""), func(c *skepv1.ListedCopy) bool {
 		h := u.host(c.GetNodeId())
 		hasWrites := h != nil && h.disks[c.GetVolume()] != nil && len(h.disks[c.GetVolume()].writes) > 0
-		return !hasWrites || !slices.ContainsFunc(c.GetConsumers(), func(o *skepv1.CopyConsumer) bool { return !o.GetReadOnly() && !o.GetFormer() })
+		return !hasWrites || c.GetLost() || !slices.ContainsFunc(c.GetConsumers(), func(o *skepv1.CopyConsumer) bool { return !o.GetReadOnly() && !o.GetFormer() })
 	})
 }
 

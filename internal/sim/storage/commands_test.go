@@ -72,6 +72,18 @@ func TestFoundSequences(t *testing.T) {
 	// The choice for a job that had become a writer did not count, and one for a shared volume left its writer behind.
 	playWith(t, 20270101, 925, map[string]int{}, true)
 	playWith(t, 20270101, 3502, map[string]int{}, true)
+	// After a state restore, an extra replica mounted the data before its node reported, and a protected task started empty.
+	playWith(t, 20270104, 804, map[string]int{}, true)
+	// A task of an earlier revision waited because of a label that its service no longer had.
+	playWith(t, 20270102, 682, map[string]int{}, true)
+	// A writer that failed over took the home from a job that shared the volume.
+	playWith(t, 20270101, 1213, map[string]int{}, true)
+	// Status named the wrong node for a slot whose volumes were apart, and advised a release that was refused.
+	playWith(t, 20270104, 180, map[string]int{}, true)
+	playWith(t, 20270104, 670, map[string]int{}, true)
+	// Status did not name separate copies beside a home that had been deleted.
+	playWith(t, 20270105, 1933, map[string]int{}, true)
+	playWith(t, 20270105, 3167, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

@@ -21,6 +21,14 @@ func copiesLabel(spec *api.TaskSpec, name string) string {
 	return ""
 }
 
+// isShared reports whether a task's volume is shared. The label of its service counts while that mounts the volume.
+func isShared(spec *api.ServiceSpec, t *api.Task, name string) bool {
+	if slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool { return m.GetSource() == name }) {
+		return copiesLabel(spec.GetTask(), name) == model.CopiesShared
+	}
+	return copiesLabel(t.GetSpec(), name) == model.CopiesShared
+}
+
 func (o *oracle) isLabeledSeparate(name string) bool {
 	for service := range o.state.View().Services() {
 		if copiesLabel(service.GetSpec().GetTask(), name) == model.CopiesSeparate {
@@ -58,7 +66,7 @@ func (o *oracle) checkHome(before, after *store.Snapshot, h *host, t *api.Task) 
 		isConstrained := len(t.GetSpec().GetPlacement().GetConstraints()) > 0
 		wasReleased := record != nil && o.asked
 		switch mayLeave := isReplica || isConstrained || wasReleased || !protected(spec); {
-		case copiesLabel(t.GetSpec(), u.name) == model.CopiesShared:
+		case isShared(spec, t, u.name):
 			o.fail("%s starts on %s, and the home of the shared volume %s is %s", slotName(t), h.name, u.name, home.GetHostname())
 		case !hadIt && !mayLeave:
 			o.fail("%s starts on %s, and the home of %s is %s", slotName(t), h.name, u.name, home.GetHostname())

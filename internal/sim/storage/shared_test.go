@@ -75,6 +75,19 @@ func TestSharedVolume(t *testing.T) {
 		}
 		u.wantStatus()
 	})
+	scenario(t, "a rename that leaves the old service is a problem", func(u *user) {
+		renamed := model.Clone(u.service("db").GetSpec())
+		renamed.Annotations.Name = "app"
+		u.deploy(serviceSpec("web", 1, nil, "data"))
+		u.wantStatus()
+		u.deploy(renamed)
+		if problems := u.oracle.problems(); !strings.Contains(problems, "app.1 runs the same program as db.1 on volume data") {
+			u.Fatalf("the problems are: %s", problems)
+		}
+		u.must(u.remove(u.service("db")))
+		u.settle()
+		u.wantStatus()
+	})
 	scenario(t, "one replica stands for all in backups", func(u *user) {
 		u.deploy(serviceSpec("web", 3, map[string]string{model.BackupLabel: hourly}, "logs:shared"))
 		if slots := backups.Slots(u.state.View(), u.service("web")); len(slots) != 1 {

@@ -102,6 +102,9 @@ func (s *swarm) restoreState(saved *store.Snapshot) {
 	s.state, s.restored = replica.NewMemory(store.Decode(state.GetStore(), saved.Index())), true
 	for _, h := range s.hosts {
 		s.setNode(h, func(*api.Node) {})
+		if h.id != h.name && saved.Node(h.name) != nil { // the state has its former identity
+			s.setNode(&host{id: h.name, name: h.name, cut: true}, func(*api.Node) {})
+		}
 	}
 	s.lead()
 }

@@ -17,7 +17,7 @@ import (
 
 func volumeLsCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:   "ls [SERVICE]",
+		Use:   "ls [SERVICE | VOLUME]",
 		Short: "List the volumes of all nodes, with their users, sizes and backups",
 		Long: `List the named volumes of all nodes, with one row for each copy: its size, the replicas that use it, and
 the last backup and restore test of its data.
@@ -30,7 +30,13 @@ mount it. Volumes with a driver follow; docker volume ls --cluster lists cluster
 		RunE: func(c *cobra.Command, given []string) error {
 			service := strings.Join(given, "")
 			return cmdutil.Show(c.Context(), a, func(api *skepclient.Client, ctx context.Context) (*skepv1.VolumeOverview, error) {
-				return volumeOverview(ctx, api, service)
+				o, err := volumeOverview(ctx, api, service)
+				if service != "" && len(o.GetCopies()) == 0 {
+					if all, allErr := volumeOverview(ctx, api, ""); allErr == nil && keepVolume(all, service) {
+						return all, nil
+					}
+				}
+				return o, err
 			}, func(o *skepv1.VolumeOverview) error { return printVolumes(a, o, service == "") })
 		},
 	}
@@ -68,6 +74,18 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string)
 		})
 	}
 	return o, nil
+}
+
+// keepVolume removes from an overview what does not concern a volume, and reports whether that has a recorded copy.
+func keepVolume(o *skepv1.VolumeOverview, name string) bool {
+	o.Copies = slices.DeleteFunc(o.Copies, func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
+	o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return v.GetName() != name })
+	o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool { return !slices.Contains(transfers.Names(t), name) })
+	o.Slots = slices.DeleteFunc(o.Slots, func(r *skepv1.SlotVolumes) bool { return !volumes.Has(r.GetCurrent(), name) })
+	o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
+		return !slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool { return volumes.SlotName(r) == volumes.SlotName(b.GetSlot()) })
+	})
+	return len(o.GetCopies()) > 0
 }
 
 // recorded reports whether a volume is one of a listed slot.

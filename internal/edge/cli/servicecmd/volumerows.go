@@ -83,7 +83,7 @@ func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.Back
 func copyState(c *skepv1.ListedCopy) string {
 	words := []string{strings.ToLower(c.GetRole().String())}
 	switch {
-	case c.GetShared():
+	case c.GetShared() && c.GetRole() == skepv1.ListedCopy_HOME:
 		words = append(words, "shared")
 	case slices.ContainsFunc(c.GetConsumers(), (*skepv1.CopyConsumer).GetProtected):
 		words = append(words, "protected")
