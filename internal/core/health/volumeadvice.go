@@ -25,7 +25,11 @@ func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string
 		}
 	}
 	known := backups.LastKnown(s, owner)
-	steps, madeAt := []string{"start without the data with `skep volume release " + volumes.SlotName(record) + "`"}, time.Time{}
+	release := "start without the data with `skep volume release " + volumes.SlotName(record) + "`"
+	if !volumes.MayRelease(s, record) {
+		release = "stop the tasks that still run, and run `skep volume release " + volumes.SlotName(record) + "` to start without the data"
+	}
+	steps, madeAt := []string{release}, time.Time{}
 	if known != nil {
 		steps[0], madeAt = backups.RestoreAdvice(s, record, known), known.GetGood().GetStartedAt().AsTime()
 	}

@@ -40,12 +40,16 @@ func AssignRemark(s *store.Snapshot, slot Slot, named ...string) string {
 
 // assignRemark is AssignRemark for the copies that are not named.
 func (rs *recordSet) assignRemark(slot Slot, isNamed func(*record, *nodeCopy) bool) string {
-	service := Service(rs.s, slot)
-	if service == nil {
-		return ""
+	var mounts []mount
+	if service := Service(rs.s, slot); service != nil {
+		mounts = mountsOf(standIn(service, slot.GetSlot()))
+	} else {
+		for _, u := range inUse(rs.uses(slot)) {
+			mounts = append(mounts, mount{name: u.record.GetName()})
+		}
 	}
 	var others []string
-	for _, m := range mountsOf(standIn(service, slot.GetSlot())) {
+	for _, m := range mounts {
 		r := rs.get(m.name)
 		own := cmp.Or(copyOn(r, consumerOf(r, slot).GetNodeId()), homeOf(r))
 		for _, c := range r.GetCopies() {

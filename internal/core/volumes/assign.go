@@ -156,8 +156,20 @@ func (a *assignment) assign(u use) {
 		a.offerHome(use{writer, r})
 	}
 	for _, o := range group {
-		o.Assigned = !writes(o) && to != homeOf(r)
+		o.Assigned = !writes(o) && (to != homeOf(r) || !a.returnsTo(r, o, to))
 	}
+}
+
+// returnsTo reports whether the next task of a consumer would go to a copy without a user's choice.
+func (a *assignment) returnsTo(r *record, u *consumer, c *nodeCopy) bool {
+	if a.isFormer(u) {
+		return true
+	}
+	service := Service(a.s, u)
+	next := standIn(service, u.GetSlot())
+	u.Assigned = false
+	chosen := a.query(service.GetSpec(), next).choose(r, first(mountsOf(next), func(m mount) bool { return m.name == r.GetName() }))
+	return chosen.copy == c && chosen.undecided == ""
 }
 
 // target returns the copy on the node, and adds it if the record has none.
@@ -170,15 +182,16 @@ func (a *assignment) target(u use) *nodeCopy {
 }
 
 // takesHome reports whether the home goes with a consumer that was bound to from. It never passes from a protected
-// writer to an unprotected one, and a consumer that did not use it does not take it from one that does.
+// writer to an unprotected one, and a consumer that does not use it does not take it from one that does.
 func (a *assignment) takesHome(u use, from *nodeCopy) bool {
 	if a.shares(u.consumer) {
 		return true
 	}
 	home := homeOf(u.record)
+	usesHome := from == home && !a.isFormer(u.consumer)
 	return a.isMainWriter(u.consumer) && !anyOn(u.record, home, func(o *consumer) bool {
 		isMoreProtected := a.isProtectedWriter(o) && !u.GetProtected()
-		isOwner := from != home && a.isActiveWriter(o) && isAsProtected(o, u.consumer)
+		isOwner := !usesHome && a.isActiveWriter(o) && isAsProtected(o, u.consumer)
 		return isMoreProtected || isOwner
 	})
 }

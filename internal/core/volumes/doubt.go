@@ -44,14 +44,14 @@ func (q *query) doubt(r *record, recorded *nodeCopy) string {
 	if len(others) == 0 {
 		return q.awaitReports(r)
 	}
-	state := "on " + describe(recorded)
+	state := "on " + q.describe(recorded)
 	if recorded.GetLost() {
 		state = "on node " + recorded.GetHostname() + ", which no longer has it"
 	} else if q.s.Node(recorded.GetNodeId()) == nil {
 		state = "on a former node named " + recorded.GetHostname()
 	}
 	return fmt.Sprintf("the restored state has volume %s %s, but there is other data on %s: choose with `skep volume assign %s NODE`",
-		r.GetName(), state, describe(others...), SlotName(q.slot)) + q.remarkBesides(append(others, recorded)...)
+		r.GetName(), state, q.describe(others...), SlotName(q.slot)) + q.remarkBesides(append(others, recorded)...)
 }
 
 // awaitReports names the nodes that may have a copy of which a restored state does not know, or returns "".
@@ -126,8 +126,10 @@ func (q *query) copiesToUnite(r *record) []*nodeCopy {
 }
 
 // createdBySibling reports whether a copy may be one that another replica is about to claim, with the files of its image.
+// That is of no concern if the replicas share the volume.
 func (q *query) createdBySibling(c *nodeCopy) bool {
-	if c.GetNodeId() == q.task.GetNodeId() {
+	isShared := first(labeledMounts(q.spec, q.task), func(m mount) bool { return m.name == c.GetName() }).shared()
+	if c.GetNodeId() == q.task.GetNodeId() || isShared {
 		return false
 	}
 	for t := range q.s.TasksByService(q.task.GetServiceId()) {
@@ -173,8 +175,8 @@ func (q *query) onEveryNode(m mount) bool {
 }
 
 func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
-	text := fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`", m.name, describe(copies...), SlotName(q.slot))
-	if mayRelease(q.s, q.slot) {
+	text := fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`", m.name, q.describe(copies...), SlotName(q.slot))
+	if MayRelease(q.s, q.slot) {
 		text += ", or start without it with `skep volume release " + SlotName(q.slot) + "`"
 	}
 	return text + q.remarkBesides(copies...)
@@ -182,15 +184,17 @@ func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
 
 func (q *query) askToUnite(m mount, copies []*nodeCopy) string {
 	return fmt.Sprintf("the shared volume %s has data on %s: choose the copy for all its tasks with `skep volume assign %s NODE`. "+
-		"The other copies are kept, and not merged", m.name, describe(copies...), SlotName(q.slot)) + q.remarkBesides(copies...)
+		"The other copies are kept, and not merged", m.name, q.describe(copies...), SlotName(q.slot)) + q.remarkBesides(copies...)
 }
 
 // describe names the nodes of copies, with their sizes and last writes as far as they are known.
-func describe(copies ...*nodeCopy) string {
+func (rs *recordSet) describe(copies ...*nodeCopy) string {
 	texts := make([]string, len(copies))
 	for i, c := range copies {
 		if texts[i] = "node " + c.GetHostname(); c.GetLost() {
 			texts[i] += " (deleted or replaced)"
+		} else if rs.s.Node(c.GetNodeId()) == nil {
+			texts[i] += " (no longer in the swarm)"
 		} else if c.GetWrittenAt() != nil {
 			texts[i] += fmt.Sprintf(" (%s, last written %s)", units.HumanSizeWithPrecision(float64(c.GetBytes()), 3),
 				c.GetWrittenAt().AsTime().Format(time.RFC3339))

@@ -126,6 +126,9 @@ func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Trans
 		bind(o, to)
 		o.Assigned = assigned
 	}
+	if from.GetFound() && from != to { // only extra replicas have written to it
+		from.Found, to.Found = false, true
+	}
 	for _, o := range r.GetUsers() {
 		o.Left = slices.DeleteFunc(o.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == to.GetNodeId() })
 	}

@@ -141,7 +141,8 @@ func (q *query) conflict(a, b choice) string {
 	}
 	step := fmt.Sprintf("use what one node has with `skep volume assign %s NODE`", SlotName(q.slot))
 	for _, pair := range [][2]*nodeCopy{{a.copy, b.copy}, {b.copy, a.copy}} {
-		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" {
+		areMembers := q.s.Node(pair[0].GetNodeId()) != nil && q.s.Node(pair[1].GetNodeId()) != nil
+		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" && areMembers {
 			step = fmt.Sprintf("bring them together with `%s --to %s`, or %s", move, pair[1].GetHostname(), step)
 			break
 		}

@@ -90,11 +90,9 @@ func mountsOf(t *api.Task) []mount {
 // labeledMounts is mountsOf with the labels that the task's service has now. They describe a volume, not a revision, so
 // the tasks of all revisions agree on them.
 func labeledMounts(spec *api.ServiceSpec, t *api.Task) []mount {
-	list := mountsOf(t)
-	for _, now := range mountsOf(standIn(&api.Service{Id: t.GetServiceId(), Spec: spec}, t.GetSlot())) {
-		if i := slices.IndexFunc(list, func(m mount) bool { return m.name == now.name }); i >= 0 {
-			list[i].copies = now.copies
-		}
+	list, now := mountsOf(t), mountsOf(standIn(&api.Service{Id: t.GetServiceId(), Spec: spec}, t.GetSlot()))
+	for i := range list {
+		list[i].copies = first(now, func(m mount) bool { return m.name == list[i].name }).copies
 	}
 	return list
 }

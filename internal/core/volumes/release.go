@@ -47,8 +47,8 @@ func Release(tx *store.Tx, random io.Reader, slot Slot) error {
 	return rs.redirect(tx, random, slots, func(*api.Task) bool { return true })
 }
 
-// mayRelease reports whether Release would accept a slot.
-func mayRelease(s *store.Snapshot, slot Slot) bool {
+// MayRelease reports whether Release would accept a slot.
+func MayRelease(s *store.Snapshot, slot Slot) bool {
 	rs := open(s) // mountedUses changes it
 	return rs.checkStopped(slot) == nil && !slices.ContainsFunc(rs.mountedUses(slot), func(u use) bool {
 		_, err := rs.releasedWith(u)

@@ -21,8 +21,8 @@ var (
 	// advisedStep matches a command or a label, with the words that make it depend on another step.
 	advisedStep = regexp.MustCompile("( and run )?`skep (volume (?:assign|dismiss|release|move|rm) [^`]+|drain [^`]+)`|" +
 		`label skep\.copies=(\w+)`)
-	namedNode   = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced)?`)
-	namedVolume = regexp.MustCompile(`volume (data|logs)\b`)
+	namedNode   = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced| \(no longer in the swarm)?`)
+	namedVolume = regexp.MustCompile(`volume (data|logs|own-)`)
 )
 
 // volumeMessages returns the problems and notes of status about volumes.
@@ -73,7 +73,7 @@ func (u *user) followAdvice() error {
 // takeStep runs a match of advisedStep in a message.
 func (u *user) takeStep(text string, step []string) error {
 	if label := step[3]; label != "" {
-		err := u.labelVolume(namedVolume.FindStringSubmatch(text)[1], label)
+		err := u.labelVolume(strings.Replace(namedVolume.FindStringSubmatch(text)[1], "own-", "own-{{.Task.Slot}}", 1), label)
 		if err != nil && label == model.CopiesShared && strings.Contains(err.Error(), volumes.SharedLabel) {
 			return errSkipped // the refusal names what else to change
 		}
@@ -124,7 +124,8 @@ func (u *user) takeStep(text string, step []string) error {
 func (u *user) chooseNode(text string) string {
 	var names []string
 	for _, match := range namedNode.FindAllStringSubmatch(text, -1) {
-		if match[2] == "" && u.state.View().Node(u.host(match[1]).id) != nil {
+		isAmbiguous := len(slices.Collect(u.state.View().NodesByHostname(match[1]))) > 1
+		if match[2] == "" && !isAmbiguous && u.state.View().Node(u.host(match[1]).id) != nil {
 			names = append(names, match[1])
 		}
 	}

@@ -74,6 +74,7 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 20270101, 3502, map[string]int{}, true)
 	// After a state restore, an extra replica mounted the data before its node reported, and a protected task started empty.
 	playWith(t, 20270104, 804, map[string]int{}, true)
+	playWith(t, 20270107, 5576, map[string]int{}, true) // and then moved it
 	// A task of an earlier revision waited because of a label that its service no longer had.
 	playWith(t, 20270102, 682, map[string]int{}, true)
 	// A writer that failed over took the home from a job that shared the volume.
@@ -84,6 +85,17 @@ func TestFoundSequences(t *testing.T) {
 	// Status did not name separate copies beside a home that had been deleted.
 	playWith(t, 20270105, 1933, map[string]int{}, true)
 	playWith(t, 20270105, 3167, map[string]int{}, true)
+	// A reader that was assigned to the home did not stay there, or was asked again.
+	playWith(t, 20270106, 551, map[string]int{}, true)
+	playWith(t, 20270106, 16014, map[string]int{}, true)
+	// Status advised a move to a removed node, a release of a running task, and a choice for a volume that was no longer mounted.
+	playWith(t, 20270106, 2688, map[string]int{}, true)
+	playWith(t, 20270105, 4704, map[string]int{}, true)
+	playWith(t, 20270106, 18678, map[string]int{}, true)
+	// A volume became shared between the placement and the start of its replicas, which then took its data for their own files.
+	playWith(t, 20270107, 9461, map[string]int{}, true)
+	// The assignment of a removed service took the home from services that used it.
+	playWith(t, 20270107, 11819, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {

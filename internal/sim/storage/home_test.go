@@ -14,19 +14,16 @@ import (
 // copiesLabel returns the label skep.copies with which a task mounts a volume.
 func copiesLabel(spec *api.TaskSpec, name string) string {
 	for _, m := range spec.GetContainer().GetMounts() {
-		if m.GetSource() == name {
+		if m.GetSource() == name || strings.HasPrefix(m.GetSource(), "own-") && strings.HasPrefix(name, "own-") {
 			return model.CopiesOf(m)
 		}
 	}
 	return ""
 }
 
-// isShared reports whether a task's volume is shared. The label of its service counts while that mounts the volume.
-func isShared(spec *api.ServiceSpec, t *api.Task, name string) bool {
-	if slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool { return m.GetSource() == name }) {
-		return copiesLabel(spec.GetTask(), name) == model.CopiesShared
-	}
-	return copiesLabel(t.GetSpec(), name) == model.CopiesShared
+// isShared reports whether a service shares a volume. The label counts for the tasks of all its revisions.
+func isShared(spec *api.ServiceSpec, name string) bool {
+	return copiesLabel(spec.GetTask(), name) == model.CopiesShared
 }
 
 func (o *oracle) isLabeledSeparate(name string) bool {
@@ -66,7 +63,7 @@ func (o *oracle) checkHome(before, after *store.Snapshot, h *host, t *api.Task) 
 		isConstrained := len(t.GetSpec().GetPlacement().GetConstraints()) > 0
 		wasReleased := record != nil && o.asked
 		switch mayLeave := isReplica || isConstrained || wasReleased || !protected(spec); {
-		case isShared(spec, t, u.name):
+		case isShared(spec, u.name):
 			o.fail("%s starts on %s, and the home of the shared volume %s is %s", slotName(t), h.name, u.name, home.GetHostname())
 		case !hadIt && !mayLeave:
 			o.fail("%s starts on %s, and the home of %s is %s", slotName(t), h.name, u.name, home.GetHostname())

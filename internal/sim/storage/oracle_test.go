@@ -92,7 +92,7 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 	for _, u := range usesOf(t) {
 		d := h.disks[u.name]
 		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
-		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own") && !isShared(spec, t, u.name)
+		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own") && !isShared(spec, u.name)
 		further := several && t.GetSlot() != max(1, volumes.Primary(s, spec.GetAnnotations().GetName()))
 		// Constraints keep the writers of different services apart on purpose.
 		apart := len(t.GetSpec().GetPlacement().GetConstraints()) > 0 && !u.readOnly && !model.IsJob(spec) &&
