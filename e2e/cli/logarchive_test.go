@@ -72,4 +72,11 @@ services:
 		t.Errorf("the operator's search after the name was reused: %v\n%s", err, out)
 	}
 	want("logs --grep release.1 w1", first)
+
+	s.Docker(t, "m1", "service", "create", "--detach", "--no-resolve-image", "--name", "chatty", "--log-driver", "json-file",
+		"--log-opt", "max-size=1k", "--log-opt", "max-file=2", "--entrypoint", "sh", testimage.V1, "-c", "busybox seq 1000; exec testapp serve")
+	harness.Eventually(t, time.Minute, "a search says that rotation has deleted lines", func() error {
+		out, _ := p.Skep(t, "", "logs", "--grep", "^1$", "chatty")
+		return harness.Contains(out, "the logs are complete from")
+	})
 }

@@ -59,7 +59,7 @@ func (g *gaps) report(emit func(Part) error) error {
 	until, down := g.deletedUntil, g.down
 	g.mu.Unlock()
 	if !until.IsZero() {
-		text := "the logs of removed tasks begin at " + until.UTC().Format(time.RFC3339) + ": earlier ones may have been deleted"
+		text := "the logs are complete from " + until.UTC().Format(time.RFC3339) + ": earlier lines may have been deleted"
 		if err := emit(Part{Notice: text}); err != nil {
 			return err
 		}

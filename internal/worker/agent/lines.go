@@ -3,6 +3,7 @@ package agent
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -98,7 +99,7 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 			r.merger.Add(r.newTaskLog(task).source(first))
 		}
 		if first {
-			if err := r.addArchived(began); err != nil {
+			if err := cmp.Or(r.reportRotation(ctx, began), r.addArchived(began)); err != nil {
 				return err
 			}
 		}

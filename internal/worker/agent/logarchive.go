@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/worker/logarchive"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/runtime/jsonlog"
 )
 
 // This file keeps and reads the logs of removed tasks.
@@ -26,7 +27,7 @@ import (
 const pruneLogsEvery = time.Minute
 
 // archiveLog keeps the log of a task's container, which is about to be removed. A failure does not prevent that.
-func (w *worker) archiveLog(c *container.InspectResponse) {
+func (w *worker) archiveLog(ctx context.Context, c *container.InspectResponse) {
 	if w.cfg.LogArchive == nil || c.LogPath == "" || docker.LogReadable(c.HostConfig.LogConfig) != nil {
 		return
 	}
@@ -36,9 +37,42 @@ func (w *worker) archiveLog(c *container.InspectResponse) {
 	if n, err := strconv.ParseUint(slot, 10, 64); err == nil { // a global task has its node instead
 		t.Slot = n
 	}
+	t.Begin = logBegin(ctx, c)
 	if err := w.cfg.LogArchive.Add(t, c.LogPath); err != nil {
 		w.cfg.Log.Warn("log of task not archived", slog.String("task_id", t.ID), slog.Any("error", err))
 	}
+}
+
+// logBegin returns the time before which rotation may have deleted lines of a container, or zero.
+func logBegin(ctx context.Context, c *container.InspectResponse) time.Time {
+	cfg, err := docker.LogOptions(c.HostConfig.LogConfig)
+	if cfg.Path = c.LogPath; err != nil || cfg.Path == "" {
+		return time.Time{}
+	}
+	return jsonlog.Begin(ctx, cfg)
+}
+
+// reportBegin reports that lines before a time may have been deleted, if a search reaches further back.
+func (r *lineReader) reportBegin(begin time.Time) error {
+	if since := r.query.GetSince(); begin.IsZero() || since != nil && since.AsTime().After(begin) {
+		return nil
+	}
+	return r.tell(&skepv1.LogLines{CompleteSince: timestamppb.New(begin)})
+}
+
+// reportRotation is reportBegin for the containers of some tasks.
+func (r *lineReader) reportRotation(ctx context.Context, taskIDs map[string]bool) error {
+	if !r.query.GetArchived() {
+		return nil
+	}
+	var begin time.Time
+	for id := range taskIDs {
+		containerID := r.agent.worker.task(id).GetStatus().GetContainer().GetContainerId()
+		if c, err := r.agent.cfg.Engine.Inspect(ctx, containerID); containerID != "" && err == nil { // otherwise it has no lines
+			begin = slices.MaxFunc([]time.Time{begin, logBegin(ctx, c)}, time.Time.Compare)
+		}
+	}
+	return r.reportBegin(begin)
 }
 
 // pruneLogs keeps the archive within its limits until ctx ends.
@@ -79,10 +113,7 @@ func (r *lineReader) addArchived(skip map[string]bool) error {
 	for _, logs := range bySlot {
 		r.merger.Add(r.archivedSource(logs))
 	}
-	if begin.IsZero() || q.GetSince() != nil && q.GetSince().AsTime().After(begin) {
-		return nil
-	}
-	return r.tell(&skepv1.LogLines{CompleteSince: timestamppb.New(begin)})
+	return r.reportBegin(begin)
 }
 
 // archivedSource reads the logs of one slot in turn, so that a query opens few files however many tasks there were.

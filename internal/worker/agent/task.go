@@ -667,7 +667,7 @@ func (m *managed) dispose(ctx context.Context) bool {
 			_, err = m.end(ctx, task, c.ID)
 		}
 		if err == nil {
-			m.w.archiveLog(c)
+			m.w.archiveLog(ctx, c)
 			err = m.w.cfg.Engine.Remove(ctx, c.ID, true, true)
 		}
 	}

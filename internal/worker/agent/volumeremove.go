@@ -20,7 +20,7 @@ func (a *Agent) removeVolumes(ctx context.Context, names []string) error {
 		if !mounts || c.Config.Labels[labelTaskID] == "" || c.State.Running {
 			continue
 		}
-		a.worker.archiveLog(c)
+		a.worker.archiveLog(ctx, c)
 		if err := a.cfg.Engine.Remove(ctx, c.ID, false, false); err != nil && model.KindOf(err) != model.NotFound {
 			return err
 		}

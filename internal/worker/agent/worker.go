@@ -316,7 +316,7 @@ func (w *worker) sweep(ctx context.Context, keep map[string]bool) {
 			continue
 		}
 		w.cfg.Log.Info("container of an unknown task removed", slog.String("task_id", id), slog.String("container_id", c.ID))
-		w.archiveLog(c)
+		w.archiveLog(ctx, c)
 		if err := w.cfg.Engine.Remove(ctx, c.ID, true, true); err != nil {
 			w.cfg.Log.Warn("container not removed", slog.String("container_id", c.ID), slog.Any("error", err))
 		}

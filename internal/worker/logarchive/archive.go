@@ -36,6 +36,8 @@ type Archive struct {
 type Task struct {
 	ID, ServiceID, ServiceName string
 	Slot                       uint64
+	// Begin, for Add, is the time before which rotation may have deleted lines, or zero.
+	Begin time.Time
 }
 
 // Log is an archived log.
@@ -78,7 +80,7 @@ func (a *Archive) Add(t Task, path string) error {
 			return errors.Join(err, raiseBegin(filepath.Dir(dir), f.ModTime()))
 		}
 	}
-	return nil
+	return raiseBegin(filepath.Dir(dir), t.Begin)
 }
 
 // List returns the logs of the selected services, the oldest first. begin is the time before which some of their lines may
