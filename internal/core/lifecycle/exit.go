@@ -28,9 +28,6 @@ const LeaseExpired = "killed by fencing, because the node could not renew its le
 // Killed is the exit code of a process that SIGKILL ended.
 const Killed = 128 + 9
 
-// ExitLines is the number of log lines that the error of a failed task quotes.
-const ExitLines = 3
-
 const (
 	// maxQuoted bounds each quotation, in bytes. Errors are stored in the raft log, with every task.
 	maxQuoted = 300
@@ -56,7 +53,7 @@ type Exit struct {
 	// OOMKilled is set if the kernel killed any process of the container for lack of memory.
 	OOMKilled   bool
 	MemoryLimit int64 // in bytes, zero for none
-	// Log holds the last lines of the container's output.
+	// Log holds the end of the container's output; see FinalLines.
 	Log []string
 	// Secrets are values that must not be quoted.
 	Secrets []string
@@ -90,7 +87,7 @@ func (x Exit) Status() (api.TaskState, string) {
 	case x.OOMKilled:
 		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit)
 	}
-	if lines := Quote(strings.Join(x.Log, "\n"), x.Secrets); lines != "" {
+	if lines := quoteLog(x.Log, x.Secrets); lines != "" {
 		text += logMark + lines
 	}
 	return state, text

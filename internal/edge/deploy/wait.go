@@ -19,6 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -92,10 +93,12 @@ func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watc
 					each.startOver()
 				}
 			}
-			line := w.progress.String()
+			shown := w.progress
+			shown.state = lifecycle.WithoutLog(shown.state) // only the error that ends the wait quotes the log
+			line := shown.String()
 			all = all && w.done
 			if err != nil {
-				line += ": " + oneLine(err.Error())
+				line += ": " + lifecycle.WithoutLog(oneLine(err.Error()))
 				errs = append(errs, err)
 			}
 			lines = append(lines, line)

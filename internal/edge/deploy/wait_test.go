@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -228,6 +229,26 @@ func TestOutageIsNotTimeUp(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestWaitBeginsInOutage checks that a wait survives the loss of its manager before its first response.
+func TestWaitBeginsInOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		skep := skepclient.NewWithTransport("test", roundTripper(func(*http.Request) (*http.Response, error) {
+			if time.Since(start) < 10*time.Second {
+				return nil, syscall.ECONNREFUSED
+			}
+			response := httptest.NewRecorder()
+			_, err := response.WriteString(protojson.Format(&skepv1.RolloutProgress{
+				ServiceName: "web", Wanted: 1, Serving: 1, Rollout: &skepv1.Rollout{Phase: rollout.Succeeded},
+			}))
+			return response.Result(), err
+		}))
+		if err := follow(t.Context(), nil, skep, watchesOf([]string{"web"}, replicas), func([]string) {}); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestWaitWithOlderLeader checks that a wait falls back to Docker's update status, says so, and notices a rollback.

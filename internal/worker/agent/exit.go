@@ -126,14 +126,15 @@ func (m *managed) lastLines(ctx context.Context, id string) []string {
 	ctx, cancel := context.WithTimeout(ctx, exitLogTimeout)
 	defer cancel()
 	var lines []string
+	var times []time.Time
 	opts := runtime.LogOptions{Stdout: true, Stderr: true, Tail: lifecycle.ExitLines}
 	if err := m.w.cfg.Engine.Logs(ctx, id, opts, func(l runtime.LogLine) error {
-		lines = append(lines, string(l.Data))
+		lines, times = append(lines, string(l.Data)), append(times, l.Time)
 		return nil
 	}); err != nil {
 		m.log.Debug("log of failed task not read", slog.Any("error", err))
 	}
-	return lines
+	return lifecycle.FinalLines(lines, times)
 }
 
 // secretValues returns the values of a task's secrets, and whether the node has all of them now. It has none
