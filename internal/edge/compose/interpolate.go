@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/compose-spec/compose-go/v2/consts"
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/sirupsen/logrus" //nolint:depguard // the loader logs with it
@@ -103,7 +104,7 @@ func (m missing) walk(l *listener, path string, n *yaml.Node, values types.Mappi
 // add records a place. Text that looks like part of a password hash is never reported.
 func (m missing) add(quoted, path, value string) {
 	name, err := strconv.Unquote(quoted)
-	if err != nil {
+	if err != nil || name == consts.ComposeProjectName { // which the loader sets
 		return
 	}
 	if regexp.MustCompile(hash).MatchString(value) {
@@ -135,7 +136,7 @@ func (m missing) notes(l *listener, p *types.Project) []string {
 		}
 		if name := unset.FindStringSubmatch(line); name != nil {
 			plain, err := strconv.Unquote(name[1])
-			if err != nil || m[plain] != nil || m[""] != nil {
+			if err != nil || m[plain] != nil || m[""] != nil || plain == consts.ComposeProjectName {
 				continue
 			}
 			line = fmt.Sprintf("the variable %s, which an env file or an included file uses, is not set, so it is replaced with an empty string",
