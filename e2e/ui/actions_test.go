@@ -99,6 +99,17 @@ func browseLogs(t *testing.T, p *tab, base string) {
 	p.shows(t, 30*time.Second, "No lines yet")
 }
 
+// browseExec runs a command in a task, whose output stays text.
+func browseExec(t *testing.T, p *tab, base string) {
+	t.Helper()
+	p.do(t, chromedp.Navigate(base+"service?name=shop_front"))
+	p.press(t, "#do-exec-shop_front")
+	p.do(t, chromedp.WaitVisible(chromedp.ID("plan-line")))
+	p.write(t, "plan-line", `echo "<b>$((6 * 7))</b>"; echo oops >&2; exit 3`)
+	p.apply(t, "skep exec shop_front.1 sh -c")
+	p.shows(t, 30*time.Second, "<b>42</b>", "oops", "[exit code 3]")
+}
+
 // browseSecrets rotates a secret, whose value no page may show.
 func browseSecrets(t *testing.T, p *tab, base string) {
 	t.Helper()

@@ -142,6 +142,7 @@ func TestBrowser(t *testing.T) {
 	})
 	t.Run("stacks", func(t *testing.T) { browseStack(t, b, base) })
 	t.Run("logs", func(t *testing.T) { browseLogs(t, b, base) })
+	t.Run("exec", func(t *testing.T) { browseExec(t, b, base) })
 	t.Run("secrets", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(file, []byte("first value"), 0o600); err != nil {

@@ -83,6 +83,7 @@ func actions() []action {
 		{"edit", "Edit", primary, update, planEdit},
 		{"removestack", "Remove", danger, "DELETE /services/{id}", planRemoveStack},
 		{"lines", "Last lines", normal, "GET /tasks/{id}/logs", showLines},
+		{"exec", "Run a command", normal, "POST /containers/{name...}/exec", planExec},
 
 		{"activate", "Activate", normal, updateNode, planNode("Activate", availability(swarm.NodeAvailabilityActive))},
 		{"drain", "Drain", danger, updateNode, planDrain},

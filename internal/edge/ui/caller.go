@@ -17,6 +17,7 @@ import (
 type caller struct {
 	*client.Client
 
+	transport   http.RoundTripper
 	skep        *skepclient.Client
 	loadCompose LoadCompose
 	files       []*multipart.FileHeader // that came with the form
@@ -32,7 +33,8 @@ func (u *UI) as(r *http.Request) *caller {
 		panic(fmt.Sprintf("ui: make a client of version %s: %v", httpapi.MaxVersion, err)) // both are constants
 	}
 	out := &caller{
-		Client: c, skep: skepclient.NewWithTransport("this manager", h.Transport), loadCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
+		Client: c, transport: h.Transport, skep: skepclient.NewWithTransport("this manager", h.Transport),
+		loadCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
 	}
 	if r.MultipartForm != nil {
 		out.files = r.MultipartForm.File[filesField]

@@ -36,6 +36,9 @@ func (v *view) serviceButtons(s *api.Service) toolbar {
 	default:
 		names = []string{"scale", "image", "restart"}
 	}
+	if !model.IsJob(s.GetSpec()) {
+		names = append(names, "exec")
+	}
 	list := toolbar{linkButton("Logs", address("logs", "name", name))}
 	for _, a := range append(names, "environment", "remove") {
 		list = append(list, v.button(a, "service", name))
