@@ -182,7 +182,7 @@ full-https: deps-full-https e2e-programs ## the HTTPS router under load and fail
 full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/workloads
 
-full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI; examples/wordpress (root)
+full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backups, plugins and CSI; examples/wordpress and webapp (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/storage
 
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install (root)

@@ -152,7 +152,10 @@ type StackHistory struct {
 	DeploymentDigest   string `protobuf:"bytes,6,opt,name=deployment_digest,json=deploymentDigest,proto3" json:"deployment_digest,omitempty"`
 	DeploymentRevision uint64 `protobuf:"varint,7,opt,name=deployment_revision,json=deploymentRevision,proto3" json:"deployment_revision,omitempty"`
 	// The recent revisions whose deployments have not deployed all their services.
-	Partial       []uint64 `protobuf:"varint,8,rep,packed,name=partial,proto3" json:"partial,omitempty"`
+	Partial []uint64 `protobuf:"varint,8,rep,packed,name=partial,proto3" json:"partial,omitempty"`
+	// Set from the automatic rollback of a service without the label skep.rollback=stack until the next other deployment.
+	// Requires feature level 18.
+	Failed        *FailedDeployment `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +246,67 @@ func (x *StackHistory) GetPartial() []uint64 {
 	return nil
 }
 
+func (x *StackHistory) GetFailed() *FailedDeployment {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+// FailedDeployment is a deployment of which a service was rolled back.
+type FailedDeployment struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The first stack revision that it made.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedDeployment) Reset() {
+	*x = FailedDeployment{}
+	mi := &file_skep_v1_history_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedDeployment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedDeployment) ProtoMessage() {}
+
+func (x *FailedDeployment) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedDeployment.ProtoReflect.Descriptor instead.
+func (*FailedDeployment) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FailedDeployment) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+func (x *FailedDeployment) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // StackRollback is the rollback of a stack that follows that of one service.
 type StackRollback struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -258,7 +322,7 @@ type StackRollback struct {
 
 func (x *StackRollback) Reset() {
 	*x = StackRollback{}
-	mi := &file_skep_v1_history_proto_msgTypes[2]
+	mi := &file_skep_v1_history_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -270,7 +334,7 @@ func (x *StackRollback) String() string {
 func (*StackRollback) ProtoMessage() {}
 
 func (x *StackRollback) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[2]
+	mi := &file_skep_v1_history_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -283,7 +347,7 @@ func (x *StackRollback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackRollback.ProtoReflect.Descriptor instead.
 func (*StackRollback) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StackRollback) GetServiceId() string {
@@ -323,7 +387,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[3]
+	mi := &file_skep_v1_history_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -335,7 +399,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[3]
+	mi := &file_skep_v1_history_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -348,7 +412,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PromoteRequest) GetServiceId() string {
@@ -367,7 +431,7 @@ type PromoteResponse struct {
 
 func (x *PromoteResponse) Reset() {
 	*x = PromoteResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[4]
+	mi := &file_skep_v1_history_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +443,7 @@ func (x *PromoteResponse) String() string {
 func (*PromoteResponse) ProtoMessage() {}
 
 func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[4]
+	mi := &file_skep_v1_history_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +456,7 @@ func (x *PromoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PromoteResponse) GetServiceId() string {
@@ -414,7 +478,7 @@ type StackMember struct {
 
 func (x *StackMember) Reset() {
 	*x = StackMember{}
-	mi := &file_skep_v1_history_proto_msgTypes[5]
+	mi := &file_skep_v1_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +490,7 @@ func (x *StackMember) String() string {
 func (*StackMember) ProtoMessage() {}
 
 func (x *StackMember) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[5]
+	mi := &file_skep_v1_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +503,7 @@ func (x *StackMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackMember.ProtoReflect.Descriptor instead.
 func (*StackMember) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StackMember) GetServiceId() string {
@@ -476,7 +540,7 @@ type ListRevisionsRequest struct {
 
 func (x *ListRevisionsRequest) Reset() {
 	*x = ListRevisionsRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[6]
+	mi := &file_skep_v1_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +552,7 @@ func (x *ListRevisionsRequest) String() string {
 func (*ListRevisionsRequest) ProtoMessage() {}
 
 func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[6]
+	mi := &file_skep_v1_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +565,7 @@ func (x *ListRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListRevisionsRequest) GetServiceId() string {
@@ -536,7 +600,7 @@ type ListRevisionsResponse struct {
 
 func (x *ListRevisionsResponse) Reset() {
 	*x = ListRevisionsResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[7]
+	mi := &file_skep_v1_history_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +612,7 @@ func (x *ListRevisionsResponse) String() string {
 func (*ListRevisionsResponse) ProtoMessage() {}
 
 func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[7]
+	mi := &file_skep_v1_history_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +625,7 @@ func (x *ListRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListRevisionsResponse) GetRevisions() []*RevisionInfo {
@@ -597,7 +661,7 @@ type RevisionInfo struct {
 
 func (x *RevisionInfo) Reset() {
 	*x = RevisionInfo{}
-	mi := &file_skep_v1_history_proto_msgTypes[8]
+	mi := &file_skep_v1_history_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +673,7 @@ func (x *RevisionInfo) String() string {
 func (*RevisionInfo) ProtoMessage() {}
 
 func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[8]
+	mi := &file_skep_v1_history_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +686,7 @@ func (x *RevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionInfo.ProtoReflect.Descriptor instead.
 func (*RevisionInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RevisionInfo) GetNumber() uint64 {
@@ -689,7 +753,7 @@ type ReturnToRequest struct {
 
 func (x *ReturnToRequest) Reset() {
 	*x = ReturnToRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[9]
+	mi := &file_skep_v1_history_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +765,7 @@ func (x *ReturnToRequest) String() string {
 func (*ReturnToRequest) ProtoMessage() {}
 
 func (x *ReturnToRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[9]
+	mi := &file_skep_v1_history_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +778,7 @@ func (x *ReturnToRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnToRequest.ProtoReflect.Descriptor instead.
 func (*ReturnToRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReturnToRequest) GetServiceId() string {
@@ -759,7 +823,7 @@ type ReturnToResponse struct {
 
 func (x *ReturnToResponse) Reset() {
 	*x = ReturnToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[10]
+	mi := &file_skep_v1_history_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +835,7 @@ func (x *ReturnToResponse) String() string {
 func (*ReturnToResponse) ProtoMessage() {}
 
 func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[10]
+	mi := &file_skep_v1_history_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +848,7 @@ func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReturnToResponse) GetNumber() uint64 {
@@ -827,7 +891,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +903,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +916,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetPausedRequest) GetServiceId() string {
@@ -886,7 +950,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +962,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +975,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetPausedResponse) GetState() string {
@@ -930,7 +994,7 @@ type ListStackRevisionsRequest struct {
 
 func (x *ListStackRevisionsRequest) Reset() {
 	*x = ListStackRevisionsRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1006,7 @@ func (x *ListStackRevisionsRequest) String() string {
 func (*ListStackRevisionsRequest) ProtoMessage() {}
 
 func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1019,7 @@ func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListStackRevisionsRequest) GetStack() string {
@@ -974,7 +1038,7 @@ type ListStackRevisionsResponse struct {
 
 func (x *ListStackRevisionsResponse) Reset() {
 	*x = ListStackRevisionsResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1050,7 @@ func (x *ListStackRevisionsResponse) String() string {
 func (*ListStackRevisionsResponse) ProtoMessage() {}
 
 func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1063,7 @@ func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListStackRevisionsResponse) GetRevisions() []*StackRevisionInfo {
@@ -1029,7 +1093,7 @@ type StackRevisionInfo struct {
 
 func (x *StackRevisionInfo) Reset() {
 	*x = StackRevisionInfo{}
-	mi := &file_skep_v1_history_proto_msgTypes[15]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1105,7 @@ func (x *StackRevisionInfo) String() string {
 func (*StackRevisionInfo) ProtoMessage() {}
 
 func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[15]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1118,7 @@ func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackRevisionInfo.ProtoReflect.Descriptor instead.
 func (*StackRevisionInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StackRevisionInfo) GetNumber() uint64 {
@@ -1121,7 +1185,7 @@ type ReturnStackToRequest struct {
 
 func (x *ReturnStackToRequest) Reset() {
 	*x = ReturnStackToRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[16]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1133,7 +1197,7 @@ func (x *ReturnStackToRequest) String() string {
 func (*ReturnStackToRequest) ProtoMessage() {}
 
 func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[16]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1146,7 +1210,7 @@ func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToRequest.ProtoReflect.Descriptor instead.
 func (*ReturnStackToRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReturnStackToRequest) GetStack() string {
@@ -1189,7 +1253,7 @@ type ReturnStackToResponse struct {
 
 func (x *ReturnStackToResponse) Reset() {
 	*x = ReturnStackToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[17]
+	mi := &file_skep_v1_history_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1265,7 @@ func (x *ReturnStackToResponse) String() string {
 func (*ReturnStackToResponse) ProtoMessage() {}
 
 func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[17]
+	mi := &file_skep_v1_history_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1278,7 @@ func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnStackToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReturnStackToResponse) GetNumber() uint64 {
@@ -1253,7 +1317,7 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\a \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\"\xc0\x02\n" +
+	"\amessage\x18\b \x01(\tR\amessage\"\xf3\x02\n" +
 	"\fStackHistory\x12\x16\n" +
 	"\x06newest\x18\x01 \x01(\x04R\x06newest\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
@@ -1262,7 +1326,11 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\brollback\x18\x05 \x01(\v2\x16.skep.v1.StackRollbackR\brollback\x12+\n" +
 	"\x11deployment_digest\x18\x06 \x01(\tR\x10deploymentDigest\x12/\n" +
 	"\x13deployment_revision\x18\a \x01(\x04R\x12deploymentRevision\x12\x18\n" +
-	"\apartial\x18\b \x03(\x04R\apartial\"r\n" +
+	"\apartial\x18\b \x03(\x04R\apartial\x121\n" +
+	"\x06failed\x18\t \x01(\v2\x19.skep.v1.FailedDeploymentR\x06failed\"F\n" +
+	"\x10FailedDeployment\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"r\n" +
 	"\rStackRollback\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1373,69 +1441,71 @@ func file_skep_v1_history_proto_rawDescGZIP() []byte {
 	return file_skep_v1_history_proto_rawDescData
 }
 
-var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_skep_v1_history_proto_goTypes = []any{
 	(*ServiceRevision)(nil),            // 0: skep.v1.ServiceRevision
 	(*StackHistory)(nil),               // 1: skep.v1.StackHistory
-	(*StackRollback)(nil),              // 2: skep.v1.StackRollback
-	(*PromoteRequest)(nil),             // 3: skep.v1.PromoteRequest
-	(*PromoteResponse)(nil),            // 4: skep.v1.PromoteResponse
-	(*StackMember)(nil),                // 5: skep.v1.StackMember
-	(*ListRevisionsRequest)(nil),       // 6: skep.v1.ListRevisionsRequest
-	(*ListRevisionsResponse)(nil),      // 7: skep.v1.ListRevisionsResponse
-	(*RevisionInfo)(nil),               // 8: skep.v1.RevisionInfo
-	(*ReturnToRequest)(nil),            // 9: skep.v1.ReturnToRequest
-	(*ReturnToResponse)(nil),           // 10: skep.v1.ReturnToResponse
-	(*SetPausedRequest)(nil),           // 11: skep.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),          // 12: skep.v1.SetPausedResponse
-	(*ListStackRevisionsRequest)(nil),  // 13: skep.v1.ListStackRevisionsRequest
-	(*ListStackRevisionsResponse)(nil), // 14: skep.v1.ListStackRevisionsResponse
-	(*StackRevisionInfo)(nil),          // 15: skep.v1.StackRevisionInfo
-	(*ReturnStackToRequest)(nil),       // 16: skep.v1.ReturnStackToRequest
-	(*ReturnStackToResponse)(nil),      // 17: skep.v1.ReturnStackToResponse
-	nil,                                // 18: skep.v1.ReturnStackToResponse.RolloutIdsEntry
-	(*timestamppb.Timestamp)(nil),      // 19: google.protobuf.Timestamp
-	(*SettingChange)(nil),              // 20: skep.v1.SettingChange
-	(*StackPlan)(nil),                  // 21: skep.v1.StackPlan
-	(*PlannedStep)(nil),                // 22: skep.v1.PlannedStep
-	(*GetRolloutRequest)(nil),          // 23: skep.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),            // 24: skep.v1.RolloutProgress
+	(*FailedDeployment)(nil),           // 2: skep.v1.FailedDeployment
+	(*StackRollback)(nil),              // 3: skep.v1.StackRollback
+	(*PromoteRequest)(nil),             // 4: skep.v1.PromoteRequest
+	(*PromoteResponse)(nil),            // 5: skep.v1.PromoteResponse
+	(*StackMember)(nil),                // 6: skep.v1.StackMember
+	(*ListRevisionsRequest)(nil),       // 7: skep.v1.ListRevisionsRequest
+	(*ListRevisionsResponse)(nil),      // 8: skep.v1.ListRevisionsResponse
+	(*RevisionInfo)(nil),               // 9: skep.v1.RevisionInfo
+	(*ReturnToRequest)(nil),            // 10: skep.v1.ReturnToRequest
+	(*ReturnToResponse)(nil),           // 11: skep.v1.ReturnToResponse
+	(*SetPausedRequest)(nil),           // 12: skep.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),          // 13: skep.v1.SetPausedResponse
+	(*ListStackRevisionsRequest)(nil),  // 14: skep.v1.ListStackRevisionsRequest
+	(*ListStackRevisionsResponse)(nil), // 15: skep.v1.ListStackRevisionsResponse
+	(*StackRevisionInfo)(nil),          // 16: skep.v1.StackRevisionInfo
+	(*ReturnStackToRequest)(nil),       // 17: skep.v1.ReturnStackToRequest
+	(*ReturnStackToResponse)(nil),      // 18: skep.v1.ReturnStackToResponse
+	nil,                                // 19: skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	(*timestamppb.Timestamp)(nil),      // 20: google.protobuf.Timestamp
+	(*SettingChange)(nil),              // 21: skep.v1.SettingChange
+	(*StackPlan)(nil),                  // 22: skep.v1.StackPlan
+	(*PlannedStep)(nil),                // 23: skep.v1.PlannedStep
+	(*GetRolloutRequest)(nil),          // 24: skep.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),            // 25: skep.v1.RolloutProgress
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
-	19, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
-	19, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
-	5,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
-	2,  // 3: skep.v1.StackHistory.rollback:type_name -> skep.v1.StackRollback
-	8,  // 4: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
-	20, // 5: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
-	19, // 6: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	20, // 7: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
-	20, // 8: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
-	21, // 9: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
-	15, // 10: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
-	19, // 11: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
-	22, // 12: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
-	21, // 13: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
-	18, // 14: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
-	6,  // 15: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
-	9,  // 16: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	23, // 17: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
-	11, // 18: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	3,  // 19: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
-	13, // 20: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	16, // 21: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	7,  // 22: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	10, // 23: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	24, // 24: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
-	12, // 25: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	4,  // 26: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
-	14, // 27: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	17, // 28: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	22, // [22:29] is the sub-list for method output_type
-	15, // [15:22] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	20, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
+	20, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
+	6,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
+	3,  // 3: skep.v1.StackHistory.rollback:type_name -> skep.v1.StackRollback
+	2,  // 4: skep.v1.StackHistory.failed:type_name -> skep.v1.FailedDeployment
+	9,  // 5: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
+	21, // 6: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
+	20, // 7: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	21, // 8: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
+	21, // 9: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
+	22, // 10: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
+	16, // 11: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
+	20, // 12: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
+	23, // 13: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
+	22, // 14: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
+	19, // 15: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	7,  // 16: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
+	10, // 17: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
+	24, // 18: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
+	12, // 19: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	4,  // 20: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	14, // 21: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	17, // 22: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	8,  // 23: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	11, // 24: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	25, // 25: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
+	13, // 26: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	5,  // 27: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	15, // 28: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	18, // 29: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	23, // [23:30] is the sub-list for method output_type
+	16, // [16:23] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_history_proto_init() }
@@ -1452,7 +1522,7 @@ func file_skep_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_history_proto_rawDesc), len(file_skep_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

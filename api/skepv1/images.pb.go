@@ -532,8 +532,10 @@ func (x *FoundImage) GetNamedAt() int64 {
 }
 
 type NeededImagesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Digests       []string               `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Digests []string               `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	// Asks for all images that the swarm refers to, even if a registry has them. digests may then include tags.
+	Referenced    bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,10 +577,19 @@ func (x *NeededImagesRequest) GetDigests() []string {
 	return nil
 }
 
+func (x *NeededImagesRequest) GetReferenced() bool {
+	if x != nil {
+		return x.Referenced
+	}
+	return false
+}
+
 type NeededImagesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The requested digests that services need.
-	Digests       []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	Digests []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
+	// As in the request. Older leaders ignore it there, and leave it false.
+	Referenced    bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -618,6 +629,13 @@ func (x *NeededImagesResponse) GetDigests() []string {
 		return x.Digests
 	}
 	return nil
+}
+
+func (x *NeededImagesResponse) GetReferenced() bool {
+	if x != nil {
+		return x.Referenced
+	}
+	return false
 }
 
 type OpenImageFileRequest struct {
@@ -992,11 +1010,17 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x1a\n" +
 	"\bplatform\x18\x04 \x01(\tR\bplatform\x12\x18\n" +
 	"\acontent\x18\x05 \x01(\tR\acontent\x12\x19\n" +
-	"\bnamed_at\x18\x06 \x01(\x03R\anamedAt\"/\n" +
+	"\bnamed_at\x18\x06 \x01(\x03R\anamedAt\"O\n" +
 	"\x13NeededImagesRequest\x12\x18\n" +
-	"\adigests\x18\x01 \x03(\tR\adigests\"0\n" +
+	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
+	"\n" +
+	"referenced\x18\x02 \x01(\bR\n" +
+	"referenced\"P\n" +
 	"\x14NeededImagesResponse\x12\x18\n" +
-	"\adigests\x18\x01 \x03(\tR\adigests\"u\n" +
+	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
+	"\n" +
+	"referenced\x18\x02 \x01(\bR\n" +
+	"referenced\"u\n" +
 	"\x14OpenImageFileRequest\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +

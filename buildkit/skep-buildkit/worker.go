@@ -142,14 +142,19 @@ func (noGit) Identifier(string, string, map[string]string, *pb.Platform) (source
 	return nil, errors.New("this node cannot fetch git repositories, because the program git is not installed on it")
 }
 
-// limits are the disk limits of the cache: BuildKit's defaults, which depend on its size.
+// limits are BuildKit's default rules for the cache, with a smaller share of the disk: a node is not mainly a builder.
 func limits(root string) []client.PruneInfo {
 	size, err := disk.GetDiskStat(root)
 	if err != nil {
 		return nil // it was there a moment ago
 	}
 	var out []client.PruneInfo
-	for _, rule := range buildkitconfig.DefaultGCPolicy(buildkitconfig.GCConfig{}, size) {
+	share := buildkitconfig.GCConfig{
+		GCReservedSpace: buildkitconfig.DiskSpace{Bytes: 1e9},
+		GCMaxUsedSpace:  buildkitconfig.DiskSpace{Percentage: 10},
+		GCMinFreeSpace:  buildkitconfig.DiskSpace{Percentage: 20},
+	}
+	for _, rule := range buildkitconfig.DefaultGCPolicy(share, size) {
 		out = append(out, client.PruneInfo{
 			Filter: rule.Filters, All: rule.All, KeepDuration: rule.KeepDuration.Duration,
 			ReservedSpace: rule.ReservedSpace.AsBytes(size), MaxUsedSpace: rule.MaxUsedSpace.AsBytes(size),

@@ -82,11 +82,12 @@ func Run(ctx context.Context, cfg Config) error {
 	cfg.trust = new(agent.Trust)
 	endpoints := local.New(local.Config{
 		Engine: cfg.Engine, Bridges: cfg.Bridges, Trust: cfg.trust, Log: cfg.Log, DaemonID: id, DaemonName: cfg.Hostname,
-		Plugins: cfg.ManagedPlugins,
+		Plugins: cfg.ManagedPlugins, DataRoot: cfg.DataRoot,
 	})
 	var started atomic.Pointer[server.API] // the node joins its swarm before it has an API
 	cfg.tunnels = map[string]tunnel.Handler{
-		reach.Handler: reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),
+		reach.Handler:     reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),
+		reach.NodeHandler: reach.NodeServer(endpoints.ManagerRoutes(), cfg.Version, cfg.Log),
 
 		skepapi.AuditHandler: func(ctx context.Context, c *tunnel.Conn) error {
 			if front := started.Load(); front != nil {
@@ -99,6 +100,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
 		keeper := load.New(containers, cfg.DataRoot)
 		cfg.tunnels[asked.Handler], cpu = keeper.Serve, keeper.CPUSeconds
+		cfg.Registry.MustRegister(load.NewTaskMetrics(containers))
 		group.Go(func() error { return keeper.Run(ctx) })
 	}
 	router, _ := cfg.Router.(load.Router)
@@ -107,6 +109,9 @@ func Run(ctx context.Context, cfg Config) error {
 	swarm := openMembership(ctx, &cfg)
 	defer swarm.stop()
 	cfg.Engine.KeepImages(swarm.neededImages)
+	if cleaner, ok := cfg.Engine.(runtime.ImageCleaner); ok {
+		cleaner.KeepReferencedImages(swarm.referencedImages)
+	}
 	cfg.Registry.MustRegister(newNodeFacts(swarm))
 	if cfg.Machine != nil {
 		cfg.Machine.Add(swarm.backups.Check())

@@ -216,6 +216,15 @@ func (s *membership) neededImages(ctx context.Context, digests []string) ([]stri
 	return m.agent.NeededImages(ctx, digests)
 }
 
+// referencedImages returns which of this node's images its swarm refers to.
+func (s *membership) referencedImages(ctx context.Context, names []string) ([]string, error) {
+	m := s.current()
+	if m == nil {
+		return nil, model.Errorf(model.Unavailable, "the node is not active in a swarm")
+	}
+	return m.agent.ReferencedImages(ctx, names)
+}
+
 // Reach implements cluster.Manager.
 func (s *membership) Reach(ctx context.Context, nodeID, name string) (net.Conn, error) {
 	role, err := s.role()

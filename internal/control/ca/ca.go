@@ -115,7 +115,7 @@ func checkManager(role api.NodeRole, caller wire.Identity) error {
 		return nil
 	}
 	return model.Errorf(model.Precondition,
-		"a Docker Engine can be a worker of a Skep swarm but not a manager: join it with the token that `docker swarm join-token worker` shows")
+		"a Docker Engine can be a worker of a Skep swarm but not a manager: join it with the token that `skep token` shows")
 }
 
 func (s *Server) renew(ctx context.Context, caller wire.Identity, csr []byte) (*api.IssueNodeCertificateResponse, error) {

@@ -27,7 +27,7 @@ func (s *Server) Withdraw(ctx context.Context, nodeID string) error {
 			return nil
 		}
 		if tookPart(node, members) {
-			return model.Errorf(model.Precondition, "node %s has taken part in the swarm: remove it with `docker node rm`", nodeID)
+			return model.Errorf(model.Precondition, "node %s has taken part in the swarm: remove it with `skep nodes rm %[1]s`", nodeID)
 		}
 		cluster := model.Clone(tx.Snapshot().Cluster())
 		if cluster.BlacklistedCertificates == nil {

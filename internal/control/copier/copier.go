@@ -121,6 +121,9 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if req.GetReferenced() {
+		return &skepv1.NeededImagesResponse{Digests: copies.Referenced(s, req.GetDigests()), Referenced: true}, nil
+	}
 	resp := new(skepv1.NeededImagesResponse)
 	for _, i := range copies.Look(s, new(history.Images)).Images {
 		if i.Used && slices.Contains(req.GetDigests(), i.Digest) {
@@ -208,7 +211,7 @@ func missing(s *store.Snapshot, image string, kept *skepv1.KeptImage, unreachabl
 		hope = ", or wait for " + strings.Join(slices.Compact(unreachable), ", ") + ", which may have it"
 	}
 	return model.Errorf(model.Unavailable,
-		"No such image: %s@%s is in no registry, and no node that can be reached has it: `docker load` it on any node%s. "+
+		"No such image: %s@%s is in no registry, and no node that can be reached has it: load it with `skep load` on any node%s. "+
 			"An image that was built again has another digest: deploy again to use it", kept.GetName(), image, hope)
 }
 

@@ -103,7 +103,7 @@ func (m *Mover) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) 
 			return model.Errorf(model.Invalid, "%d transfers of %s are in progress: name one as SERVICE.SLOT", len(list), req.GetName())
 		case list[0].GetDrain() && transfers.Leaving(tx.Snapshot(), transfers.Record(tx.Snapshot(), list[0].GetSlots()[0])):
 			return model.Errorf(model.Precondition, "the drain of node %s would start the move again: "+
-				"cancel it with `docker node update --availability active %[1]s`", list[0].GetFrom())
+				"cancel it with `skep drain %[1]s --undo`", list[0].GetFrom())
 		}
 		if err := transfers.Fail(tx, m.cfg.Random, list[0], transfers.Canceled); err != nil {
 			return err

@@ -46,7 +46,7 @@ func Describe(service string, v *skepv1.AnonymousVolume) string {
 }
 
 // Advice says how to keep such files.
-const Advice = "To keep the files, save them with `docker cp` first, and mount a named volume at that path"
+const Advice = "To keep the files, save them with `skep cp` first, and mount a named volume at that path"
 
 // Running returns the tasks of a service that have started, and that have not been told to stop.
 func Running(s *store.Snapshot, serviceID string) []*api.Task {

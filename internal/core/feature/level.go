@@ -54,9 +54,11 @@ const (
 	LevelProjects Level = 16
 	// LevelHomes adds the stored home of a volume, and volumes that all replicas share.
 	LevelHomes Level = 17
+	// LevelReleases adds the record of a deployment that was rolled back in part.
+	LevelReleases Level = 18
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelHomes
+	LevelNewest = LevelReleases
 )
 
 // LevelSpec lists what a level introduces.
@@ -138,6 +140,7 @@ func Levels() []LevelSpec {
 		{Level: LevelHomes, Since: "0.27.0", Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.home_node_id", "skep.v1.SetVolumeProtectionRequest.wait_after_node_removal",
 		}},
+		{Level: LevelReleases, Since: "0.28.0", Settings: []protoreflect.FullName{"skep.v1.StackHistory.failed"}},
 	}
 }
 

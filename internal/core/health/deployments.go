@@ -6,6 +6,9 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // deploymentProblems reports the deployments that the leader ran and that failed.
@@ -25,6 +28,30 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		}
 		return &skepv1.Problem{Text: text + ". Deploy the stack again, or roll it back", Command: "skep deploy --name " + stack}
 	})
+}
+
+// MixedStack is the code of the problem of a stack that runs two releases.
+const MixedStack = "stack-mixed-versions"
+
+// mixedStackProblems reports the stacks of whose last deployment only some services were rolled back.
+func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
+	seen := map[string]bool{"": true}
+	for _, v := range e.services {
+		stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
+		if !rollout.IsRollback(v.rollout) || seen[stack] || len(list) == maxGroups {
+			continue
+		}
+		seen[stack] = true
+		if rolledBack, updated := history.Mixed(e.State, stack); len(updated) > 0 {
+			list = append(list, &skepv1.Problem{
+				Code: MixedStack, Severity: Impaired, Kind: OfSwarm, Names: []string{stack}, Command: "skep history " + stack,
+				Text: fmt.Sprintf("stack %s runs two releases: its last deployment was rolled back in %s, but not in %s. Deploy a fix, or "+
+					"run `skep rollback %[1]s`. With the label `skep.rollback: stack` on a service, the whole stack follows its rollback",
+					stack, FewOf(rolledBack), FewOf(updated)),
+			})
+		}
+	}
+	return list
 }
 
 // deploymentNotes names the deployments that the leader is running, which may have no client.

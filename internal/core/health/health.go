@@ -57,7 +57,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
-		deploymentProblems, claimProblems, staleDirectoryProblems,
+		deploymentProblems, mixedStackProblems, claimProblems, staleDirectoryProblems,
 	}
 }
 

@@ -53,7 +53,7 @@ func (e *evaluation) quorumRisk() []*skepv1.Problem {
 	case q.GetReachable() == q.GetVoters() || q.GetReachable() > q.GetNeeded():
 		return nil
 	case q.GetReachable() == q.GetNeeded():
-		return withCommand("docker node ls", Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached+
+		return withCommand("skep nodes", Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached+
 			"losing one more stops all changes, so bring managers back or demote the lost ones"))
 	default:
 		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
@@ -85,7 +85,7 @@ func (e *evaluation) managersAmong(down []*api.Node) []*skepv1.Problem {
 	}
 	return append(list, former.Problems(Type{"manager-without-vote", Impaired, OfManagers}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
-			Text: subject("manager", names) + " cannot vote: if the loss is permanent, run `docker node demote` and `docker node rm`",
+			Text: subject("manager", names) + " cannot vote: if the loss is permanent, run `skep nodes rm NODE`",
 		}
 	})...)
 }
@@ -106,7 +106,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 	}
 	list := unreachable.Problems(Type{"manager-unreachable", Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
 		state := pick(len(names), " is unreachable: check the host", " are unreachable: check the hosts")
-		return &skepv1.Problem{Text: listed("manager", names) + state + " and port 2377", Command: "docker node ls"}
+		return &skepv1.Problem{Text: listed("manager", names) + state + " and port 2377", Command: "skep nodes"}
 	})
 	switch {
 	case e.firstLostVoter() != nil: // nodeProblems reports the risk

@@ -117,7 +117,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 	return append(list, unknown.Problems(Type{"node-unknown", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text:    fmt.Sprintf("the state of %s and of the tasks there is unknown: no contact with the current leader yet", listed("node", names)),
-			Command: "docker node ls",
+			Command: "skep nodes",
 		}
 	})...)
 }

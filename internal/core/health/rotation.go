@@ -35,6 +35,6 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 	}
 	have := total - len(waiting)
 	return Type{"root-rotation", Soon, OfSwarm}.Plain(fmt.Sprintf("the root certificate is being replaced: %d of %d nodes have "+
-		"a new certificate, and it waits for %s%s. Start those that are down, or remove them with `docker node rm --force`",
+		"a new certificate, and it waits for %s%s. Start those that are down, or remove them with `skep nodes rm NODE`",
 		have, total, FewOf(waiting), failure))
 }

@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"iter"
 	"slices"
 	"strconv"
@@ -207,7 +208,7 @@ func RecordRollbacks(tx *store.Tx) error {
 			return err
 		}
 		if len(known) > 0 {
-			if err := markRollback(tx, before, known[0].stack); err != nil {
+			if err := errors.Join(markRollback(tx, before, known[0].stack), markFailure(tx, before, known[0].stack)); err != nil {
 				return err
 			}
 		}

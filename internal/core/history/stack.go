@@ -135,6 +135,7 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 		record.Newest++
 	}
 	if author.Deployment != "" {
+		supersedeFailure(record, author.Deployment)
 		record.DeploymentDigest, record.DeploymentRevision = author.Deployment, record.GetNewest()
 		partial := slices.Compact(append(record.GetPartial(), record.GetNewest()))
 		record.Partial = partial[max(0, len(partial)-keptPartial):]
@@ -151,6 +152,9 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 // CompleteDeployment notes that a deployment with a digest has deployed all its services.
 func CompleteDeployment(tx *store.Tx, stack, digest string) error {
 	resource, record := stackRecord(tx.Snapshot(), stack)
+	if supersedeFailure(record, digest) { // it has changed no service
+		return putStack(tx, stack, resource, record)
+	}
 	at := slices.Index(record.GetPartial(), record.GetDeploymentRevision())
 	if at < 0 || record.GetDeploymentDigest() != digest {
 		return nil

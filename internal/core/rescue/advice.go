@@ -23,13 +23,13 @@ func Advise(f Facts, now time.Time) []Advice {
 			},
 			{
 				Text:     "or have this node leave the swarm and join again",
-				Commands: []string{"docker swarm leave --force", "docker swarm join --token TOKEN MANAGER:2377"},
+				Commands: []string{"docker swarm leave --force", "skep up --join TOKEN MANAGER:2377"},
 			},
 		}
 	case !f.InSwarm:
 		return []Advice{{
 			Text:     "this node is not in a swarm: create one, join one, or restore a backup",
-			Commands: []string{"docker swarm init", "docker swarm join --token TOKEN MANAGER:2377", "skep backup restore -i KEY FILE"},
+			Commands: []string{"skep up", "skep up --join TOKEN MANAGER:2377", "skep backup restore -i KEY FILE"},
 		}}
 	}
 	var list []Advice
@@ -39,7 +39,7 @@ func Advise(f Facts, now time.Time) []Advice {
 	if f.Locked {
 		list = append(list, Advice{
 			Text:     "unlock it with the key that was valid when this node last ran; a key from a later rotation does not work",
-			Commands: []string{"docker swarm unlock"},
+			Commands: []string{"skep unlock"},
 		})
 		if !f.Opened {
 			list = append(list, Advice{
@@ -59,7 +59,7 @@ func worker(f Facts, now time.Time) []Advice {
 		return []Advice{{
 			Text: "its certificate has expired: it reconnects automatically once a known manager is available. If `docker info` " +
 				"says that the swarm refuses it, have it leave and join again",
-			Commands: []string{"docker swarm leave --force", "docker swarm join --token TOKEN MANAGER:2377"},
+			Commands: []string{"docker swarm leave --force", "skep up --join TOKEN MANAGER:2377"},
 		}}
 	}
 	return []Advice{{Text: "a worker does not store the swarm's state: it reconnects automatically once a known manager is available"}}

@@ -41,7 +41,7 @@ func findSecret(s *store.Snapshot, owners teams.Owners, service *api.Annotations
 		}
 	}
 	return nil, model.Invalidf("label %s: its stack has no secret %s: declare it under secrets in the compose file, "+
-		"or run `docker secret create %s FILE`", label, written, names[0])
+		"or run `skep secret create %s FILE`", label, written, names[0])
 }
 
 // bcryptHash matches the hashes that htpasswd -B writes. The router checks a password in at most about a second, which

@@ -77,7 +77,7 @@ func readScope(what string, team *string, stack string) error {
 	case *team != "" && stack != "":
 		return model.Invalidf("%s: it is for both team %s and stack %s: name only one", what, *team, stack)
 	case stack != "" && !stackname.Valid(stack):
-		return model.Invalidf("%s: %q is not a valid stack name: give it as `docker stack ls` shows it, without patterns", what, stack)
+		return model.Invalidf("%s: %q is not a valid stack name: give it as `skep ls` shows it, without patterns", what, stack)
 	}
 	return nil
 }

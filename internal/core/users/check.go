@@ -33,7 +33,7 @@ func Check(u *skepv1.User) error {
 	u.Stacks, u.Teams = slices.CompactFunc(u.GetStacks(), strings.EqualFold), stackname.Keys(u.GetTeams())
 	for _, stack := range u.GetStacks() {
 		if !stackname.Valid(stack) {
-			return model.Invalidf("user %s: %q is not a valid stack name: give it as `docker stack ls` shows it, without patterns",
+			return model.Invalidf("user %s: %q is not a valid stack name: give it as `skep ls` shows it, without patterns",
 				u.GetName(), stack)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
 
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
@@ -82,7 +84,7 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image string) error {
 	o := client.ImageBuildOptions{
 		Tags: append([]string{image}, b.Tags...), Dockerfile: b.Dockerfile, Target: b.Target, NetworkMode: b.Network, BuildArgs: b.Args,
-		Labels: b.Labels, CacheFrom: b.CacheFrom, ExtraHosts: b.Hosts, Ulimits: b.Ulimits, ShmSize: b.ShmSize, NoCache: b.NoCache,
+		Labels: builtLabels(b, image), CacheFrom: b.CacheFrom, ExtraHosts: b.Hosts, Ulimits: b.Ulimits, ShmSize: b.ShmSize, NoCache: b.NoCache,
 		PullParent: b.Pull, Remove: true, AuthConfigs: p.allCredentials(),
 	}
 	if b.Platform != "" {
@@ -114,6 +116,19 @@ func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image str
 	}
 	defer result.Body.Close() //nolint:errcheck // read to the end
 	return showBuild(p.o.Err, result.Body)
+}
+
+// builtLabels returns the labels of a build, with the one that lets nodes remove its image later.
+func builtLabels(b *compose.Build, image string) map[string]string {
+	tags := []string{image}
+	for _, tag := range b.Tags {
+		if named, err := reference.ParseDockerRef(tag); err == nil { // otherwise the build is refused
+			tags = append(tags, reference.FamiliarString(named))
+		}
+	}
+	labels := map[string]string{model.BuiltAsLabel: strings.Join(tags, " ")}
+	maps.Copy(labels, b.Labels)
+	return labels
 }
 
 // showBuild prints the messages of a build, and returns its error.

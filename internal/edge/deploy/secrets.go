@@ -136,5 +136,9 @@ func explainImmutable(refusal, kind, name string) string {
 
 // missing is the error for a secret or config that only the swarm can have.
 func missing(kind, name string) error {
-	return fmt.Errorf("%s %s is external in the compose file but does not exist: create it with `docker %s create`", kind, name, kind)
+	command := "skep secret create"
+	if kind == "config" {
+		command = "docker config create"
+	}
+	return fmt.Errorf("%s %s is external in the compose file but does not exist: create it with `%s %[2]s FILE`", kind, name, command)
 }

@@ -82,7 +82,7 @@ func (a *API) serveElsewhere(w http.ResponseWriter, r *http.Request, route *http
 	}
 	if !route.Remote {
 		return model.Errorf(model.Conflict, "container %s belongs to task %s on node %s and is managed by the swarm: "+
-			"use `docker service scale`, `docker service update`, or `docker service update --force %s`, which replaces the service's tasks",
+			"use `skep scale`, or `skep restart %s`, which replaces the service's tasks",
 			typed, at.task, at.node, at.service)
 	}
 	return a.forward(w, r, pattern, at)

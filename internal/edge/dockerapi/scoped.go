@@ -11,11 +11,9 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -52,14 +50,9 @@ func (a *API) serveScoped(w http.ResponseWriter, r *http.Request, s *authz.View,
 // admitEntry denies an operator entry to a container with host access, which only an admin can have created,
 // and denies execs that are privileged or break the no-root rule.
 func admitEntry(w http.ResponseWriter, r *http.Request, s *authz.View, t *api.Task, pattern string) error {
-	host := s.State.IDByName(model.Networks, "host")
 	spec := &api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}
-	if by := policy.HostAccess(spec, host); len(by) > 0 {
-		return model.Errorf(model.Denied, "permission denied: container %s has %s, so entering it needs the role admin", model.TaskName(t), by[0])
-	}
-	if g := apigrant.Of(t.GetServiceAnnotations()); !(users.Access{Role: users.Operator, Scope: s.Scope}).Covers(g) {
-		return model.Errorf(model.Denied, "permission denied: the API socket of container %s is %s, so entering it needs the role admin",
-			model.TaskName(t), g)
+	if err := s.CheckEntry(spec, "container "+model.TaskName(t)); err != nil {
+		return err
 	}
 	if !strings.HasSuffix(pattern, "/exec") {
 		return nil

@@ -27,7 +27,7 @@ func showLines(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err != nil {
 		return p, err
 	}
-	p.Command = "docker service logs --tail " + lastLines + " " + found.Task.ID
+	p.Command = "skep logs --tail " + lastLines + " " + found.Task.ID
 	lines, err := c.TaskLogs(ctx, found.Task.ID, client.TaskLogsOptions{ShowStdout: true, ShowStderr: true, Tail: lastLines})
 	if err != nil {
 		return p, err

@@ -115,7 +115,7 @@ func planRemoveNode(ctx context.Context, c *caller, form url.Values) (*plan, err
 		"its certificate is revoked: the host has to join again",
 		"services with `skep.move` or `skep.backup` wait for a restore of their volumes; others may start elsewhere without their data",
 	}}}
-	p.Command, p.Seen = "docker node rm --force "+node.ID, node.ID
+	p.Command, p.Seen = "skep nodes rm "+node.ID, node.ID
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.NodeRemove(ctx, node.ID, client.NodeRemoveOptions{Force: true})
 		return "", err

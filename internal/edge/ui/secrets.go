@@ -36,7 +36,7 @@ func secretsPage(v *view) []section {
 	users := v.payloadUsers()
 	secrets := table{
 		Columns: []column{{"Name", names}, {"Used by", prosaic}, {Name: "Created"}, {"Actions", buttons}},
-		Empty:   nothing("No secrets", "Create one here, or with `docker secret create NAME FILE`."),
+		Empty:   nothing("No secrets", "Create one here, or with `skep secret create NAME FILE`."),
 	}
 	var someSecrets []*api.Secret
 	someSecrets, secrets.Pager = paged(v, "page", visiblePayloads(v.s.Secrets()))

@@ -26,7 +26,7 @@ func Space(dir string, log *slog.Logger) Check {
 	warned := false
 	return Check{
 		Name: "space", Lost: "writes of images, logs and the swarm's state will soon fail",
-		Remedy: "free space, for example with `docker system prune`", Fresh: 30 * time.Second,
+		Remedy: "free space, for example with `skep disk prune`", Fresh: 30 * time.Second,
 		Seen: func() string { return describeSpace(dir) },
 		Probe: func(context.Context) error {
 			var fs unix.Statfs_t

@@ -61,6 +61,21 @@ func (a *Agent) NeededImages(ctx context.Context, digests []string) ([]string, e
 	return resp.GetDigests(), wire.FromStatus(err)
 }
 
+// ReferencedImages returns those of some digests and tags that the swarm refers to.
+func (a *Agent) ReferencedImages(ctx context.Context, names []string) ([]string, error) {
+	leader, err := a.imagesClient()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	resp, err := leader.Needed(ctx, &skepv1.NeededImagesRequest{Digests: names, Referenced: true})
+	if err == nil && !resp.GetReferenced() || status.Code(err) == codes.Unimplemented {
+		return nil, model.Errorf(model.Unimplemented, "the leader runs an older version of Skep: upgrade all managers first")
+	}
+	return resp.GetDigests(), wire.FromStatus(err)
+}
+
 // openImage asks the swarm for a file of an image.
 func (a *Agent) openImage(ctx context.Context, req *skepv1.OpenImageFileRequest) (d ocispec.Descriptor, _ io.ReadCloser, err error) {
 	leader, err := a.imagesClient()

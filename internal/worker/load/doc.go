@@ -6,7 +6,7 @@
 // by the time since startup and do not depend on the wall clock.
 //
 // It also reads the CPU times of tasks and the counters of the router when the leader asks for them, for autoscaling
-// and canaries.
+// and canaries, and the counters of tasks when Prometheus scrapes the daemon.
 //
 // Only Run's goroutine takes and stores samples; Answer may be called concurrently.
 package load

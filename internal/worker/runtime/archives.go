@@ -25,6 +25,16 @@ type Archives interface {
 	Changes(ctx context.Context, id string) ([]container.FilesystemChange, error)
 }
 
+// VolumeArchives is like Archives for a local volume, whether or not a container mounts it. Paths are relative to its root,
+// and no symbolic link leads out of it. A volume that a transfer has locked is refused. A runtime need not have it.
+type VolumeArchives interface {
+	// StatInVolume returns nil if the volume has nothing at the path.
+	StatInVolume(ctx context.Context, volume, path string) (*container.PathStat, error)
+	CopyFromVolume(ctx context.Context, volume, path string, to io.Writer) error
+	// CopyToVolume gives the files the owner of the directory, unless keepOwners is set.
+	CopyToVolume(ctx context.Context, volume, dir string, archive io.Reader, keepOwners bool) error
+}
+
 // WriteFinder finds the files that a container has written. A runtime need not have it.
 type WriteFinder interface {
 	// FindWrite returns a regular file at or below a path that was modified after a time, or "". The zero

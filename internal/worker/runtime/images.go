@@ -88,6 +88,16 @@ type ImageSharer interface {
 	LocalImage(ctx context.Context, ref string) (found *registry.DistributionInspect, pulled bool, err error)
 }
 
+// ImageCleaner removes the images that nothing needs and that no user has loaded or built by hand. A runtime need not
+// have it.
+type ImageCleaner interface {
+	// KeepReferencedImages sets the function that selects, of some digests and tags, those that the swarm refers to. Until
+	// then, or if that fails, no image is cleaned up.
+	KeepReferencedImages(referenced NeededImages)
+	// CleanImages returns the number and the size of the images that it has removed, or with dryRun would remove.
+	CleanImages(ctx context.Context, dryRun bool) (count int, bytes uint64, _ error)
+}
+
 // LayerSharer is the part of an ImageSharer that lets nodes download layers from each other.
 type LayerSharer interface {
 	// LayerFile is like ImageFile, but also opens a layer that TakeImage or PullVia is downloading. Reads then wait for

@@ -10,6 +10,8 @@ type RunningContainer struct {
 	ID, Name string
 	// TaskID and ServiceID are empty for a container that is no task of the swarm.
 	TaskID, ServiceID string
+	// Service and Stack are the names of what a task belongs to.
+	Service, Stack string
 	// Cgroup is the path of its cgroup in each hierarchy.
 	Cgroup string
 	// Pid is that of its first process.

@@ -142,10 +142,10 @@ func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
 	case inactive && a.ClientOnly:
 		return nil, s, fmt.Errorf("the daemon at %s is in no swarm: run `skep up` on a server, and %s", c.DaemonHost(), selectSwarm)
 	case inactive:
-		return nil, s, errors.New("this node is in no swarm: create one with `skep up` or `docker swarm init`, " +
+		return nil, s, errors.New("this node is in no swarm: create one with `skep up`, " +
 			"or join one with `skep up --join TOKEN ADDR`")
 	case s.LocalNodeState == swarm.LocalNodeStateLocked:
-		return nil, s, errors.New("this manager is locked: unlock it with `docker swarm unlock`")
+		return nil, s, errors.New("this manager is locked: unlock it with `skep unlock`")
 	case s.LocalNodeState == swarm.LocalNodeStateError:
 		return nil, s, fmt.Errorf("this node cannot take part in its swarm: %s", s.Error)
 	case !s.ControlAvailable:

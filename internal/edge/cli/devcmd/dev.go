@@ -281,7 +281,7 @@ func devExec(a *cmdutil.App, o *devOptions) *cobra.Command {
 		Short: "Run a command in the network namespace of a node",
 		Long: `Run a command in the network namespace of a node, with DOCKER_HOST set to the socket of the node. Flags
 after the name of the node belong to the command.`,
-		Example: `  skep dev exec m1 docker service ls
+		Example: `  skep dev exec m1 -- skep ls
   skep dev exec w1 ping -c 1 10.211.1.2`,
 	}, nil)
 	c.Args = cmdutil.Args(2, -1)

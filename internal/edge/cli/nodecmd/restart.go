@@ -65,7 +65,7 @@ func restart(ctx context.Context, a *cmdutil.App, dataRoot string) error {
 		}
 		err := systemctl(soft, "restart", i.Unit)
 		if err != nil && soft.Err() != nil && ctx.Err() == nil {
-			a.Infof("the daemon is not ready yet; a locked manager waits for `docker swarm unlock`. See: journalctl -u %s", i.Unit)
+			a.Infof("the daemon is not ready yet; a locked manager waits for `skep unlock`. See: journalctl -u %s", i.Unit)
 			return nil
 		}
 		return cmdutil.Hint(err, "see: journalctl -u "+i.Unit)

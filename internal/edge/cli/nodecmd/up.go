@@ -361,7 +361,7 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 		}
 		return nil
 	case swarm.LocalNodeStateLocked:
-		a.Infof("this manager is locked: unlock it with `docker swarm unlock`")
+		a.Infof("this manager is locked: unlock it with `skep unlock`")
 		return nil
 	case swarm.LocalNodeStateError:
 		return fmt.Errorf("the node cannot take part in its swarm, but keeps trying: %s", s.Error)

@@ -71,7 +71,7 @@ func disallowCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "disallow CONSENT...",
 		Short: "Revoke privileges granted with skep allow",
 		Long: `Revoke permissions granted with skep allow. Running tasks are not affected. New tasks that need the
-permission stay pending, and docker service ps shows why. To stop the running tasks as well, remove or
+permission stay pending, and skep ps shows why. To stop the running tasks as well, remove or
 update their services.`,
 		Example:           `  skep disallow devices`,
 		Args:              cmdutil.Args(1, -1),

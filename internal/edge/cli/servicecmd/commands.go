@@ -11,6 +11,7 @@ import (
 // Commands returns the commands of this package.
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
+		cpCommand(a),
 		deployCommand(a),
 		execCommand(a),
 		forwardCommand(a),

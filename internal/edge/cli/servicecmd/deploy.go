@@ -194,6 +194,7 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if err == nil && o.Waits {
 		err = dep.Wait(ctx)
 	}
+	err = dep.ExplainMixed(ctx, err)
 	if a.JSON && (err == nil || o.Waits) {
 		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.Waits, err)))
 	}

@@ -87,22 +87,32 @@ func terminalOf(stream any) *os.File {
 	return nil
 }
 
+// findService returns the service that a user means by SERVICE or SERVICE.SLOT, and that slot or "".
+func findService(ctx context.Context, d *client.Client, typed string) (_ swarm.Service, slot string, _ error) {
+	name := typed
+	s, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
+	if dot := strings.LastIndexByte(typed, '.'); errdefs.IsNotFound(err) && dot > 0 {
+		name, slot = typed[:dot], typed[dot+1:]
+		s, err = d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
+	}
+	if err != nil {
+		return swarm.Service{}, "", fmt.Errorf("look for service %s: %w", name, err)
+	}
+	return s.Service, slot, nil
+}
+
 // pickTask returns the running task that the user named. If several match, it prefers one on the given node.
 func pickTask(ctx context.Context, d *client.Client, typed, node string) (swarm.Task, error) {
-	service, slot := typed, ""
-	s, err := d.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
-	if dot := strings.LastIndexByte(typed, '.'); errdefs.IsNotFound(err) && dot > 0 {
-		service, slot = typed[:dot], typed[dot+1:]
-		s, err = d.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
-	}
+	s, slot, err := findService(ctx, d, typed)
 	if errdefs.IsNotFound(err) {
 		return oneTask(ctx, d, typed)
 	}
 	if err != nil {
-		return swarm.Task{}, fmt.Errorf("look for service %s: %w", service, err)
+		return swarm.Task{}, err
 	}
+	service := s.Spec.Name
 	list, err := d.TaskList(ctx, client.TaskListOptions{
-		Filters: client.Filters{}.Add("service", s.Service.ID).Add("desired-state", "running"),
+		Filters: client.Filters{}.Add("service", s.ID).Add("desired-state", "running"),
 	})
 	if err != nil {
 		return swarm.Task{}, fmt.Errorf("list the tasks of service %s: %w", service, err)

@@ -12,6 +12,7 @@ import (
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		backupCommand(a),
+		diskCommand(a),
 		drainCommand(a),
 		eventsCommand(a),
 		lockCommand(a),

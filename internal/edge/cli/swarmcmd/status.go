@@ -192,7 +192,7 @@ func newStatus(host string, i system.Info) status {
 	switch i.Swarm.LocalNodeState {
 	case swarm.LocalNodeStateActive:
 	case swarm.LocalNodeStateLocked:
-		s.Problems = append(s.Problems, "this manager is locked: run `docker swarm unlock`")
+		s.Problems = append(s.Problems, "this manager is locked: run `skep unlock`")
 	case swarm.LocalNodeStatePending:
 		s.Problems = append(s.Problems, "the swarm has not accepted this node yet")
 	case swarm.LocalNodeStateInactive, "":

@@ -55,6 +55,8 @@ type Config struct {
 	Log   *slog.Logger
 	// DaemonID and DaemonName appear in the daemon's own events.
 	DaemonID, DaemonName string
+	// DataRoot is the directory whose file system managers are told about.
+	DataRoot string
 	// Machine holds the host checks. It may be nil.
 	Machine *checks.List
 }

@@ -26,7 +26,7 @@ func (a *API) containerRoutes() []httpapi.Route {
 		{Pattern: "GET /containers/json", Role: users.Viewer, Scope: httpapi.Filtered, Handler: a.listContainers},
 		{
 			Pattern: "POST /containers/create", Role: users.Admin,
-			Summary: "created container", Advice: "`docker run` is for admins, so use `docker service create` or `docker stack deploy`",
+			Summary: "created container", Advice: "`docker run` is for admins, so use `docker service create` or `skep deploy`",
 			Handler: a.createContainer,
 		},
 		{Pattern: "POST /containers/prune", Role: users.Admin, Summary: "removed stopped containers", Handler: a.pruneContainers},

@@ -18,6 +18,6 @@ func (a *API) refuseForTask(r *http.Request, action string) error {
 	}
 	service := c.Config.Labels[model.ServiceNameLabel]
 	return model.Errorf(model.Conflict, "cannot %s container %s: it is a task of service %s, and could run beside its replacement. "+
-		"To restart the service's tasks, run `docker service update --force %[3]s`",
+		"To restart the service's tasks, run `skep restart %[3]s`",
 		action, target(r), service)
 }

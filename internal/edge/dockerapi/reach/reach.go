@@ -1,6 +1,8 @@
 // Package reach serves the containers of a node's tasks to the swarm's managers: the part of the
 // node's own Docker API that looks into containers and works in them, over a tunnel.
 //
+// It also serves the files of the node's volumes and the usage of its disk.
+//
 // Each tunnel carries one request. The manager that received it has already authorized the
 // caller; this side checks only that it targets a task. The package keeps no state.
 package reach
@@ -21,8 +23,11 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
-// Handler is the name of the tunnels' handler.
-const Handler = "containers"
+// The names of the tunnel handlers of Server and NodeServer.
+const (
+	Handler     = "containers"
+	NodeHandler = "node"
+)
 
 // Engine is what this package asks of the node's container runtime.
 type Engine interface {
@@ -33,6 +38,13 @@ type Engine interface {
 // Server returns what serves the tunnels of managers. routes are the node's own.
 func Server(engine Engine, routes []httpapi.Route, version string, log *slog.Logger) tunnel.Handler {
 	handler := router(engine, routes, version, log)
+	return func(_ context.Context, c *tunnel.Conn) error { return serve(c, handler) }
+}
+
+// NodeServer is like Server for routes that concern the node's volumes and disk, and that exist only for managers.
+func NodeServer(routes []httpapi.Route, version string, log *slog.Logger) tunnel.Handler {
+	handler := httpapi.NewRouter(httpapi.Config{ServerVersion: version, Log: log})
+	handler.Add(routes...)
 	return func(_ context.Context, c *tunnel.Conn) error { return serve(c, handler) }
 }
 

@@ -128,6 +128,7 @@ type Engine struct {
 	runtime.VolumeFiles
 	runtime.Images // implemented by images, except Pull
 	runtime.ImageEditor
+	runtime.ImageCleaner
 	runtime.ImageSharer // except TakeImage
 
 	cfg      Config
@@ -282,7 +283,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		Unused: e.db.Bucket(images.Unused()), Inventory: e.db.Bucket(images.Inventory()), RemoveUnused: cfg.RemoveUnused,
 		Registries: e.registries, TempDir: cfg.Root, Log: cfg.Log,
 	})
-	e.Images, e.ImageEditor, e.ImageSharer = e.images, e.images, e.images
+	e.Images, e.ImageEditor, e.ImageSharer, e.ImageCleaner = e.images, e.images, e.images, e.images
 	e.builder = newBuilder(e, address)
 	if err := e.openPlugins(); err != nil {
 		return nil, err

@@ -176,5 +176,5 @@ func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
 // errLockedContainer refuses to start a container whose configuration is sealed.
 func errLockedContainer(id string) error {
 	return model.Errorf(model.Unavailable,
-		"container %s belongs to a task of a swarm that is locked: unlock it first with `docker swarm unlock`", id)
+		"container %s belongs to a task of a swarm that is locked: unlock it first with `skep unlock`", id)
 }

@@ -24,6 +24,8 @@ import (
 type FS struct {
 	// Name is what the user calls the container; errors repeat it.
 	Name string
+	// Only is the directory of the volume Name, if that takes the place of a container. No other field counts then.
+	Only string
 	// Running is the root of a running container's first process, with all its mounts. When it
 	// is nil the container does not run, must not be started during a call that writes, and the
 	// other fields count.
@@ -84,7 +86,7 @@ func (c *FS) stat(name string, f *os.File) (*container.PathStat, error) {
 		return nil, c.pathError(err, name)
 	}
 	if !st.Mode.IsDir() && (strings.HasSuffix(name, "/") || path.Base(name) == ".") {
-		return nil, model.Errorf(model.Invalid, "%s in container %s: not a directory", name, c.Name)
+		return nil, model.Errorf(model.Invalid, "%s in %s %s: not a directory", name, c.kind(), c.Name)
 	}
 	return st, nil
 }
@@ -112,6 +114,8 @@ type Options struct {
 	KeepKind bool
 	// Owner owns all extracted files; nil keeps the owners in the archive.
 	Owner *Owner
+	// InheritOwner gives them the owner of the directory instead.
+	InheritOwner bool
 }
 
 // Owner is a user and a group, by number.
@@ -126,14 +130,18 @@ func (c *FS) CopyTo(ctx context.Context, name string, archive io.Reader, opts Op
 			return c.pathError(err, name)
 		}
 		defer func() { _ = f.Close() }() // only a handle
-		if info, err := f.Stat(); err != nil || !info.IsDir() {
+		var dir unix.Stat_t
+		if err := unix.Fstat(int(f.Fd()), &dir); err != nil || dir.Mode&unix.S_IFMT != unix.S_IFDIR {
 			return model.Errorf(model.Invalid, "extraction point is not a directory")
+		}
+		if opts.InheritOwner {
+			opts.Owner = &Owner{UID: int(dir.Uid), GID: int(dir.Gid)}
 		}
 		u := unpacker{to: p, opts: opts, userNS: c.UserNS}
 		if err := c.UserNS.AsRoot(func() error { return u.unpack(ctx, archive) }); errors.Is(err, unix.EROFS) {
 			return c.pathError(err, name)
 		} else if err != nil {
-			return fmt.Errorf("copy into container: %w", err)
+			return fmt.Errorf("copy into %s: %w", c.kind(), err)
 		}
 		return nil
 	})
@@ -154,6 +162,9 @@ func (c *FS) visit(name string, write bool, f func(containerPath) error) error {
 	}
 	clean := path.Clean("/" + name)
 	p := containerPath{rel: "." + clean, follow: strings.HasSuffix(name, "/") || path.Base(name) == "." || clean == "/"}
+	if c.Only != "" {
+		return Volume{Source: c.Only}.visit(clean, p, f)
+	}
 	if c.Running != nil {
 		p.root = c.Running
 		return f(p)
@@ -220,10 +231,20 @@ func (v Volume) visit(clean string, p containerPath, f func(containerPath) error
 // pathError translates a path error into Docker's message.
 func (c *FS) pathError(err error, name string) error {
 	switch {
+	case c.Only != "" && errors.Is(err, unix.EXDEV):
+		return model.Errorf(model.Invalid, "a symbolic link leads %s out of volume %s: name the file that it points to", name, c.Name)
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ELOOP), errors.Is(err, unix.EXDEV):
-		return model.Errorf(model.NotFound, "Could not find the file %s in container %s", name, c.Name)
+		return model.Errorf(model.NotFound, "Could not find the file %s in %s %s", name, c.kind(), c.Name)
 	case errors.Is(err, unix.EROFS):
 		return model.Wrap(model.Denied, err, "mounted volume or rootfs is marked read-only")
 	}
-	return fmt.Errorf("find %s in container: %w", name, err)
+	return fmt.Errorf("find %s in %s: %w", name, c.kind(), err)
+}
+
+// kind says what has the files.
+func (c *FS) kind() string {
+	if c.Only != "" {
+		return "volume"
+	}
+	return "container"
 }

@@ -3,6 +3,7 @@ package archive
 import (
 	"archive/tar"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -158,6 +159,8 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 	case u.opts.KeepKind && !there.IsDir() && isDir:
 		return model.Errorf(model.Invalid, "cannot overwrite non-directory %q with directory %q", name, h.Name)
 	case there.IsDir() && isDir:
+	case there.Mode().IsRegular() && h.Typeflag == tar.TypeReg:
+		return u.replace(h, dir, base, r)
 	default:
 		if err := dir.RemoveAll(base); err != nil {
 			return err
@@ -175,6 +178,22 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 		return dir.Chtimes(base, h.ModTime, h.ModTime)
 	}
 	return nil
+}
+
+// replace replaces a regular file once its new content is complete, so that an interrupted copy leaves the old one.
+func (u *unpacker) replace(h *tar.Header, dir *os.Root, name string, r io.Reader) error {
+	temporary := ".skep-" + rand.Text()
+	err := u.make(h, dir, temporary, r, false)
+	if err == nil {
+		err = dir.Chtimes(temporary, h.ModTime, h.ModTime)
+	}
+	if err == nil {
+		err = dir.Rename(temporary, name)
+	}
+	if err != nil {
+		_ = dir.Remove(temporary) // it may not have been created
+	}
+	return err
 }
 
 // times sets the times of a directory, unless the archive itself has replaced it since.

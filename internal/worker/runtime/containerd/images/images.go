@@ -101,8 +101,10 @@ type Store struct {
 	known  map[digest.Digest]*Image // by target; dropped when the image is removed
 	sizes  map[string]int64         // by chain
 	needed runtime.NeededImages     // nil until KeepImages sets it
-	waste  time.Time                // when the last transfer failed, which may have left something; zero once that is removed
-	leases []string                 // to be ended
+	// referenced is nil until KeepReferencedImages sets it.
+	referenced runtime.NeededImages
+	waste      time.Time // when the last transfer failed, which may have left something; zero once that is removed
+	leases     []string  // to be ended
 	// incoming are the layers of the images that are being downloaded.
 	incoming map[layerOf]*incoming
 }

@@ -149,7 +149,17 @@ func newImage(t *testing.T) (v1.Image, string) {
 // load loads a new image under a name and returns its id.
 func (n *node) load(t *testing.T, ref string) string {
 	t.Helper()
-	img, id := newImage(t)
+	img, _ := newImage(t)
+	return n.loadImage(t, ref, img)
+}
+
+// loadImage loads an image under a name, and returns its id.
+func (n *node) loadImage(t *testing.T, ref string, img v1.Image) string {
+	t.Helper()
+	id, err := img.ConfigName()
+	if err != nil {
+		t.Fatal(err)
+	}
 	tag, err := name.NewTag(ref)
 	if err != nil {
 		t.Fatal(err)
@@ -161,7 +171,7 @@ func (n *node) load(t *testing.T, ref string) string {
 	if refs, err := n.Load(t.Context(), &b); err != nil || len(refs) != 1 {
 		t.Fatalf("%v, %v", refs, err)
 	}
-	return id
+	return id.String()
 }
 
 // names returns the tags of all images, by id.
@@ -369,6 +379,39 @@ func TestRegistry(t *testing.T) {
 		}
 		clear(n.users)
 	}
+}
+
+// Images that deployments built are removed once nothing refers to them. Those that only inherit the label stay.
+func TestBuiltImagesExpire(t *testing.T) {
+	n, ctx := newNode(t), t.Context()
+	n.cfg.RemoveUnused = 0
+	built := func(tag, label string) string {
+		img, _ := newImage(t)
+		img, err := mutate.Config(img, v1.Config{Labels: map[string]string{model.BuiltAsLabel: label}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n.loadImage(t, tag, img)
+	}
+	old, needed, child, loaded := built("web:1", "web:1"), built("web:2", "web:2"), built("debug:1", "web:1"), n.load(t, "mine:1")
+	kept := map[string][]string{old: {"web:1"}, needed: {"web:2"}, child: {"debug:1"}, loaded: {"mine:1"}}
+	var failure error
+	n.KeepReferencedImages(func(context.Context, []string) ([]string, error) { return []string{"web:2"}, failure })
+	pass := func(d time.Duration) {
+		t.Helper()
+		if err := n.countUnused(ctx, d); err != nil {
+			t.Fatal(err)
+		}
+		if d := cmp.Diff(kept, n.names(t)); d != "" {
+			t.Error(d)
+		}
+	}
+	pass(keepBuilt - time.Hour)
+	failure = errors.New("no leader")
+	pass(time.Hour)
+	failure = nil
+	delete(kept, old)
+	pass(time.Hour)
 }
 
 // Without a tag, all tags of a repository are transferred.

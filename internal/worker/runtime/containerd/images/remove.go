@@ -156,39 +156,49 @@ func (s *Store) PruneImages(ctx context.Context, opts runtime.PruneOptions) ([]i
 		}
 		unused = append(unused, n)
 	}
+	kept := s.keeps(ctx, unused)
 	var out []image.DeleteResponse
 	var freed uint64
-	// Images share layers. One is freed with the last image that has it.
-	holders := map[digest.Digest]int{}
-	for _, n := range all {
-		for _, layer := range n.layers() {
-			holders[layer]++
-		}
-	}
-	kept := s.keeps(ctx, unused)
+	holders := layerHolders(all)
 	for _, n := range unused {
 		if kept[n.ID] {
 			s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "image not pruned: a service of the swarm needs it, and no registry has it",
 				slog.String("image_id", n.ID), slog.String("names", strings.Join(append(n.tags, n.digests...), ", ")))
 			continue
 		}
-		var size int64
-		for _, layer := range n.layers() {
-			if holders[layer]--; holders[layer] > 0 {
-				continue
-			}
-			if usage, err := s.cfg.Client.SnapshotService(s.cfg.Snapshotter).Usage(ctx, layer.String()); err == nil { // else not unpacked
-				size += usage.Size
-			}
-		}
+		size := s.releaseLayers(ctx, holders, n)
 		gone, err := s.RemoveImage(ctx, n.ID, true)
 		if err != nil {
 			return out, freed, err
 		}
 		out = append(out, gone...)
-		freed += uint64(max(0, size))
+		freed += size
 	}
 	return out, freed, nil
+}
+
+// layerHolders counts the images that have each layer.
+func layerHolders(all map[string]*namedImage) map[digest.Digest]int {
+	holders := map[digest.Digest]int{}
+	for _, n := range all {
+		for _, layer := range n.layers() {
+			holders[layer]++
+		}
+	}
+	return holders
+}
+
+// releaseLayers subtracts an image from holders, and returns the size of the layers that no other image has.
+func (s *Store) releaseLayers(ctx context.Context, holders map[digest.Digest]int, n *namedImage) (size uint64) {
+	for _, layer := range n.layers() {
+		if holders[layer]--; holders[layer] > 0 {
+			continue
+		}
+		if usage, err := s.cfg.Client.SnapshotService(s.cfg.Snapshotter).Usage(ctx, layer.String()); err == nil { // else not unpacked
+			size += uint64(max(0, usage.Size))
+		}
+	}
+	return size
 }
 
 // layers returns the names of the snapshots that hold an image's layers.

@@ -1,6 +1,7 @@
 package images
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -27,12 +28,9 @@ type unused struct {
 	For time.Duration
 }
 
-// RemoveUnused removes images that no container has used for the configured time, until ctx ends.
+// RemoveUnused removes images that no container has used for their time, until ctx ends.
 func (s *Store) RemoveUnused(ctx context.Context) error {
-	if s.cfg.RemoveUnused <= 0 {
-		return nil
-	}
-	every := min(scanImages, s.cfg.RemoveUnused)
+	every := min(scanImages, cmp.Or(s.cfg.RemoveUnused, scanImages))
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
@@ -74,17 +72,18 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 		}
 	}
 	for id, n := range all {
-		if len(users[id]) > 0 || !s.pulled(ctx, n) && !s.copied(ctx, n) {
+		limit := s.idleLimit(ctx, n)
+		if len(users[id]) > 0 || limit == 0 {
 			continue
 		}
 		idle := unused{For: before[id].For + passed}
-		if idle.For < s.cfg.RemoveUnused {
+		if idle.For < limit {
 			if err := s.cfg.Unused.Put(id, idle); err != nil {
 				return err
 			}
 			continue
 		}
-		if s.keeps(ctx, []*namedImage{n})[id] {
+		if s.isNeeded(ctx, n) {
 			continue // it is asked about again the next time
 		}
 		if _, err := s.RemoveImage(ctx, id, true); err != nil && model.KindOf(err) != model.Conflict { // Conflict: a container uses it now
@@ -97,6 +96,27 @@ func (s *Store) countUnused(ctx context.Context, passed time.Duration) error {
 		}
 	}
 	return nil
+}
+
+// idleLimit returns how long an image may be without a container, or zero if it is never removed.
+func (s *Store) idleLimit(ctx context.Context, n *namedImage) time.Duration {
+	switch {
+	case n.builtByDeployment() && !s.pulled(ctx, n):
+		return min(keepBuilt, cmp.Or(s.cfg.RemoveUnused, keepBuilt))
+	case s.cfg.RemoveUnused > 0 && (s.pulled(ctx, n) || s.copied(ctx, n)):
+		return s.cfg.RemoveUnused
+	default:
+		return 0
+	}
+}
+
+// isNeeded reports whether the swarm needs an image that cannot be pulled again, or may do so.
+func (s *Store) isNeeded(ctx context.Context, n *namedImage) bool {
+	if n.builtByDeployment() && !s.pulled(ctx, n) {
+		unneeded, _ := s.unreferenced(ctx, []*namedImage{n}) // none after an error
+		return len(unneeded) == 0
+	}
+	return s.keeps(ctx, []*namedImage{n})[n.ID]
 }
 
 // pulled reports whether an image came from a registry and so can be pulled again. A loaded or committed image

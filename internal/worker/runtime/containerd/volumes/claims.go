@@ -2,7 +2,10 @@ package volumes
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // A container that is being created has no record yet, so Config.Users does not report it. Until it has one or its
@@ -14,6 +17,26 @@ func (s *Store) claim(name, container string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[name] = append(s.claims[name], container)
+}
+
+// WithData calls f with the directory of a volume's data. Until f returns, the volume can be neither removed nor moved.
+func (s *Store) WithData(ctx context.Context, name string, f func(dir string) error) error {
+	user := "skep cp " + rand.Text()
+	s.claim(name, user)
+	defer s.Release(context.WithoutCancel(ctx), user)
+	switch id, err := s.VolumeID(ctx, name); {
+	case model.KindOf(err) == model.NotFound:
+		return model.Errorf(model.NotFound, "there is no volume %s: `skep volume ls` lists the volumes", name)
+	case err != nil:
+		return err
+	case id == "":
+		return model.Errorf(model.Precondition, "the data of volume %s is not on the node's disk: copy through a running task, "+
+			"as SERVICE:PATH", name)
+	}
+	if err := s.checkUnlocked(name); err != nil {
+		return err
+	}
+	return f(s.data(name))
 }
 
 // Release drops a container's claims and unmounts the claimed volumes that are now unused.

@@ -1,0 +1,36 @@
+package client
+
+import "context"
+
+// NodeDisk describes the file system of a node's data root. Sizes are in bytes.
+type NodeDisk struct {
+	NodeID   string `json:"node_id"`
+	Hostname string `json:"hostname"`
+	// Error says why the node has not responded. The sizes are zero then.
+	Error string `json:"error,omitempty"`
+
+	Size int64 `json:"size"`
+	Free int64 `json:"free"`
+	// Images, BuildCache, Volumes and Containers are what these use. Containers includes their logs.
+	Images     int64 `json:"images"`
+	BuildCache int64 `json:"build_cache"`
+	Volumes    int64 `json:"volumes"`
+	Containers int64 `json:"containers"`
+	// Reclaimable estimates what PruneDisks would free.
+	Reclaimable int64 `json:"reclaimable"`
+
+	// RemovedImages and Freed are set by PruneDisks. Freed is an estimate.
+	RemovedImages int   `json:"removed_images"`
+	Freed         int64 `json:"freed"`
+}
+
+// ListDisks asks nodes, by name or ID, for their disk usage. Without any, it asks all.
+func (c *Client) ListDisks(ctx context.Context, nodes []string) ([]NodeDisk, error) {
+	return callList[NodeDisk](ctx, c, get("/disks", params(map[string]any{"node": nodes})))
+}
+
+// PruneDisks removes the build cache and unneeded images from nodes, or from all without any, and returns their disk usage
+// afterwards. It keeps the images that were loaded or built by hand.
+func (c *Client) PruneDisks(ctx context.Context, nodes []string) ([]NodeDisk, error) {
+	return callList[NodeDisk](ctx, c, post("/disks/prune", params(map[string]any{"node": nodes}), nil))
+}

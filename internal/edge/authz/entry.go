@@ -1,0 +1,39 @@
+package authz
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// CheckEntry denies an operator entry to a task that has more rights than that operator, which only an admin can have
+// given it. name is what the error calls it.
+func (v *View) CheckEntry(spec *api.ServiceSpec, name string) error {
+	if by := policy.HostAccess(spec, v.State.IDByName(model.Networks, "host")); len(by) > 0 {
+		return model.Errorf(model.Denied, "permission denied: %s has %s, so entering it needs the role admin", name, by[0])
+	}
+	if g := apigrant.Of(spec.GetAnnotations()); !(users.Access{Role: users.Operator, Scope: v.Scope}).Covers(g) {
+		return model.Errorf(model.Denied, "permission denied: the API socket of %s is %s, so entering it needs the role admin", name, g)
+	}
+	return nil
+}
+
+// CheckVolumeEntry denies an operator the files of a volume, unless that operator may enter all that mounts it.
+func (v *View) CheckVolumeEntry(volume string) error {
+	if !v.Scope.Holds(volume) {
+		return model.Errorf(model.Denied, "permission denied: volume %s is outside your scope: ask an admin", volume)
+	}
+	for _, spec := range volumes.MountedBy(v.State, volume) {
+		service := spec.GetAnnotations().GetName()
+		if !v.Scope.Holds(service) {
+			return model.Errorf(model.Denied, "permission denied: a service outside your scope mounts volume %s: ask an admin", volume)
+		}
+		if err := v.CheckEntry(spec, "service "+service+", which mounts volume "+volume+","); err != nil {
+			return err
+		}
+	}
+	return nil
+}

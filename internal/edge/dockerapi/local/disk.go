@@ -1,0 +1,114 @@
+package local
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/moby/moby/api/types/build"
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/worker/runtime"
+)
+
+// This file measures and frees the node's disk for `skep disk`.
+
+func (a *API) describeDisk(w http.ResponseWriter, r *http.Request) error {
+	return a.respondWithDisk(w, r, client.NodeDisk{})
+}
+
+func (a *API) pruneDisk(w http.ResponseWriter, r *http.Request) error {
+	var disk client.NodeDisk
+	var err error
+	if disk.Freed, err = a.pruneBuildCache(r); err != nil { // first, as it holds on to the layers of images
+		return fmt.Errorf("remove the build cache: %w", err)
+	}
+	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
+		count, bytes, err := cleaner.CleanImages(r.Context(), false)
+		if err != nil {
+			return err
+		}
+		disk.RemovedImages, disk.Freed = count, disk.Freed+int64(bytes)
+	}
+	return a.respondWithDisk(w, r, disk)
+}
+
+// pruneBuildCache removes what no running build uses, and returns its size.
+func (a *API) pruneBuildCache(r *http.Request) (int64, error) {
+	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "/build/prune?all=1", http.NoBody)
+	if err != nil {
+		return 0, err
+	}
+	var failure error
+	prune := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { failure = a.pruneBuilds(w, r) })
+	resp, err := httpapi.InProcess(prune, r).RoundTrip(req)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close() //nolint:errcheck // in memory
+	if failure != nil {
+		return 0, failure
+	}
+	if resp.StatusCode != http.StatusOK {
+		return 0, fmt.Errorf("the builder responds with status %d", resp.StatusCode)
+	}
+	var report build.CachePruneReport
+	err = json.NewDecoder(resp.Body).Decode(&report)
+	return int64(report.SpaceReclaimed), err
+}
+
+// respondWithDisk adds the current usage to disk, and sends that.
+func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk client.NodeDisk) error {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(a.cfg.DataRoot, &fs); err != nil {
+		return fmt.Errorf("measure %s: %w", a.cfg.DataRoot, err)
+	}
+	disk.Size, disk.Free = int64(fs.Blocks)*fs.Bsize, int64(fs.Bavail)*fs.Bsize
+	images, err := a.imageUsage(r)
+	if err != nil {
+		return err
+	}
+	volumes, err := a.volumeUsage(r)
+	if err != nil {
+		return err
+	}
+	records, err := a.buildCache(r)
+	if err != nil {
+		return err
+	}
+	if disk.Containers, err = a.containerBytes(r); err != nil {
+		return err
+	}
+	cache := buildUsage(records)
+	disk.Images, disk.Volumes, disk.BuildCache, disk.Reclaimable = images.TotalSize, volumes.TotalSize, cache.TotalSize, cache.Reclaimable
+	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
+		_, bytes, _ := cleaner.CleanImages(r.Context(), true) // after an error, a prune would remove none
+		disk.Reclaimable += int64(bytes)
+	}
+	return httpapi.WriteJSON(w, http.StatusOK, []client.NodeDisk{disk})
+}
+
+// containerBytes returns the size of what containers have written to their own file systems and logs.
+func (a *API) containerBytes(r *http.Request) (int64, error) {
+	usage, err := a.containerUsage(r)
+	if err != nil {
+		return 0, err
+	}
+	all, err := a.engine.List(r.Context())
+	for _, c := range all {
+		if c.LogPath == "" {
+			continue
+		}
+		files, _ := filepath.Glob(c.LogPath + "*") // with the rotated ones
+		for _, file := range files {
+			if info, err := os.Stat(file); err == nil {
+				usage.TotalSize += info.Size()
+			}
+		}
+	}
+	return usage.TotalSize, err
+}
