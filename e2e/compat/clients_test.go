@@ -67,6 +67,11 @@ func TestClients(t *testing.T) {
 			"[Ansible](#ansible), community.docker", "containers, networks, volumes, secrets, configs, services, stacks, nodes", "a secret in use",
 		},
 		{
+			"opentofu", tofu, "conda-forge's opentofu and terraform-provider-docker", testOpenTofu,
+			[]string{tofu, "version"},
+			"[OpenTofu](#opentofu), provider `docker`", "networks, volumes, secrets, configs and services: create, plan, replace, destroy", "",
+		},
+		{
 			"traefik", "traefik", "conda-forge's traefik", testTraefik,
 			[]string{"traefik", "version"},
 			"[Traefik](#traefik), provider `swarm`", "finds services by their labels, routes to all their tasks", "",
