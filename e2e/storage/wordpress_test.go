@@ -37,16 +37,16 @@ func TestWordPress(t *testing.T) {
 		{"OneFile", s.restoreFile},
 		{"OneTable", s.restoreTable},
 		{"Everything", s.restoreEverything},
-		{"RemoveStaging", func(t *testing.T) { s.follow(t, "Removing the staging copy") }},
+		{"RemoveStaging", func(t *testing.T) { s.Follow(t, "Removing the staging copy") }},
 	} {
 		if !t.Run(step.name, func(t *testing.T) {
 			step.run(t)
 			s.wantPage(t, s.url()+"/", firstPost)
 			s.wantPage(t, s.url()+priceList, "apples")
 			s.WantProblem(t, blogHome, blogTimeout)
-			s.sh(t, "skep status; skep volume ls")
+			s.Sh(t, "skep status; skep volume ls")
 		}) {
-			out, _ := s.try(t, "skep status; skep volume ls; skep ps -a; skep logs blog_db blog_wordpress | tail -n 60")
+			out, _ := s.Try(t, "skep status; skep volume ls; skep ps -a; skep logs blog_db blog_wordpress | tail -n 60")
 			t.Fatal(out)
 		}
 		if i == 0 {
@@ -57,9 +57,9 @@ func TestWordPress(t *testing.T) {
 
 // install deploys the file without labels, away from the manager that the test uses, and installs the site.
 func (s *blogSwarm) install(t *testing.T) {
-	s.sh(t, "docker node update --availability pause "+blogHome)
-	s.follow(t, "Deploying")
-	s.sh(t, "docker node update --availability active "+blogHome)
+	s.Sh(t, "docker node update --availability pause "+blogHome)
+	s.Follow(t, "Deploying")
+	s.Sh(t, "docker node update --availability active "+blogHome)
 	s.keepOffline(t)
 	s.wantPage(t, s.url()+"/wp-admin/install.php", "Install WordPress")
 	const form = "weblog_title=Blog&user_name=admin&admin_password=pw&admin_password2=pw&admin_email=admin@blog.test"
@@ -82,15 +82,15 @@ func (s *blogSwarm) outage(t *testing.T) {
 
 func (s *blogSwarm) drainWithoutMoves(t *testing.T) {
 	node := s.nodeOf(t, "blog_db")
-	if out, err := s.try(t, "skep drain "+node); err == nil || !strings.Contains(out, "blog_db") {
+	if out, err := s.Try(t, "skep drain "+node); err == nil || !strings.Contains(out, "blog_db") {
 		t.Fatalf("skep drain must refuse, and name the database: %v", harness.Unexpected(out, err))
 	}
 	s.wantPage(t, s.url()+"/", firstPost)
-	s.sh(t, "docker node update --availability drain "+node)
+	s.Sh(t, "docker node update --availability drain "+node)
 	s.WantRunning(t, blogHome, "blog_db", 0, blogTimeout)
 	s.WantProblem(t, blogHome, blogTimeout, "blog_db", node)
 	s.wantDatabaseWaiting(t, node, 10*time.Second)
-	s.sh(t, "docker node update --availability active "+node)
+	s.Sh(t, "docker node update --availability active "+node)
 }
 
 // wantDatabaseWaiting checks for some time that visitors get an error, and then that only one node has the volume.
@@ -103,7 +103,7 @@ func (s *blogSwarm) wantDatabaseWaiting(t *testing.T, node string, period time.D
 		}
 	}
 	s.WantProblem(t, blogHome, 0, "blog_db", node)
-	s.sh(t, "skep status; skep volume ls")
+	s.Sh(t, "skep status; skep volume ls")
 	for _, n := range s.Nodes {
 		if n.Name != node && s.Docker(t, n.Name, "volume", "ls", "-q", "--filter", "name=blog_db") != "" {
 			t.Errorf("%s has a second volume blog_db", n.Name)
@@ -112,22 +112,22 @@ func (s *blogSwarm) wantDatabaseWaiting(t *testing.T, node string, period time.D
 }
 
 func (s *blogSwarm) addLabels(t *testing.T) {
-	s.follow(t, "Adding HTTPS, wp-cron and backups")
+	s.Follow(t, "Adding HTTPS, wp-cron and backups")
 	s.useHTTPS(t)
 	s.wantPage(t, s.url()+"/", `href="`+s.url())
-	s.sh(t, "skep pause blog_cron") // a run that starts during a backup would fail it
+	s.Sh(t, "skep pause blog_cron") // a run that starts during a backup would fail it
 }
 
 // brokenRelease deploys a wrong password.
 func (s *blogSwarm) brokenRelease(t *testing.T) {
-	out, err := s.try(t, `echo 'services: {wordpress: {environment: {WORDPRESS_DB_PASSWORD: wrong}}}' >broken.yaml
+	out, err := s.Try(t, `echo 'services: {wordpress: {environment: {WORDPRESS_DB_PASSWORD: wrong}}}' >broken.yaml
 		skep deploy --wait --timeout 20s compose.yaml production.yaml broken.yaml`)
 	if err == nil {
 		t.Fatalf("the deployment succeeded:\n%s", out)
 	}
 	s.wantNoPage(t, s.url()+"/")
 	s.WantProblem(t, blogHome, blogTimeout, "blog_wordpress")
-	s.sh(t, "skep status; skep rollback blog")
+	s.Sh(t, "skep status; skep rollback blog")
 }
 
 func (s *blogSwarm) changeLeader(t *testing.T) {
@@ -153,15 +153,15 @@ func (s *blogSwarm) changeLeader(t *testing.T) {
 
 // drainWithMoves drains the node of each service in turn. The job has run on the site's volume before it moves.
 func (s *blogSwarm) drainWithMoves(t *testing.T) {
-	s.follow(t, "Running wp-cron now")
+	s.Follow(t, "Running wp-cron now")
 	for _, service := range []string{"blog_wordpress", "blog_db"} {
 		node := s.nodeOf(t, service)
-		s.sh(t, "skep drain "+node)
+		s.Sh(t, "skep drain "+node)
 		if s.nodeOf(t, service) == node {
 			t.Fatalf("%s still runs on %s", service, node)
 		}
 		s.wantPage(t, s.url()+"/", firstPost)
-		s.sh(t, "docker node update --availability active "+node)
+		s.Sh(t, "docker node update --availability active "+node)
 	}
 }
 
@@ -173,20 +173,20 @@ func (s *blogSwarm) cron(t *testing.T) {
 		wp_schedule_single_event(time() - 5, "publish_future_post", [$id]);
 		delete_transient("doing_cron");`)
 	s.wantPageWithout(t, s.url()+"/", title)
-	s.follow(t, "Running wp-cron now")
+	s.Follow(t, "Running wp-cron now")
 	s.wantPage(t, s.url()+"/", title)
 }
 
 const laterPost = "A post after the backup"
 
 func (s *blogSwarm) backUp(t *testing.T) {
-	s.follow(t, "Backing up now")
+	s.Follow(t, "Backing up now")
 	s.publish(t, laterPost)
 }
 
 func (s *blogSwarm) stage(t *testing.T) {
 	const staging = "https://staging." + blogHost
-	s.follow(t, "Making a staging copy")
+	s.Follow(t, "Making a staging copy")
 	s.wantPage(t, staging+"/", firstPost)
 	s.wantPage(t, staging+priceList, "apples")
 	s.wantPageWithout(t, staging+"/", laterPost)
@@ -196,7 +196,7 @@ func (s *blogSwarm) stage(t *testing.T) {
 func (s *blogSwarm) restoreFile(t *testing.T) {
 	s.php(t, `unlink(".`+priceList+`");`)
 	s.wantNoPage(t, s.url()+priceList)
-	s.follow(t, "Restoring one file")
+	s.Follow(t, "Restoring one file")
 	s.php(t, `exit(is_writable(".`+priceList+`") ? 0 : 1);`)
 	s.wantPage(t, s.url()+"/", laterPost)
 }
@@ -205,15 +205,15 @@ func (s *blogSwarm) restoreFile(t *testing.T) {
 func (s *blogSwarm) restoreTable(t *testing.T) {
 	s.php(t, `update_option("blogname", "A new name"); $wpdb->query("DROP TABLE wp_posts");`)
 	s.wantPageWithout(t, s.url()+"/", firstPost)
-	s.follow(t, "Restoring one table")
+	s.Follow(t, "Restoring one table")
 	s.wantPage(t, s.url()+"/", "A new name")
 }
 
 func (s *blogSwarm) restoreEverything(t *testing.T) {
 	s.php(t, `$wpdb->query("DROP TABLE wp_posts"); unlink(".`+priceList+`"); file_put_contents("index.php", "defaced");`)
 	s.wantPage(t, s.url()+"/", "defaced")
-	s.follow(t, "Restoring everything")
+	s.Follow(t, "Restoring everything")
 	s.wantPageWithout(t, s.url()+"/", "A new name")
-	s.sh(t, "skep resume blog_cron")
-	s.follow(t, "Running wp-cron now")
+	s.Sh(t, "skep resume blog_cron")
+	s.Follow(t, "Running wp-cron now")
 }

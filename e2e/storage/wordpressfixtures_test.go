@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -29,12 +26,10 @@ var errInstaller = errors.New("the visitor is sent to the installer")
 
 // blogSwarm is a swarm with a copy of examples/wordpress.
 type blogSwarm struct {
-	*harness.Swarm
+	*harness.Example
 
-	dir     string                        // the copy
-	backups string                        // stands in for /mnt/backups
-	netns   string                        // of the visitor
-	roots   atomic.Pointer[x509.CertPool] // nil until the site has HTTPS
+	netns string                        // of the visitor
+	roots atomic.Pointer[x509.CertPool] // nil until the site has HTTPS
 }
 
 func newBlogSwarm(t *testing.T) *blogSwarm {
@@ -43,54 +38,17 @@ func newBlogSwarm(t *testing.T) *blogSwarm {
 	if err != nil {
 		t.Fatalf("build the images: %v", err)
 	}
-	s := &blogSwarm{Swarm: harness.NewSwarm(t, 3, 0), dir: t.TempDir(), backups: t.TempDir()}
+	s := &blogSwarm{Example: harness.NewSwarm(t, 3, 0).NewExample(t, "wordpress")}
+	s.Replacer = strings.NewReplacer("/mnt/backups", t.TempDir())
 	s.netns = s.NewExternalHost(t).NetNS
-	harness.Run(t, "sh", "-ec", `cp ../../examples/wordpress/*.yaml "$1"`, "sh", s.dir)
-	s.sh(t, fmt.Sprintf("skep load '%s/images.tar'; cat '%[1]s/images.env' >>.env", strings.TrimSpace(images)))
+	s.Sh(t, fmt.Sprintf("skep load '%s/images.tar'; cat '%[1]s/images.env' >>.env", strings.TrimSpace(images)))
 	return s
-}
-
-// try runs a script in the copy, with skep and docker connected to blogHome, and logs and returns all that it printed.
-func (s *blogSwarm) try(t *testing.T, script string) (string, error) {
-	t.Helper()
-	host := "unix://" + s.Node(t, blogHome).Socket
-	out, err := harness.Try(t, 2*blogTimeout, "env", "-C", s.dir, "SKEP_HOST="+host, "DOCKER_HOST="+host,
-		"PATH="+filepath.Dir(harness.SkepBinary(t))+":"+os.Getenv("PATH"), "bash", "-euo", "pipefail", "-c", "exec 2>&1\n"+script)
-	t.Logf("$ %s\n%s", script, out)
-	return out, err
-}
-
-func (s *blogSwarm) sh(t *testing.T, script string) string {
-	t.Helper()
-	out, err := s.try(t, script)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
-}
-
-// follow runs the block marked sh in a section of the README. It must not print a warning.
-func (s *blogSwarm) follow(t *testing.T, heading string) {
-	t.Helper()
-	readme, err := os.ReadFile("../../examples/wordpress/README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(readme), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	block := regexp.MustCompile("(?ms)^```sh\n(.*?)\n```$").FindStringSubmatch(section)
-	if block == nil {
-		t.Fatalf("the README has no commands under %q", heading)
-	}
-	if out := s.sh(t, strings.ReplaceAll(block[1], "/mnt/backups", s.backups)); strings.Contains(strings.ToLower(out), "warning") {
-		t.Errorf("the commands under %q print a warning", heading)
-	}
 }
 
 // php runs code without single quotes in WordPress, as the web server's user.
 func (s *blogSwarm) php(t *testing.T, code string) {
 	t.Helper()
-	s.sh(t, `skep exec -u www-data blog_wordpress php -r 'require "wp-load.php"; `+code+`'`)
+	s.Sh(t, `skep exec -u www-data blog_wordpress php -r 'require "wp-load.php"; `+code+`'`)
 }
 
 func (s *blogSwarm) publish(t *testing.T, title string) {
@@ -102,7 +60,7 @@ func (s *blogSwarm) publish(t *testing.T, title string) {
 // keepOffline adds a plugin that refuses WordPress's own requests, such as its checks for updates.
 func (s *blogSwarm) keepOffline(t *testing.T) {
 	t.Helper()
-	s.sh(t, `echo '<?php add_filter("pre_http_request", fn() => new WP_Error("offline", "offline"));' |
+	s.Sh(t, `echo '<?php add_filter("pre_http_request", fn() => new WP_Error("offline", "offline"));' |
 		skep exec -i -u www-data blog_wordpress sh -ec 'until test -s wp-config.php -a -w wp-config.php; do sleep 1; done
 			mkdir wp-content/mu-plugins; cat >wp-content/mu-plugins/offline.php'`)
 }

@@ -1,0 +1,141 @@
+package harness
+
+import (
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// pythonImage builds what stands in for python:3.11-slim: the shop's Python with the libraries of PostgreSQL, pip, and
+// the requirements of examples/webapp, all from the packages of Debian.
+const pythonImage = `
+mkdir python; cd python; mkdir packages
+for name in pip flask gunicorn psycopg2 werkzeug jinja2 markupsafe itsdangerous click pkg_resources setuptools; do
+	find /usr/lib/python3/dist-packages -maxdepth 1 \( -iname "$name" -o -iname "$name-*" \) -exec cp -rL {} packages \;
+done
+mv packages/psycopg2-*.egg-info packages/psycopg2_binary.egg-info
+sed -i 's/^Name: .*/Name: psycopg2-binary/' packages/psycopg2_binary.egg-info/PKG-INFO
+cp -r /usr/lib/python3.11/distutils .
+cat >Dockerfile <<END
+FROM $POSTGRES_IMAGE AS libraries
+USER root
+RUN rm /usr/lib/*/libicu*
+FROM $PYTHON_IMAGE
+COPY --from=libraries /lib/x86_64-linux-gnu /lib/x86_64-linux-gnu
+COPY --from=libraries /usr/lib/x86_64-linux-gnu /usr/lib/x86_64-linux-gnu
+COPY packages /usr/lib/python3/dist-packages
+COPY distutils /usr/lib/python3.11/distutils
+RUN rm /usr/lib/python3.11/EXTERNALLY-MANAGED && python3 -m compileall -q /usr/lib/python3.11
+END
+DOCKER_BUILDKIT=0 docker build --quiet --tag python:3.11-slim .
+docker tag "$POSTGRES_IMAGE" postgres:15
+cd ..; rm -r python`
+
+// WebApp is a copy of examples/webapp, with a visitor outside the swarm.
+type WebApp struct {
+	*Example
+
+	Visitor *ExternalHost
+}
+
+// NewWebApp copies the example, and gives the swarm the images that it names.
+func (s *Swarm) NewWebApp(t *testing.T) *WebApp {
+	t.Helper()
+	if _, err := os.Stat("/usr/lib/python3/dist-packages/psycopg2"); err != nil {
+		t.Skip("needs python3-flask, python3-gunicorn, python3-pip and python3-psycopg2")
+	}
+	images, err := Try(t, 15*time.Minute, "../../tools/shop-images.sh")
+	if err != nil {
+		t.Fatalf("build the images: %v", err)
+	}
+	w := &WebApp{Example: s.NewExample(t, "webapp"), Visitor: s.NewExternalHost(t)}
+	w.Sh(t, fmt.Sprintf("skep load '%s/images.tar'; . '%[1]s/images.env'", strings.TrimSpace(images))+pythonImage)
+	return w
+}
+
+// AddPostgres17 builds postgres:17 from the package of conda-forge.
+func (w *WebApp) AddPostgres17(t *testing.T) {
+	t.Helper()
+	dir, err := filepath.Abs("../../bin/postgresql-17")
+	if _, statErr := os.Stat(dir); err != nil || statErr != nil {
+		t.Skip("needs PostgreSQL 17 from conda-forge")
+	}
+	w.Sh(t, fmt.Sprintf(`context=$(mktemp -d); trap 'rm -r "$context"' EXIT
+		cp -a '%s'/{bin,lib,share} "$context"; find "$context" -name '*.a' -delete
+		printf '%%s\n' 'FROM postgres:15' 'COPY . %[1]s' 'ENV PATH=%[1]s/bin:/usr/bin:/bin' >"$context/Dockerfile"
+		DOCKER_BUILDKIT=0 docker build --quiet --tag postgres:17 "$context"`, dir))
+}
+
+// Client returns an HTTP client of the visitor. The router must be enabled.
+func (w *WebApp) Client(t *testing.T) *http.Client {
+	t.Helper()
+	root, err := w.Skep(t, "m1", "https", "root")
+	roots := x509.NewCertPool()
+	if err != nil || !roots.AppendCertsFromPEM([]byte(root)) {
+		t.Fatalf("skep https root: %v", Unexpected(root, err))
+	}
+	address := w.Node(t, "m1").Addr
+	transport := RouterTransport(w.Visitor.NetNS, roots, func() string { return address })
+	t.Cleanup(transport.CloseIdleConnections)
+	return &http.Client{Transport: transport, Timeout: 30 * time.Second}
+}
+
+// Body returns the body of a successful response.
+func Body(resp *http.Response, err error) (string, error) {
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s: %s", resp.Request.URL, resp.Status)
+	}
+	return string(body), err
+}
+
+// WantPage waits until a page has all texts.
+func (w *WebApp) WantPage(t *testing.T, url string, texts ...string) {
+	t.Helper()
+	client := w.Client(t)
+	Eventually(t, 3*time.Minute, fmt.Sprint(url, " shows ", texts), func() error {
+		page, err := Body(client.Get(url))
+		for i := 0; err == nil && i < len(texts); i++ {
+			err = Contains(page, texts[i])
+		}
+		return err
+	})
+}
+
+// WithoutFailures calls f while the visitor gets some pages in turn. Every request must succeed.
+func (w *WebApp) WithoutFailures(t *testing.T, f func(), urls ...string) {
+	t.Helper()
+	client, done, count := w.Client(t), make(chan struct{}), 0
+	var visitor sync.WaitGroup
+	visitor.Go(func() {
+		for ; ; count++ {
+			select {
+			case <-done:
+				return
+			case <-time.After(100 * time.Millisecond):
+			}
+			if _, err := Body(client.Get(urls[count%len(urls)])); err != nil {
+				t.Errorf("at %s: %v", time.Now().Format(TimeFormat), err)
+			}
+		}
+	})
+	defer func() {
+		close(done)
+		if visitor.Wait(); count == 0 {
+			t.Error("the visitor has sent no request")
+		}
+		t.Logf("%d requests", count)
+	}()
+	f()
+}
