@@ -45,10 +45,15 @@ func TestBuiltReleases(t *testing.T) {
 		t.Errorf("the deployment must show its cause once, and name the label: %v", harness.Unexpected(out, err))
 	}
 	s.WantProblem(t, "m1", time.Minute, "stack shop runs two releases", "rolled back in shop_web, but not in shop_worker")
+	p.Must(t, "", "deploy --wait --service worker")
+	s.WantProblem(t, "m1", time.Minute, "stack shop runs two releases")
 	p.Must(t, "", "disk prune", "removed 0 images")
 	p.Must(t, "", "rollback shop")
 	p.WantFiles(t, "worker", "1\n", "/release")
 	s.WantProblem(t, "m1", time.Minute)
+	if out, err := p.Skep(t, "", "scale", "shop_worker=2"); err != nil || strings.Contains(out, "newer image") {
+		t.Errorf("scaling after a rollback: %v", harness.Unexpected(out, err))
+	}
 
 	p.Write(t, "release", "3\n")
 	p.Must(t, "", "deploy --wait")

@@ -39,6 +39,13 @@ func TestRenamedService(t *testing.T) {
 
 	edited("db:", "pg:", "IMAGE\n", "skep.test/other:1\n").Must(t, "", "deploy --plan --resolve-image never", "if this is a rename")
 
+	p = s.NewProject(t, "plain", strings.Replace(slowWriter, `labels: {skep.stay: "true"}`, "", 1))
+	p.Must(t, "", harness.DeployAndWait)
+	p = s.NewProject(t, "plain", strings.NewReplacer(`labels: {skep.stay: "true"}`, "", "db:", "pg:").Replace(slowWriter))
+	if out, err := p.Skep(t, "", "deploy", "--resolve-image", "never"); err == nil || !strings.Contains(out, "deploy with --prune") {
+		t.Errorf("a rename of a service without labels: %v", harness.Unexpected(out, err))
+	}
+
 	const refusal = "would run the same program as service shop_db on shop_data"
 	s.WantRefused(t, "m1", refusal, "stack", "deploy", "--resolve-image=never", "-c", filepath.Join(edited("db:", "pg:").Dir, "compose.yaml"), "shop")
 	p = edited("db:", "pg:", "old", "new", "9999", "8888", "      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")

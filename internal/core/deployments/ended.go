@@ -50,7 +50,11 @@ func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
 
 // Succeed ends a deployment that has deployed all its services, and keeps only its result.
 func Succeed(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
-	if err := history.CompleteDeployment(tx, d.GetStack(), d.GetDigest()); err != nil {
+	var names []string
+	for _, service := range d.GetServices() {
+		names = append(names, service.GetName())
+	}
+	if err := history.CompleteDeployment(tx, d.GetStack(), d.GetDigest(), names); err != nil {
 		return err
 	}
 	return Cancel(tx, random, d, "")

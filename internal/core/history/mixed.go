@@ -20,7 +20,7 @@ func markFailure(tx *store.Tx, failed *api.Service, revision uint64) error {
 	stack := stackOf(failed.GetSpec())
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	isDeployment := record.GetDeploymentRevision() == revision && !slices.Contains([]string{"", rollbackDigest}, record.GetDeploymentDigest())
-	isRecorded := record.GetFailed() != nil || record.GetRollback() != nil
+	isRecorded := record.GetFailed().GetDigest() == record.GetDeploymentDigest() || record.GetRollback() != nil
 	if !isDeployment || isRecorded || !tx.Snapshot().Allows(feature.LevelReleases) {
 		return nil
 	}
@@ -28,13 +28,19 @@ func markFailure(tx *store.Tx, failed *api.Service, revision uint64) error {
 	return putStack(tx, stack, resource, record)
 }
 
-// supersedeFailure forgets a failed deployment in favor of another one, and reports whether that has changed the record.
-func supersedeFailure(record *skepv1.StackHistory, digest string) bool {
+// supersedeFailure forgets a failed deployment in favor of a complete one, unless that has left out a service that was
+// rolled back.
+func supersedeFailure(tx *store.Tx, stack, digest string, services []string) error {
+	resource, record := stackRecord(tx.Snapshot(), stack)
 	if record.GetFailed() == nil || record.GetFailed().GetDigest() == digest {
-		return false
+		return nil
+	}
+	rolledBack, _ := Mixed(tx.Snapshot(), stack)
+	if slices.ContainsFunc(rolledBack, func(name string) bool { return !slices.Contains(services, name) }) {
+		return nil
 	}
 	record.Failed = nil
-	return true
+	return putStack(tx, stack, resource, record)
 }
 
 // Mixed returns the names of the services that a stack's last deployment could not update, and of those that it has

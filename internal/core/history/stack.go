@@ -135,7 +135,6 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 		record.Newest++
 	}
 	if author.Deployment != "" {
-		supersedeFailure(record, author.Deployment)
 		record.DeploymentDigest, record.DeploymentRevision = author.Deployment, record.GetNewest()
 		partial := slices.Compact(append(record.GetPartial(), record.GetNewest()))
 		record.Partial = partial[max(0, len(partial)-keptPartial):]
@@ -149,12 +148,12 @@ func enter(tx *store.Tx, service *api.Service, author Author, removed bool) (uin
 	return record.GetNewest(), putStack(tx, stack, resource, record)
 }
 
-// CompleteDeployment notes that a deployment with a digest has deployed all its services.
-func CompleteDeployment(tx *store.Tx, stack, digest string) error {
-	resource, record := stackRecord(tx.Snapshot(), stack)
-	if supersedeFailure(record, digest) { // it has changed no service
-		return putStack(tx, stack, resource, record)
+// CompleteDeployment notes that a deployment with a digest has deployed all its services, which have these names.
+func CompleteDeployment(tx *store.Tx, stack, digest string, services []string) error {
+	if err := supersedeFailure(tx, stack, digest, services); err != nil {
+		return err
 	}
+	resource, record := stackRecord(tx.Snapshot(), stack)
 	at := slices.Index(record.GetPartial(), record.GetDeploymentRevision())
 	if at < 0 || record.GetDeploymentDigest() != digest {
 		return nil

@@ -89,7 +89,9 @@ func refusal(caller Caller, view *View, route *httpapi.Route, object string) (re
 	deny := func(format string, args ...any) error {
 		if action := route.Action(); action != "" {
 			if object == "" { // it is in the body, which is not read for a refused call
-				action = strings.TrimSuffix(strings.TrimSuffix(action, " for"), " of")
+				for _, preposition := range []string{" for", " of", " on"} {
+					action = strings.TrimSuffix(action, preposition)
+				}
 			}
 			format, args = "cannot %s: "+format, append([]any{strings.TrimSpace(action + " " + object)}, args...)
 		}

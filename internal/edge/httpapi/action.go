@@ -18,7 +18,7 @@ func (r *Route) Action() string {
 		verb = strings.TrimSuffix(verb, "ied") + "y"
 	case "planned", "stopped", "tagged", "committed":
 		verb = verb[:len(verb)-len("ned")]
-	case "changed", "created", "disabled", "enabled", "moved", "paused", "promoted", "rebalanced",
+	case "changed", "created", "disabled", "enabled", "freed", "moved", "paused", "promoted", "rebalanced",
 		"released", "removed", "renamed", "restored", "resumed", "revoked",
 		"rotated", "saved", "stored", "unpaused", "updated", "upgraded":
 		verb = strings.TrimSuffix(verb, "d")

@@ -81,8 +81,12 @@ func (a *Resolver) newerElsewhere(ctx context.Context, spec *api.ServiceSpec) []
 	if err != nil || !known || !a.onNodesOnly(digest) {
 		return nil
 	}
-	if _, pulled, err := a.localImage(ctx, name); err != nil || pulled {
+	local, pulled, err := a.localImage(ctx, name)
+	if err != nil || pulled {
 		return nil
+	}
+	if local.Descriptor.Digest.String() != digest && local.Descriptor.Annotations[runtime.ContentAnnotation] != resolved.content {
+		return nil // the service keeps an earlier image, as after a rollback
 	}
 	resp, err := images.Find(ctx, &skepv1.FindImageRequest{Name: name, Newest: true})
 	if model.KindOf(wire.FromStatus(err)) == model.Precondition { // an older leader does not choose

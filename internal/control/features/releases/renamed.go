@@ -12,7 +12,7 @@ import (
 )
 
 // checkRenamed objects to a new service that writes to the same data as one which the files no longer have.
-// That is an error if they run the same program and labels protect the data, and otherwise a warning. It also gives the
+// That is an error if they run the same program, and otherwise a warning. It also gives the
 // warnings that the same change of the mounts would get in an update.
 func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
 	if t.stack == "" || !model.HasWritableMount(spec.GetTask()) {
@@ -37,6 +37,10 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 		case mount == "" || now.Service(s.GetId()) == nil: // --prune has removed it
 		case volumes.Exclusive(old) && volumes.Duplicated(old, spec) != "":
 			return nil, volumes.DuplicateError(old, spec, "deploy them together")
+		case volumes.Duplicated(old, spec) != "":
+			return nil, model.Errorf(model.Precondition, "service %s would run the same program on %s as service %s, which is not in the files. "+
+				"Two servers corrupt a database: if this is a rename, deploy with --prune; otherwise put both services into the files",
+				spec.GetAnnotations().GetName(), mount, model.NameOf(s))
 		default:
 			warnings = append(warnings, fmt.Sprintf("service %s writes to %s, and so does service %s, which is not in the files. "+
 				"Two servers corrupt a database: if this is a rename, deploy with --prune", spec.GetAnnotations().GetName(), mount, model.NameOf(s)))

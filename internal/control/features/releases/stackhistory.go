@@ -175,7 +175,7 @@ func stackRevision(s *store.Snapshot, stack string, number uint64) (history.Stac
 		if wanted < 0 {
 			return history.StackRevision{},
 				model.Errorf(model.Precondition, "the swarm remembers nothing of stack %s that ran before its current revision: "+
-					"`skep history %s` lists the revisions, and `docker service rollback SERVICE` returns a service to its last version that ran",
+					"`skep history %s` lists the revisions, and `skep rollback SERVICE` returns a service to its last version that ran",
 					stack, stack)
 		}
 	}

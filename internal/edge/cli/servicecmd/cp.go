@@ -109,7 +109,7 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 	counted := &countingReader{Reader: content}
 	if to == "-" {
 		_, err = io.Copy(a.Out, counted)
-	} else if err = archive.CopyTo(counted, source, to); err == nil {
+	} else if err = unpackComplete(counted, source, to); err == nil {
 		_, err = io.Copy(io.Discard, counted) // an archive that is cut between two files looks complete
 	}
 	switch {
@@ -142,6 +142,9 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 	dir, content := to, io.NopCloser(a.In)
 	if from == "-" && !destination.IsDir {
 		return fmt.Errorf("%s:%s is not a directory, which a tar archive needs", name, to)
+	}
+	if !source.IsDir && !destination.Exists && strings.HasSuffix(to, "/") {
+		return fmt.Errorf("copy %s to %s:%s: %w", from, name, to, explainCopyError(archive.ErrDirNotExists))
 	}
 	if from != "-" {
 		packed, err := packLocal(source)

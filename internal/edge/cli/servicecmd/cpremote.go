@@ -197,7 +197,12 @@ type taskFiles struct {
 	keepOwners bool
 }
 
-func (t *taskFiles) String() string { return "task " + t.task.ID }
+func (t *taskFiles) String() string {
+	if t.task.Slot == 0 {
+		return "task " + t.task.ID
+	}
+	return fmt.Sprintf("task %s (replica %d)", t.task.ID, t.task.Slot)
+}
 
 func (t *taskFiles) container() string { return t.task.Status.ContainerStatus.ContainerID }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
@@ -67,6 +68,9 @@ func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach
 	var ids []string
 	for _, name := range names {
 		found, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
+		if errdefs.IsNotFound(err) {
+			return fmt.Errorf("restart %s: %w: name services, not stacks; `skep ls` lists them", name, err)
+		}
 		if err != nil {
 			return fmt.Errorf("restart %s: %w", name, err)
 		}

@@ -17,7 +17,7 @@ func diskCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Show and free the disk space of nodes",
 		Long: `Show the size and the free space of the file system of each node's data root, and what uses it. CONTAINERS
 includes their logs. RECLAIMABLE estimates what skep disk prune would free. skep volume ls shows the
-size of each volume.`,
+size of each volume, and the old copies that moves and restores have kept, which VOLUMES omits.`,
 		Example: `  skep disk
   skep disk prune`,
 		Args: cmdutil.Args(0, -1),

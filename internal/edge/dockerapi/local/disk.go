@@ -1,13 +1,12 @@
 package local
 
 import (
-	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 
-	"github.com/moby/moby/api/types/build"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/client"
@@ -37,8 +36,12 @@ func (a *API) pruneDisk(w http.ResponseWriter, r *http.Request) error {
 	return a.respondWithDisk(w, r, disk)
 }
 
-// pruneBuildCache removes what no running build uses, and returns its size.
+// pruneBuildCache removes what no running build uses, and returns its size without the layers that images keep.
 func (a *API) pruneBuildCache(r *http.Request) (int64, error) {
+	records, err := a.buildCache(r)
+	if err != nil {
+		return 0, err
+	}
 	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "/build/prune?all=1", http.NoBody)
 	if err != nil {
 		return 0, err
@@ -56,9 +59,8 @@ func (a *API) pruneBuildCache(r *http.Request) (int64, error) {
 	if resp.StatusCode != http.StatusOK {
 		return 0, fmt.Errorf("the builder responds with status %d", resp.StatusCode)
 	}
-	var report build.CachePruneReport
-	err = json.NewDecoder(resp.Body).Decode(&report)
-	return int64(report.SpaceReclaimed), err
+	_, err = io.Copy(io.Discard, resp.Body)
+	return buildUsage(records).Reclaimable, err
 }
 
 // respondWithDisk adds the current usage to disk, and sends that.

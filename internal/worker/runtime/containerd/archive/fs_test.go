@@ -163,6 +163,20 @@ func TestBadArchives(t *testing.T) {
 	}
 }
 
+func TestInterruptedCopyLeavesNoPartialFile(t *testing.T) {
+	volume := tree(t, "old", "kept")
+	files := FS{Name: "c", Volumes: []Volume{{Target: "/v", Source: volume}}}
+	for _, name := range []string{"old", "new"} {
+		cut := io.LimitReader(pack(t, name, strings.Repeat("x", 9000)), 5000)
+		if err := files.CopyTo(t.Context(), "/v", cut, Options{Owner: me()}); err == nil {
+			t.Errorf("%s: a cut archive was accepted", name)
+		}
+	}
+	if d := cmp.Diff(map[string]string{"old": "kept"}, contents(t, volume)); d != "" {
+		t.Error(d)
+	}
+}
+
 // Without a container, a volume's symbolic links are resolved within the volume.
 func TestVolumeAlone(t *testing.T) {
 	volume := tree(t, "data/f", "inside", "in", "->data", "out", "->/data", "up", "->../data")

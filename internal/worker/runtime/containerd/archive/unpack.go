@@ -151,6 +151,8 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 	isDir := h.Typeflag == tar.TypeDir
 	there, err := dir.Lstat(base)
 	switch {
+	case errors.Is(err, fs.ErrNotExist) && h.Typeflag == tar.TypeReg:
+		return u.replace(h, dir, base, r)
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
@@ -180,7 +182,8 @@ func (u *unpacker) member(h *tar.Header, name string, r io.Reader) error {
 	return nil
 }
 
-// replace replaces a regular file once its new content is complete, so that an interrupted copy leaves the old one.
+// replace gives a regular file its name once its content is complete, so that an interrupted copy leaves no partial
+// file.
 func (u *unpacker) replace(h *tar.Header, dir *os.Root, name string, r io.Reader) error {
 	temporary := ".skep-" + rand.Text()
 	err := u.make(h, dir, temporary, r, false)

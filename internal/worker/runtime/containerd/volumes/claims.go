@@ -26,7 +26,8 @@ func (s *Store) WithData(ctx context.Context, name string, f func(dir string) er
 	defer s.Release(context.WithoutCancel(ctx), user)
 	switch id, err := s.VolumeID(ctx, name); {
 	case model.KindOf(err) == model.NotFound:
-		return model.Errorf(model.NotFound, "there is no volume %s: `skep volume ls` lists the volumes", name)
+		return model.Errorf(model.NotFound, "there is no volume %s: `skep volume ls` lists the volumes; an old copy can be read only "+
+			"after `skep volume revert`", name)
 	case err != nil:
 		return err
 	case id == "":
