@@ -8,7 +8,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= install storage machines faults network services https workloads cluster security runtime cli images hosts compat upgrade ui
+E2E ?= install storage machines faults git network services https workloads cluster security runtime cli images hosts compat upgrade ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
@@ -162,7 +162,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
-	full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-git full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -190,6 +190,9 @@ full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm,
 
 full-hosts: deps-full-hosts e2e-programs ## the guide's installation on imitations of rented and home servers (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts
+
+full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, and the cost of idle repositories (root)
+	SKEP_FULL=1 $(E2ETEST) ./e2e/git
 
 full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui

@@ -21,7 +21,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 install -D -m 755 "$bin/skep" "$work/common/bin/skep"
-for name in skep-containerd containerd-shim-skep-v1 skep-keeper skep-router skep-init skep-buildkit; do
+for name in skep-containerd containerd-shim-skep-v1 skep-keeper skep-router skep-git skep-init skep-buildkit; do
 	install -D -m 755 "$bin/$name" "$work/common/lib/skep/$name"
 done
 ${GO:-go} run ./packaging/texts "$work/common/share"

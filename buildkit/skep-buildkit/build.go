@@ -144,6 +144,9 @@ func (s *server) build(w http.ResponseWriter, r *http.Request) error {
 	if up != nil {
 		defer s.uploads.drop(up)
 		o.frontend["context"] = up.url()
+		if isTrue(q.Get("restricted")) { // the daemon sets it for users who are not admins
+			o.sources = onlyImagesAnd(up.url())
+		}
 	}
 	out := &stream{w: w, quiet: o.quiet}
 	if q.Get("version") == "2" {
@@ -226,7 +229,7 @@ func (s *server) solve(ctx context.Context, sessionID string, o *options, out *s
 	}
 	result, err := s.client.ControlClient().Solve(ctx, &controlapi.SolveRequest{
 		Ref: ref, Session: sessionID, Frontend: "dockerfile.v0", FrontendAttrs: o.frontend, FrontendInputs: o.inputs, Exporters: exporters,
-		Cache: &controlapi.CacheOptions{Imports: o.cache},
+		Cache: &controlapi.CacheOptions{Imports: o.cache}, SourcePolicy: o.sources,
 	})
 	if err != nil {
 		// If the build never started, nothing else ends the status stream.
@@ -235,6 +238,9 @@ func (s *server) solve(ctx context.Context, sessionID string, o *options, out *s
 	<-reported
 	if err != nil {
 		text, code := to.failure(err)
+		if o.sources != nil && strings.Contains(text, "denied by policy") {
+			text += ": only an admin's build may ADD a URL: download it in a RUN instruction"
+		}
 		if !out.begun() {
 			return badRequest("%s", text)
 		}

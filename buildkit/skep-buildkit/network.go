@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"os"
 	"strings"
@@ -42,8 +43,8 @@ func (u understoodStep) Set(spec *specs.Spec) error {
 }
 
 // networkMark prefixes the host name of build steps that must join a named network. The host name is the only
-// build option that BuildKit passes to the network provider.
-const networkMark = "skep-network:"
+// build option that BuildKit passes to the network provider. It is random, since a Dockerfile can set the host name too.
+var networkMark = rand.Text() + ":" //nolint:gochecknoglobals // constant for the process
 
 func markNetwork(name, hostname string) string { return networkMark + name + "/" + hostname }
 

@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	controlapi "github.com/moby/buildkit/api/services/control"
 	"github.com/moby/buildkit/solver/pb"
+	sourcepolicy "github.com/moby/buildkit/sourcepolicy/pb"
 )
 
 // options are what the query of POST /build says, in BuildKit's terms.
@@ -24,6 +26,8 @@ type options struct {
 	// outputs replace the node's images as the place for results.
 	outputs []*controlapi.Exporter
 	quiet   bool
+	// sources limits where the build reads from; nil for no limit.
+	sources *sourcepolicy.Policy
 }
 
 // parseOptions reads a query. Its parameters are those of the Docker API; each is either applied or rejected.
@@ -149,6 +153,18 @@ func (o *options) parseLists(q url.Values, hostGateway string) error {
 		o.outputs = append(o.outputs, &controlapi.Exporter{Type: out.Type, Attrs: out.Attrs})
 	}
 	return nil
+}
+
+// onlyImagesAnd returns a policy that refuses all downloads except images and one context. This process would make
+// them, in the host's network.
+func onlyImagesAnd(contextURL string) *sourcepolicy.Policy {
+	rule := func(action sourcepolicy.PolicyAction, pattern string) *sourcepolicy.Rule {
+		return &sourcepolicy.Rule{Action: action, Selector: &sourcepolicy.Selector{Identifier: pattern, MatchType: sourcepolicy.MatchType_REGEX}}
+	}
+	return &sourcepolicy.Policy{Version: 1, Rules: []*sourcepolicy.Rule{
+		rule(sourcepolicy.PolicyAction_DENY, "^"),
+		rule(sourcepolicy.PolicyAction_ALLOW, "^(docker-image://|"+regexp.QuoteMeta(contextURL)+")"),
+	}}
 }
 
 // isTrue reads a flag as Docker's API does: every value is true except the false ones.

@@ -34,6 +34,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/agent"
 	"github.com/skep-dev/skep/internal/worker/dataplane"
 	wireguard "github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
+	"github.com/skep-dev/skep/internal/worker/gitimage"
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/keeper"
 	"github.com/skep-dev/skep/internal/worker/router"
@@ -190,6 +191,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		BuildTime:  built.time,
 		Machine:    machine,
 		Executable: executable,
+		GitImage:   &gitimage.Provider{Images: engine, Programs: companions, Executable: executable, Version: built.version},
 		// Settings from flags.
 		DataRoot:      d.DataRoot,
 		ExecRoot:      d.ExecRoot,

@@ -37,9 +37,9 @@ func (p *tab) drop(t *testing.T, paths ...string) {
 }
 
 // rejectWithFileNames rejects every stack with an error that lists the uploaded files.
-func rejectWithFileNames(_ context.Context, file, name string, beside map[string][]byte) (*compose.Stack, error) {
+func rejectWithFileNames(_ context.Context, file, name string, with compose.Attachments) (*compose.Stack, error) {
 	first, _, _ := strings.Cut(file, "\n")
-	return nil, model.Errorf(model.Invalid, "%s; name %q; with [%s]", first, name, strings.Join(slices.Sorted(maps.Keys(beside)), " "))
+	return nil, model.Errorf(model.Invalid, "%s; name %q; with [%s]", first, name, strings.Join(slices.Sorted(maps.Keys(with.Files)), " "))
 }
 
 // TestBrowserDrop drops a compose file, other files and a directory. Only what the compose file references is

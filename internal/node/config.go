@@ -82,6 +82,8 @@ type Config struct {
 	ShareLayers bool
 	// LogRetention is how long the logs of removed tasks are kept; zero keeps none.
 	LogRetention time.Duration
+	// GitImage provides the image of git jobs. It may be nil.
+	GitImage agent.GitImage
 	// StopTasks stops all containers when the daemon stops.
 	StopTasks bool
 	Debug     bool

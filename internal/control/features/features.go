@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
+	"github.com/skep-dev/skep/internal/control/features/gitstacks"
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
@@ -23,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/features/teamadmin"
 	"github.com/skep-dev/skep/internal/control/features/tokens"
 	"github.com/skep-dev/skep/internal/control/notifier"
@@ -52,6 +54,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
+	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))
 	skepv1.RegisterHTTPSServer(s, https)
@@ -68,5 +71,6 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))
 	skepv1.RegisterTokensServer(s, tokens.New(state))
 	skepv1.RegisterTrustServer(s, signatures.New(state, rand.Reader))
+	skepv1.RegisterVariablesServer(s, stackvariables.New(state, rand.Reader))
 	skepv1.RegisterVolumesServer(s, volumes)
 }

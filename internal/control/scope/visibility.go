@@ -2,6 +2,7 @@ package scope
 
 import (
 	"context"
+	"path"
 	"slices"
 	"strings"
 
@@ -50,6 +51,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 		return o.GetKind() == model.RevisionKind && v.Scope.Holds(labels[history.ServiceLabel]) ||
 			o.GetKind() == model.RolloutKind && v.Scope.Holds(labels[rollout.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
+			(o.GetKind() == model.GitKind || o.GetKind() == model.VariablesKind) && v.HoldsServicesOf(path.Base(model.NameOf(o))) ||
 			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
 			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o)) ||
 			slices.ContainsFunc(volumes.NamesIn(o), v.Scope.Holds)
@@ -176,6 +178,16 @@ func CheckVolumes(ctx context.Context, whole *store.Snapshot, names []string) er
 		}
 	}
 	return nil
+}
+
+// CheckStack refuses a change to the settings of a stack whose services are outside the calling user's scope.
+func CheckStack(ctx context.Context, whole *store.Snapshot, stack string) error {
+	user, err := Of(ctx, whole)
+	if user == nil || user.HoldsServicesOf(stack) {
+		return err
+	}
+	return model.Errorf(model.Denied, "permission denied: stack %s is outside the scope of user %s, which is %s: ask an admin",
+		stack, user.User, user.names())
 }
 
 // View returns the part of a state that the calling user may see.

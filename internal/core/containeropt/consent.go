@@ -28,11 +28,13 @@ const (
 	ConsentHostNamespaces Consent = "host-namespaces"
 	// ConsentPlugins lets services install plugins and storage drivers on nodes.
 	ConsentPlugins Consent = "plugins"
+	// ConsentBuilds lets operators build the images of a stack on the managers.
+	ConsentBuilds Consent = "builds"
 )
 
 // Consents returns all consents, in the order in which they are shown.
 func Consents() []Consent {
-	return []Consent{ConsentPrivileged, ConsentDevices, ConsentHostNamespaces, ConsentPlugins}
+	return []Consent{ConsentPrivileged, ConsentDevices, ConsentHostNamespaces, ConsentPlugins, ConsentBuilds}
 }
 
 // Meaning describes what a consent allows services to do.
@@ -46,6 +48,8 @@ func (c Consent) Meaning() string {
 		return "share the node's PID, IPC, UTS and cgroup namespaces"
 	case ConsentPlugins:
 		return "install plugins and storage drivers on the node"
+	case ConsentBuilds:
+		return "have their images built on the managers by operators and git jobs"
 	}
 	return ""
 }

@@ -54,7 +54,8 @@ const (
 	LevelProjects Level = 16
 	// LevelHomes adds the stored home of a volume, and volumes that all replicas share.
 	LevelHomes Level = 17
-	// LevelReleases adds the record of a deployment that was rolled back in part.
+	// LevelReleases adds deployments from git, stored variables, the consent to builds, and the record of a deployment
+	// that was rolled back in part.
 	LevelReleases Level = 18
 
 	// LevelNewest is the newest level that this version supports.
@@ -140,7 +141,10 @@ func Levels() []LevelSpec {
 		{Level: LevelHomes, Since: "0.27.0", Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.home_node_id", "skep.v1.SetVolumeProtectionRequest.wait_after_node_removal",
 		}},
-		{Level: LevelReleases, Since: "0.28.0", Settings: []protoreflect.FullName{"skep.v1.StackHistory.failed"}},
+		{
+			Level: LevelReleases, Since: "0.28.0", Kinds: []string{model.GitKind, model.VariablesKind},
+			Settings: []protoreflect.FullName{"skep.v1.StackHistory.failed"},
+		},
 	}
 }
 

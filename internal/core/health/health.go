@@ -57,7 +57,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
 		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
-		deploymentProblems, mixedStackProblems, claimProblems, staleDirectoryProblems,
+		deploymentProblems, mixedStackProblems, gitProblems, claimProblems, staleDirectoryProblems,
 	}
 }
 
@@ -65,7 +65,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 func noteSources() []func(*evaluation) []*skepv1.Problem {
 	return []func(*evaluation) []*skepv1.Problem{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		addressNotes, endedBackupNotes,
+		addressNotes, endedBackupNotes, gitNotes,
 	}
 }
 

@@ -124,10 +124,14 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 	return list
 }
 
-// mountsAny reports whether a slot's next task mounts one of the volumes of a copy. That of a removed service would.
+// mountsAny reports whether a slot's next task mounts one of the volumes of a copy. That of a removed service would mount
+// those of its last task.
 func mountsAny(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) bool {
 	service := volumes.Service(s, record)
-	return service == nil || slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	if service == nil {
+		return slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return volumes.Has(record.GetCurrent(), v.GetName()) })
+	}
+	return slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool { return v.GetSource() == m.GetSource() })
 	})
 }

@@ -186,7 +186,7 @@ func internal() []Label {
 		model.LacksLabel, model.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
 		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, model.ProtectsLabel, containeropt.UserNSLabel,
 		netspec.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
-	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel)
+	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel, model.GitLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
 		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")

@@ -15,10 +15,10 @@ func MountedImage(m *api.Mount) string {
 	return m.GetSource()
 }
 
-// ImagesOf returns the images that a container needs: its own image and those that it mounts.
+// ImagesOf returns the images that a container needs: its own image and those that it mounts. It omits GitImage.
 func ImagesOf(c *api.ContainerSpec) []string {
 	var out []string
-	if c.GetImage() != "" {
+	if c.GetImage() != "" && c.GetImage() != GitImage {
 		out = append(out, c.GetImage())
 	}
 	for _, m := range c.GetMounts() {

@@ -14,6 +14,10 @@ const (
 	ConsentKind = "skep.consent"
 	// FollowKind is the kind of the resources that hold the last check of the tag that a service follows.
 	FollowKind = "skep.follow"
+	// GitKind is the kind of the resources that say which git branch a stack follows. Each is named KIND/STACK.
+	GitKind = "skep.git"
+	// VariablesKind is the kind of the resources that hold the variables of a stack. Each is named KIND/STACK.
+	VariablesKind = "skep.variables"
 	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.
 	DefaultsKind = "skep.defaults"
 	// JobKind is the kind of the resources that hold the schedule and the runs of a job.

@@ -88,6 +88,7 @@ func Rules() []Rule {
 		consentRule(containeropt.ConsentDevices, "access to the node's devices, including GPUs"),
 		consentRule(containeropt.ConsentHostNamespaces, "sharing the node's PID, IPC, UTS or cgroup namespace"),
 		pluginsRule(),
+		buildsRule(),
 	}
 }
 
@@ -101,6 +102,13 @@ func pluginsRule() Rule {
 		}
 		return byLabel(s, spec, values)
 	}
+	return r
+}
+
+// buildsRule returns the rule that guards containeropt.ConsentBuilds. It applies to builds, and finds nothing in a spec.
+func buildsRule() Rule {
+	r := consentRule(containeropt.ConsentBuilds, "builds by operators and git jobs")
+	r.Since = feature.LevelReleases
 	return r
 }
 

@@ -99,7 +99,7 @@ func RuleFor(rules []*skepv1.TrustRule, image string) *skepv1.TrustRule {
 func Matching(rules []*skepv1.TrustRule, image string) []*skepv1.TrustRule {
 	var list []*skepv1.TrustRule
 	for _, r := range rules {
-		if !matches(r.GetImages(), Repository(withCanonicalRegistry(image))) {
+		if image == model.GitImage || !matches(r.GetImages(), Repository(withCanonicalRegistry(image))) {
 			continue
 		}
 		rivals := slices.DeleteFunc(slices.Clone(rules), func(o *skepv1.TrustRule) bool {

@@ -125,6 +125,10 @@ func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Trans
 		assigned := o.GetAssigned()
 		bind(o, to)
 		o.Assigned = assigned
+		if service := Service(rs.s, o); service != nil { // or a completed task of a job would bind it to the old node again
+			belongTo(o, service)
+			excludeStarted(o, Tasks(rs.s, o))
+		}
 	}
 	if from.GetFound() && from != to { // only extra replicas have written to it
 		from.Found, to.Found = false, true

@@ -142,7 +142,7 @@ func (q *query) conflict(a, b choice) string {
 	step := fmt.Sprintf("use what one node has with `skep volume assign %s NODE`", SlotName(q.slot))
 	for _, pair := range [][2]*nodeCopy{{a.copy, b.copy}, {b.copy, a.copy}} {
 		areMembers := q.s.Node(pair[0].GetNodeId()) != nil && q.s.Node(pair[1].GetNodeId()) != nil
-		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" && areMembers {
+		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" && areMembers && !pair[0].GetLost() {
 			step = fmt.Sprintf("bring them together with `%s --to %s`, or %s", move, pair[1].GetHostname(), step)
 			break
 		}
@@ -151,8 +151,13 @@ func (q *query) conflict(a, b choice) string {
 	if !isPin(b.name) {
 		other = "volume " + b.copy.GetName()
 	}
-	return fmt.Sprintf("volume %s is on node %s, but %s is on node %s: %s", a.copy.GetName(), a.copy.GetHostname(), other,
-		b.copy.GetHostname(), step)
+	where := func(c *nodeCopy) string {
+		if c.GetLost() {
+			return "was on node " + c.GetHostname() + ", which no longer has it"
+		}
+		return "is on node " + c.GetHostname()
+	}
+	return fmt.Sprintf("volume %s %s, but %s %s: %s", a.copy.GetName(), where(a.copy), other, where(b.copy), step)
 }
 
 // isLaterReplica reports whether a slot is not the first of a service with several replicas.

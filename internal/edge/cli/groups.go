@@ -15,8 +15,8 @@ type group struct{ id, title, commands string }
 func groups() []group {
 	return []group{
 		{"everyday", "Everyday commands:", "deploy exec explain logs ls ps rm rollback status token ui up"},
-		{"releases", "Releases and jobs:", "history load pause promote restart resume run runs scale"},
-		{"data", "Data, secrets and networks:", "backup cp forward https net plugin registry secret volume"},
+		{"releases", "Releases and jobs:", "git history load pause promote restart resume run runs scale"},
+		{"data", "Data, secrets and networks:", "backup cp env forward https net plugin registry secret volume"},
 		{"swarm", "Nodes and monitoring:", "disk drain events lock name nodes notify rebalance top unlock"},
 		{"access", "Users and rules:", "allow audit defaults disallow limit policy team trust user whoami"},
 		{"host", "This host:", "check daemon dev down import recover system"},

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/accesscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/gitcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/httpscmd"
 	"github.com/skep-dev/skep/internal/edge/cli/importcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/netcmd"
@@ -62,7 +63,7 @@ With --json a command prints JSON and nothing else. Errors go to standard error.
 	restart := slices.IndexFunc(node, func(c *cobra.Command) bool { return c.Name() == "restart" })
 	node[restart] = servicecmd.RestartCommand(a, node[restart])
 	root.AddCommand(slices.Concat(
-		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a),
+		node, swarmcmd.Commands(a), accesscmd.Commands(a), policycmd.Commands(a), servicecmd.Commands(a), gitcmd.Commands(a),
 		dockerHabits(), []*cobra.Command{importcmd.Command(a), netcmd.Command(a), httpscmd.Command(a), plugincmd.Command(a)},
 	)...)
 	arrange(root)

@@ -43,8 +43,8 @@ type Sandbox struct {
 	Program string
 }
 
-// Load parses the text of a compose file. files holds the files sent with it, by path relative to the compose file.
-func (s Sandbox) Load(ctx context.Context, text, name string, files map[string][]byte) (*Stack, error) {
+// Load parses the text of a compose file.
+func (s Sandbox) Load(ctx context.Context, text, name string, with Attachments) (*Stack, error) {
 	empty, err := os.MkdirTemp("", "skep-compose-")
 	if err != nil {
 		return nil, fmt.Errorf("read compose file: %w", err)
@@ -58,13 +58,13 @@ func (s Sandbox) Load(ctx context.Context, text, name string, files map[string][
 	c := exec.CommandContext(ctx, s.Program, SandboxCommand, "--", name)
 	var out, stderr bytes.Buffer
 	c.Dir, c.Env, c.Stdin, c.Stdout, c.Stderr = empty, []string{}, strings.NewReader(text), &out, &stderr
-	sent, err := inMemory(files)
+	sent, err := inMemory(with)
 	if err != nil {
 		return nil, fmt.Errorf("read compose file: %w", err)
 	}
 	defer sent.Close() //nolint:errcheck // it is in memory
 	c.ExtraFiles = []*os.File{sent}
-	if len(files) > 0 {
+	if len(with.Files) > 0 {
 		c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS} // only its own mount namespace has the files
 	}
 	if err := c.Run(); err != nil {
@@ -84,9 +84,9 @@ func (s Sandbox) Load(ctx context.Context, text, name string, files map[string][
 	return a.Stack, nil
 }
 
-// inMemory writes files to an in-memory file, because they may contain secrets.
-func inMemory(files map[string][]byte) (*os.File, error) {
-	data, err := json.Marshal(files)
+// inMemory writes attachments to an in-memory file, because they may contain secrets.
+func inMemory(with Attachments) (*os.File, error) {
+	data, err := json.Marshal(with)
 	if err != nil {
 		return nil, err
 	}
@@ -102,10 +102,9 @@ func inMemory(files map[string][]byte) (*os.File, error) {
 
 // unpack extracts the files sent with a compose file into the current directory, in memory that is freed when the
 // process exits.
-func unpack() error {
-	var files map[string][]byte
-	if err := json.NewDecoder(os.NewFile(filesFD, "files")).Decode(&files); err != nil || len(files) == 0 {
-		return err
+func unpack(files map[string][]byte) error {
+	if len(files) == 0 {
+		return nil
 	}
 	dir, err := os.Getwd()
 	if err != nil {
@@ -132,7 +131,11 @@ func unpack() error {
 // ServeSandbox drops the privileges and file system access of the process, reads a compose file from standard input
 // and writes the result. The current directory must be empty.
 func ServeSandbox(ctx context.Context, name string, out io.Writer) error {
-	if err := unpack(); err != nil {
+	var with Attachments
+	if err := json.NewDecoder(os.NewFile(filesFD, "files")).Decode(&with); err != nil {
+		return fmt.Errorf("read the uploaded files: %w", err)
+	}
+	if err := unpack(with.Files); err != nil {
 		return fmt.Errorf("unpack the uploaded files: %w", err)
 	}
 	if err := errors.Join(syscall.Chroot("."), syscall.Chdir("/")); err != nil {
@@ -142,7 +145,7 @@ func ServeSandbox(ctx context.Context, name string, out io.Writer) error {
 		return fmt.Errorf("drop privileges: %w", err)
 	}
 	var a result
-	stack, err := Load(ctx, Options{Files: []string{"-"}, Name: name})
+	stack, err := Load(ctx, Options{Files: []string{"-"}, Name: name, Stored: with.Stored})
 	if err == nil {
 		err = stack.refuseRelativeBinds()
 	}

@@ -36,7 +36,7 @@ func TestSandbox(t *testing.T) {
 	}
 	const web = "services:\n  web:\n    image: app:1\n    configs: [c]\nconfigs:\n  c: {content: hello}\n"
 	sandbox := compose.Sandbox{Program: program}
-	stack, err := sandbox.Load(t.Context(), "name: shop\n"+web, "", nil)
+	stack, err := sandbox.Load(t.Context(), "name: shop\n"+web, "", compose.Attachments{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,10 +44,15 @@ func TestSandbox(t *testing.T) {
 		stack.Networks[0].Spec.Name != "shop_default" {
 		t.Errorf("%+v", stack)
 	}
-	if stack, err := sandbox.Load(t.Context(), web, "other", nil); err != nil || stack.Name != "other" {
+	if stack, err := sandbox.Load(t.Context(), web, "other", compose.Attachments{}); err != nil || stack.Name != "other" {
 		t.Errorf("with a name from outside: %v %v", stack, err)
 	}
-	if _, err := sandbox.Load(t.Context(), web, "", nil); err == nil || !strings.Contains(err.Error(), "name") {
+	stored := compose.Attachments{Variables: map[string]map[string]string{"shop": {"TAG": "2"}, "blog": {"TAG": "3"}}}
+	stack, err = sandbox.Load(t.Context(), "services: {web: {image: 'web:${TAG}'}}", "shop", stored)
+	if err != nil || stack.Services[0].Spec.TaskTemplate.ContainerSpec.Image != "web:2" {
+		t.Errorf("with stored variables: %+v, %v", stack, err)
+	}
+	if _, err := sandbox.Load(t.Context(), web, "", compose.Attachments{}); err == nil || !strings.Contains(err.Error(), "name") {
 		t.Errorf("without a name: %v", err)
 	}
 	// Files that came with it. Nothing of them stays on this machine.
@@ -61,7 +66,7 @@ configs: {c: {file: ./conf/c}}
 		".env": []byte("TAG=7\n"), "conf/web.env": []byte("GREETING=hello\n"), "password": []byte("hidden"), "conf/c": []byte("x"),
 		"../all.env": []byte("TO=all\n"),
 	}
-	stack, err = sandbox.Load(t.Context(), both, "", files)
+	stack, err = sandbox.Load(t.Context(), both, "", compose.Attachments{Files: files})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +76,7 @@ configs: {c: {file: ./conf/c}}
 		t.Errorf("with other files: %+v %+v", stack, container)
 	}
 	delete(files, "conf/web.env")
-	if _, err := sandbox.Load(t.Context(), both, "", files); err == nil || !strings.Contains(err.Error(), "conf/web.env") {
+	if _, err := sandbox.Load(t.Context(), both, "", compose.Attachments{Files: files}); err == nil || !strings.Contains(err.Error(), "conf/web.env") {
 		t.Errorf("without a file that it needs: %v", err)
 	}
 	if left, err := filepath.Glob(filepath.Join(os.TempDir(), "skep-compose-*")); err != nil || len(left) > 0 {
@@ -81,13 +86,13 @@ configs: {c: {file: ./conf/c}}
 	for _, mounts := range []string{
 		"./etc:/a", ".:/a", "../etc:/a", "~/etc:/a", `"${PWD}/etc:/a"`, "{type: bind, source: etc, target: /a}", "/etc:/b, ./etc:/a",
 	} {
-		_, err := sandbox.Load(t.Context(), "services: {web: {image: a, volumes: ["+mounts+"]}}", "shop", nil)
+		_, err := sandbox.Load(t.Context(), "services: {web: {image: a, volumes: ["+mounts+"]}}", "shop", compose.Attachments{})
 		if err == nil || !strings.Contains(err.Error(), "the source of /a is a relative path") {
 			t.Errorf("%s: %v", mounts, err)
 		}
 	}
 	const absolute = "services: {web: {image: a, volumes: [/etc/:/a, {type: bind, source: /srv//x/, target: /b}]}}"
-	if _, err := sandbox.Load(t.Context(), absolute, "shop", nil); err != nil {
+	if _, err := sandbox.Load(t.Context(), absolute, "shop", compose.Attachments{}); err != nil {
 		t.Errorf("absolute sources: %v", err)
 	}
 	// Files that are there, and that root can read.
@@ -98,7 +103,7 @@ configs: {c: {file: ./conf/c}}
 		"include":  "include: [/etc/passwd]\nservices: {web: {image: a}}",
 		"extends":  "services: {web: {image: a, extends: {file: /etc/passwd, service: x}}}",
 	} {
-		if stack, err := sandbox.Load(t.Context(), "name: shop\n"+text, "", nil); err == nil ||
+		if stack, err := sandbox.Load(t.Context(), "name: shop\n"+text, "", compose.Attachments{}); err == nil ||
 			!strings.Contains(err.Error(), "was not uploaded with the compose file") {
 			t.Errorf("%s: %+v, %v", what, stack, err)
 		}

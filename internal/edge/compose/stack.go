@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -42,6 +43,9 @@ type Options struct {
 	Env []string
 	// Build is set if the caller also builds the services that name an image.
 	Build bool
+	// Stored, if not nil, returns the variables that the swarm stores for a stack. A secret without a local value is then
+	// expected in the swarm too.
+	Stored func(stack string) (map[string]string, error) `json:"-"`
 }
 
 // Stack is the desired state that compose files describe.
@@ -92,6 +96,8 @@ type Service struct {
 type Secret struct {
 	Spec     swarm.SecretSpec
 	External bool
+	// Absent is set if the secret is external only because its file or variable is missing, and says so.
+	Absent string `json:",omitempty"`
 }
 
 // Config is a config to create, or an external one that must exist.
@@ -123,7 +129,7 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	if err := refuse(found); err != nil {
 		return nil, err
 	}
-	s, err := stackOf(project, src.spellings)
+	s, err := stackOf(project, src.spellings, o)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +140,7 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
 		s.FormerName = former
 		if project, _, err := src.project(ctx, o, former); err == nil {
-			s.Former, _ = stackOf(project, src.spellings) // documented
+			s.Former, _ = stackOf(project, src.spellings, o) // documented
 		}
 	}
 	return s, nil
@@ -177,19 +183,22 @@ func read(ctx context.Context, o Options, included *includes, see func(text []by
 		return nil, err
 	}
 	for i, f := range details.ConfigFiles {
-		text, err := textfile.Decode(f.Filename, f.Content)
-		if err == nil {
-			text = keepHashes(text)
-			see(text, l.Environment)
-			err = checkFile(f.Filename, text, dir, map[string]bool{})
-		}
-		if err == nil {
-			text, err = included.rewrite(text, dir)
-		}
-		if err != nil {
+		if details.ConfigFiles[i].Content, err = textfile.Decode(f.Filename, f.Content); err != nil {
 			return nil, err
 		}
-		details.ConfigFiles[i].Content = text
+	}
+	if l, err = l.withStored(o, dir, details.ConfigFiles); err != nil {
+		return nil, err
+	}
+	for i, f := range details.ConfigFiles {
+		text := keepHashes(f.Content)
+		see(text, l.Environment)
+		if err := checkFile(f.Filename, text, dir, map[string]bool{}); err != nil {
+			return nil, err
+		}
+		if details.ConfigFiles[i].Content, err = included.rewrite(text, dir); err != nil {
+			return nil, err
+		}
 	}
 	return &source{location: l, dir: dir, details: details, included: included, spellings: newSpellings()}, nil
 }
@@ -249,13 +258,16 @@ func driven(secrets any) {
 	}
 }
 
-func stackOf(p *types.Project, written spellings) (*Stack, error) {
+func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	s := &Stack{Name: p.Name, Dir: p.WorkingDir}
 	s.skipInactive(p)
 	s.Binds = written.binds(p)
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
 		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
+		if isAbsent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, errUnset); isAbsent && o.Stored != nil {
+			one, err = Secret{External: true, Absent: err.Error(), Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: one.Spec.Name}}}, nil
+		}
 		s.Secrets = append(s.Secrets, one)
 		errs = append(errs, err)
 	}
@@ -328,6 +340,8 @@ func (s *Stack) config(key string, f types.FileObjectConfig) (Config, error) {
 	return out, err
 }
 
+var errUnset = errors.New("is not set")
+
 // data returns the content of a secret or config.
 func data(at string, f types.FileObjectConfig) ([]byte, error) {
 	switch {
@@ -343,7 +357,7 @@ func data(at string, f types.FileObjectConfig) ([]byte, error) {
 	case f.Content != "":
 		return []byte(f.Content), nil // the loader has put an environment variable here, too
 	case f.Environment != "":
-		return nil, fmt.Errorf("%s.environment: variable %s is not set", at, f.Environment)
+		return nil, fmt.Errorf("%s.environment: variable %s %w", at, f.Environment, errUnset)
 	default:
 		return nil, fmt.Errorf("%s: it needs one of file, environment, content or external: true", at)
 	}

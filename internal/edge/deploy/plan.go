@@ -123,7 +123,10 @@ func (p *Deployment) externals(ctx context.Context) error {
 			continue
 		}
 		if _, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{}); errdefs.IsNotFound(err) {
-			return missing("secret", s.Spec.Name)
+			return missingSecret(s)
+		}
+		if s.Absent != "" {
+			p.warn(fmt.Sprintf("note: secret %s keeps the value that the swarm has (%s)", s.Spec.Name, s.Absent))
 		}
 	}
 	for _, c := range p.stack.Configs {

@@ -47,7 +47,7 @@ func (p *Deployment) secret(ctx context.Context, s compose.Secret) (string, erro
 	have, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
 	switch {
 	case errdefs.IsNotFound(err) && s.External:
-		return "", missing("secret", s.Spec.Name)
+		return "", missingSecret(s)
 	case errdefs.IsNotFound(err):
 		made, err := p.docker.SecretCreate(ctx, client.SecretCreateOptions{Spec: s.Spec})
 		if err != nil {
@@ -132,6 +132,15 @@ func explainImmutable(refusal, kind, name string) string {
 	return fmt.Sprintf("%s\nthe %s exists with other content, and belongs to another stack or to none: choose another name, "+
 		"for example `name: %s_2`, or write external: true. "+
 		"Before Skep 0.7.0, managers change no secret or config", refusal, kind, name)
+}
+
+// missingSecret is the error for a secret that neither the project nor the swarm has.
+func missingSecret(s compose.Secret) error {
+	if s.Absent == "" {
+		return missing("secret", s.Spec.Name)
+	}
+	return fmt.Errorf("%s, and the swarm has no secret %s either: provide the value, or store it with `skep secret create %[2]s FILE`",
+		s.Absent, s.Spec.Name)
 }
 
 // missing is the error for a secret or config that only the swarm can have.

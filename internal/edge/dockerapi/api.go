@@ -66,6 +66,7 @@ func (a *API) Routes() []httpapi.Route {
 		ofNode[i].Handler, ofNode[i].Annotate = a.elsewhere(route), a.annotateElsewhere(route)
 	}
 	a.guardExecs(ofNode)
+	a.guardBuilds(ofNode)
 	return slices.Concat(
 		a.systemRoutes(), a.swarmRoutes(), a.nodeRoutes(), a.serviceRoutes(), a.taskRoutes(), a.payloadRoutes(), a.networkRoutes(),
 		a.clusterVolumeRoutes(), ofNode, unsupportedRoutes())

@@ -149,3 +149,9 @@ func (a *Resolver) imageElsewhere(ctx context.Context, ref string) (*registry.Di
 	a.images.note(image.GetDigest(), lookup{nodeID: resp.GetNodeId()})
 	return found, nil
 }
+
+// IsPulled reports whether this node has pulled an image of a name from a registry.
+func (a *Resolver) IsPulled(ctx context.Context, name string) bool {
+	_, pulled, err := a.local.LocalImage(ctx, name)
+	return err == nil && pulled
+}

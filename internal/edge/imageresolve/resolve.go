@@ -23,6 +23,10 @@ const (
 
 // resolveImage gives a spec the image that the swarm stores. It changes nothing in the swarm, so plans use it too.
 func (a *Resolver) resolveImage(ctx context.Context, old, spec *api.ServiceSpec, r Request) []string {
+	if c := spec.GetTask().GetContainer(); strings.HasPrefix(c.GetImage()+"@", model.GitImage+"@") {
+		c.Image = model.GitImage // each node has its own, though Docker's client adds a digest
+		return nil
+	}
 	warnings := a.addDigest(ctx, spec, r)
 	warnings = slices.Concat(warnings, a.withoutRegistry(ctx, old, spec), a.newerElsewhere(ctx, spec))
 	a.keepRebuilt(ctx, old, spec, r)

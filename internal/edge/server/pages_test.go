@@ -70,7 +70,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 		Load: func(context.Context, *store.Snapshot, load.Query) (*skepv1.LoadResponse, error) {
 			return new(skepv1.LoadResponse), nil
 		},
-		LoadCompose: func(ctx context.Context, file, name string, beside map[string][]byte) (*compose.Stack, error) {
+		LoadCompose: func(ctx context.Context, file, name string, with compose.Attachments) (*compose.Stack, error) {
 			dir := filepath.Join(t.TempDir(), "_") // as in the sandbox, the directory gives the stack no name
 			if err := os.Mkdir(dir, 0o700); err != nil {
 				return nil, err
@@ -79,7 +79,7 @@ func withPages(t *testing.T) (b *browser, c *client.Client, recorded func() stri
 			if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 				return nil, err
 			}
-			for name, data := range beside {
+			for name, data := range with.Files {
 				if err := errors.Join(os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700), os.WriteFile(filepath.Join(dir, name), data, 0o600)); err != nil {
 					return nil, err
 				}

@@ -51,6 +51,7 @@ func (a *API) Sections() []Section {
 		{"Status and logs", slices.Concat(a.statusEndpoints(), a.eventEndpoints())},
 		{"Notifications", a.notificationEndpoints()},
 		{"Deployments and rollbacks", slices.Concat(a.planEndpoints(), a.deploymentEndpoints(), a.historyEndpoints())},
+		{"Git and variables", slices.Concat(a.gitEndpoints(), a.variableEndpoints())},
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints(), a.volumeFileEndpoints())},

@@ -17,10 +17,10 @@ import (
 type caller struct {
 	*client.Client
 
-	transport   http.RoundTripper
-	skep        *skepclient.Client
-	loadCompose LoadCompose
-	files       []*multipart.FileHeader // that came with the form
+	transport    http.RoundTripper
+	skep         *skepclient.Client
+	parseCompose LoadCompose
+	files        []*multipart.FileHeader // that came with the form
 
 	follow func() (*replica.Cursor, error)
 }
@@ -34,7 +34,7 @@ func (u *UI) as(r *http.Request) *caller {
 	}
 	out := &caller{
 		Client: c, transport: h.Transport, skep: skepclient.NewWithTransport("this manager", h.Transport),
-		loadCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
+		parseCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
 	}
 	if r.MultipartForm != nil {
 		out.files = r.MultipartForm.File[filesField]

@@ -21,9 +21,17 @@ import (
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// LoadCompose parses an uploaded compose file. name is the stack's name, or "" to take it from the file. files holds
-// the files uploaded with it, by relative path.
-type LoadCompose func(ctx context.Context, file, name string, files map[string][]byte) (*compose.Stack, error)
+// LoadCompose parses an uploaded compose file. name is the stack's name, or "" to take it from the file.
+type LoadCompose func(ctx context.Context, file, name string, with compose.Attachments) (*compose.Stack, error)
+
+// loadCompose parses a compose file with the files that were uploaded with it, and the user's stored variables.
+func (c *caller) loadCompose(ctx context.Context, file, name string, files map[string][]byte) (*compose.Stack, error) {
+	variables, err := deploy.StoredVariables(ctx, c.skep, "")
+	if err != nil {
+		return nil, err
+	}
+	return c.parseCompose(ctx, file, name, compose.Attachments{Files: files, Variables: variables})
+}
 
 // editorRows is the height of the field for a compose file.
 const editorRows = 18

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -34,6 +35,9 @@ func (v *view) stacks() map[string]stack {
 	for _, d := range deployments.All(v.s) {
 		all[d.Stack] = nil
 	}
+	for _, r := range gitsource.Records().List(v.s, "") {
+		all[r.GetSource().GetStack()] = nil
+	}
 	for _, o := range v.overview.GetServices() {
 		if name := stackname.FromLabel(v.s.Service(o.GetId()).GetSpec().GetAnnotations()); name != "" {
 			all[name] = append(all[name], o)
@@ -44,7 +48,7 @@ func (v *view) stacks() map[string]stack {
 
 // stackBadge shows the worst health among a stack's services and its deployment.
 func (v *view) stackBadge(name string, s stack) span {
-	list := []span{healthBadge(health.Idle)}
+	list := append(v.gitBadges(name), healthBadge(health.Idle))
 	if d := deployments.Of(v.s, name); d != nil && d.Error != "" {
 		list = append(list, badge(Warning, "Deployment failed"))
 	} else if d != nil {
@@ -122,6 +126,7 @@ func stackPage(v *view) []section {
 	if team := teams.Of(v.s).TeamOfStack(name); team != nil {
 		head.Facts.add("Team", link(team.GetName(), "teams"))
 	}
+	v.addGitFacts(&head, name)
 	list, pager := paged(v, "page", s)
 	services := v.serviceTable(list, v.usage())
 	services.Pager = pager
@@ -131,8 +136,8 @@ func stackPage(v *view) []section {
 	}
 	return slices.Concat(
 		[]section{
-			head.section(), v.problemsOf(ofServices(s.names()...)), notices("deployment", v.deploymentNotice(name)...),
-			notices("releases", v.releaseNotices(list)...),
+			head.section(), v.problemsOf(ofServices(append(s.names(), gitsource.JobName(name))...)),
+			notices("deployment", v.deploymentNotice(name)...), notices("releases", v.releaseNotices(list)...),
 		},
 		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),
 		in(sideColumn, v.recentEvents(timeline.Query{Stack: name})))

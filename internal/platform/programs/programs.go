@@ -22,6 +22,8 @@ const (
 	Keeper     = "skep-keeper"
 	// Router is the HTTPS router. Only nodes that route need it.
 	Router = "skep-router"
+	// Git follows the branch of a stack, in a container. Only `skep git` needs it.
+	Git = "skep-git"
 	// Builder builds images. Only builds need it.
 	Builder = "skep-buildkit"
 )

@@ -122,6 +122,18 @@ func (o *oracle) restartPeriods(restored *store.Snapshot) {
 	}
 }
 
+// handOverPeriods gives a new period to the slots that another replica now stands for, whose schedule then counts.
+func (o *oracle) handOverPeriods() {
+	s := o.state.View()
+	for k, w := range o.unsaved {
+		service := s.Service(s.IDByName(model.Services, k.service))
+		isOwn := slices.ContainsFunc(backups.Slots(s, service), func(b backups.Slot) bool { return b.Record.GetSlot() == k.slot })
+		if service != nil && volumes.SharesAll(service.GetSpec()) && !isOwn {
+			o.unsaved[k] = unsavedWrite{number: w.number, at: o.clock(), untracked: w.untracked}
+		}
+	}
+}
+
 // checkBackups checks that status has a problem with the data of each service whose last write is overdue.
 func (o *oracle) checkBackups() {
 	s := o.state.View()

@@ -96,6 +96,13 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 20270107, 9461, map[string]int{}, true)
 	// The assignment of a removed service took the home from services that used it.
 	playWith(t, 20270107, 11819, map[string]int{}, true)
+	// A job ran during a move, and its completed task later bound it to the old node again.
+	playWith(t, 20270108, 34367, map[string]int{}, true)
+	// Status advised an assignment for a volume that a removed service had unmounted, and one to a lost copy.
+	playWith(t, 20270108, 47169, map[string]int{}, true)
+	playWith(t, 20270108, 33561, map[string]int{}, true)
+	// The backups of a replica passed to another one when their volume became shared.
+	playWith(t, 20270108, 43582, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
@@ -275,6 +282,7 @@ func (u *user) labelVolume(name, value string) error {
 			break
 		}
 	}
+	u.oracle.handOverPeriods()
 	return result
 }
 

@@ -70,7 +70,7 @@ type Images interface {
 }
 
 // Config configures an Agent. All fields are required except Keys, Networks, Plugins, Attachments, Trust, Leases, Tunnels,
-// Peers, CSIPlugins, LogArchive, Clock and Registerer.
+// Peers, CSIPlugins, LogArchive, GitImage, Clock and Registerer.
 type Config struct {
 	NodeID   string
 	Hostname string
@@ -80,6 +80,8 @@ type Config struct {
 	Docker hostfs.Docker
 	// LogArchive keeps the logs of removed tasks.
 	LogArchive *logarchive.Archive
+	// GitImage provides the image of git jobs; nil for a node that does not.
+	GitImage GitImage
 	// Keys encrypt the task database; nil leaves it unencrypted.
 	Keys   Keys
 	Engine Engine

@@ -103,6 +103,9 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		return nil, err
 	}
 	w.addSocket(host, task)
+	if err := w.addGitPrograms(host, spec); err != nil {
+		return nil, err
+	}
 	if err := addOptions(config, host, task); err != nil {
 		return nil, err
 	}

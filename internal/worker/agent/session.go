@@ -97,6 +97,9 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	d.Engine.Labels[model.ImagesLabel] = "true"
 	d.Engine.Labels[model.NoRootLabel] = "true"
 	d.Engine.Labels[apigrant.NodeLabel] = "true"
+	if git := a.cfg.GitImage; git != nil && git.Label() != "" {
+		d.Engine.Labels[model.GitLabel] = git.Label()
+	}
 	a.worker.csi.FollowPlugins(ctx, d.GetEngine().GetPlugins())
 	a.worker.csi.Describe(d)
 	if a.fence.keeps() {

@@ -14,6 +14,9 @@ import (
 // pull makes one of the task's images available. A tag without a digest falls back to the local copy if the registry
 // fails, so that tasks can restart during a registry outage. If that copy was pulled, the task's status notes it.
 func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
+	if m.w.usesGitImage(spec) {
+		return m.w.cfg.GitImage.Load(ctx)
+	}
 	teller := progressPuller{m.w.puller, m.reportProgress, m.w.cfg.Clock}
 	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")
 	pulling, _ := m.current()

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
@@ -31,7 +32,7 @@ type Endpoint struct {
 const selectSwarm = "set SKEP_HOST or --host to ssh://USER@SERVER, or to the file that `skep user add` wrote"
 
 // resolveHost decides which daemon to talk to: -H, SKEP_HOST, DOCKER_HOST, the docker
-// context in use, the default.
+// context in use, the default socket, the socket of a task.
 func (a *App) resolveHost() (Endpoint, error) {
 	for _, h := range []string{a.Host, a.Getenv("SKEP_HOST"), a.Getenv("DOCKER_HOST")} {
 		switch {
@@ -47,12 +48,28 @@ func (a *App) resolveHost() (Endpoint, error) {
 		return Endpoint{}, err
 	}
 	if name == "" || name == "default" {
-		if a.ClientOnly && !localfile.Exists(strings.TrimPrefix(daemonconfig.DefaultHost, "unix://")) {
+		hasDaemon := localfile.Exists(strings.TrimPrefix(daemonconfig.DefaultHost, "unix://"))
+		if !hasDaemon && hasTaskSocket() {
+			return Endpoint{Host: "unix://" + apigrant.Path}, nil
+		}
+		if a.ClientOnly && !hasDaemon {
 			return Endpoint{}, errors.New("no swarm is selected: " + selectSwarm)
 		}
 		return Endpoint{Host: daemonconfig.DefaultHost}, nil
 	}
 	return a.ReadContext(name)
+}
+
+// hasTaskSocket reports whether this process runs in a task that has an API socket. Its node mounts that from a path
+// that no Docker Engine has.
+func hasTaskSocket() bool {
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // other systems have none
+	for line := range strings.Lines(string(mounts)) {
+		if f := strings.Fields(line); len(f) > 4 && strings.HasSuffix(apigrant.Path, f[4]) && strings.Contains(f[3], "/api/") {
+			return localfile.Exists(apigrant.Path)
+		}
+	}
+	return false
 }
 
 // Connect returns the client of the selected daemon. The app owns it.

@@ -2,6 +2,8 @@ package policycmd
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,6 +13,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
+
+// buildTrust says what the consent to builds means.
+const buildTrust = `Allowing builds is trust, not a boundary. A build gets no host network, privileges or host files, but it
+runs on a manager without quotas or network policies, and shares the build cache and the images there with all other stacks.`
 
 func allowCommand(a *cmdutil.App) *cobra.Command {
 	c, set := grantCommand(a), cmdutil.Verb(grantCommand(a), "set", "Allow a feature, like skep allow", "  skep allow set devices --team ai")
@@ -30,7 +36,7 @@ func grantCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.ChangeConsentsRequest)
 	c := &cobra.Command{
 		Use:   "allow [CONSENT...]",
-		Short: "Allow privileged mode, devices, host namespaces or plugins for services",
+		Short: "Allow privileged mode, devices, host namespaces, plugins or builds",
 		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
 allows none of them, because any user who can create such a service can take over the nodes it runs
 on:
@@ -42,7 +48,11 @@ on:
 
 Services request these features with labels, such as skep.privileged=true, or with compose file
 keys. Only admins can set these labels and run this command. Without arguments, the command lists
-the allowed features and the services that request them.`,
+the allowed features and the services that request them.
+
+  builds           let the operators and the git job of a stack build its images
+
+` + buildTrust,
 		Example: `  # List what is allowed
   skep allow
 
@@ -50,7 +60,10 @@ the allowed features and the services that request them.`,
   skep allow devices
 
   # Only those of one team
-  skep allow devices --team ai`,
+  skep allow devices --team ai
+
+  # Let a stack's operators deploy services with the key build
+  skep allow builds --stack shop`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {
@@ -58,6 +71,9 @@ the allowed features and the services that request them.`,
 				return showConsents(c.Context(), a, (*skepclient.Client).ListConsents)
 			}
 			req.Allow = given
+			if slices.Contains(given, string(containeropt.ConsentBuilds)) {
+				_, _ = fmt.Fprintln(a.Err, "warning: "+buildTrust) // a write error cannot be reported
+			}
 			return changeConsents(c.Context(), a, req)
 		},
 	}

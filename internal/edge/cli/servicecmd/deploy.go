@@ -39,7 +39,8 @@ func deployCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Create or update a stack from compose files",
 		Long: `Create a stack from compose files, or update it. Several files are merged in order. Without a file, the
 command reads those in COMPOSE_FILE, or else compose.yaml in the current directory or above. Variables come
-from the environment, and from the file .env beside the first compose file.
+from the environment, from skep env, and from the file .env beside the first compose file. A secret whose
+file or variable is missing keeps the value that the swarm has.
 
 The stack gets the names and labels that docker stack deploy gives it, so that either tool can update
 and remove what the other deployed. If a file has a key that a swarm does not support, the command names
@@ -139,6 +140,13 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		return fmt.Errorf("--message: %w", err)
 	}
 	o.compose.Build = o.Build
+	d, _, unreachable := a.Manager(ctx) // errors in the files are reported first
+	if unreachable == nil {
+		o.compose.Stored = func(stack string) (map[string]string, error) {
+			stored, err := deploy.StoredVariables(ctx, skepclient.New(d), stack)
+			return stored[stack], err
+		}
+	}
 	stack, err := compose.Load(ctx, o.compose)
 	if err != nil {
 		return err
@@ -153,9 +161,8 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	for _, text := range stack.Notes {
 		_, _ = fmt.Fprintln(a.Err, "note: "+text) // a write error cannot be reported
 	}
-	d, _, err := a.Manager(ctx)
-	if err != nil {
-		return err
+	if unreachable != nil {
+		return unreachable
 	}
 	if len(o.load) > 0 {
 		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, d, o.load) }
@@ -218,6 +225,8 @@ func loadImages(ctx context.Context, a *cmdutil.App, d *client.Client, files []s
 type deployResult struct {
 	// Error is set if the deployment has failed.
 	Error string `json:"error,omitempty"`
+	// Transient is set if the cause was the connection to the swarm, and not a verdict.
+	Transient bool `json:"transient,omitempty"`
 	// Rollouts are those that --wait has followed, and Services the IDs of the services, by their keys in the files.
 	Rollouts map[string]json.RawMessage `json:"rollouts,omitempty"`
 	Services map[string]string          `json:"services"`
@@ -232,7 +241,7 @@ func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error
 		}
 	}
 	if err != nil {
-		result.Error = err.Error()
+		result.Error, result.Transient = cmdutil.ErrorText(err.Error()), deploy.Transient(err)
 	}
 	return result
 }

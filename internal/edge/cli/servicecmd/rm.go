@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -79,6 +80,9 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	}
 	if len(objects) == 0 {
 		return r, noStack(ctx, d, stack)
+	}
+	if _, err := skepclient.New(d).ListGit(ctx, stack); err == nil {
+		_, _ = fmt.Fprintf(a.Err, "warning: stack %s follows a git branch, so the next commit deploys it again: see `skep git rm`\n", stack)
 	}
 	return r, deploy.Remove(ctx, d, stack, objects, a.Infof)
 }

@@ -1,0 +1,91 @@
+package git
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/e2e/testimage"
+)
+
+const application = `
+services:
+  web:
+    build: .
+    entrypoint: [sleep, "9999"]
+    environment: [GREETING]
+    secrets: [password]
+    volumes: ["data:/data"]
+    stop_signal: SIGKILL
+    deploy: {update_config: {monitor: 1s}}
+secrets:
+  password: {%s}
+volumes: {data: {}}
+`
+
+// TestColleague lets an operator release a built application, without its variables and secret files.
+func TestColleague(t *testing.T) {
+	t.Parallel()
+	f := emptyForge(t, 1)
+	f.write(t, "compose.yaml", fmt.Sprintf(application, "file: password.txt"), "Dockerfile", "FROM IMAGE\n", ".env", "GREETING=local\n")
+	const deploy, read = "skep deploy --name shop --wait", `; skep exec shop_web sh -c 'echo $GREETING $(cat /run/secrets/password)'`
+	f.wantFailure(t, deploy, "password.txt", "skep secret create shop_password FILE")
+	f.want(t, "echo s3cret >password.txt; "+deploy+read+"; rm password.txt", "local s3cret")
+
+	ola := f.asUser(t, "ola", "--role operator --stack shop")
+	f.want(t, ola+"! "+deploy, "needs the role admin", "skep allow builds --stack shop")
+	f.Sh(t, "skep allow builds --stack shop")
+	f.write(t, "Dockerfile", "FROM IMAGE\nRUN [\"sh\", \"-c\", \"echo 2 >/release\"]\n")
+	f.want(t, ola+`printf '\xef\xbb\xbfGREETING="from swarm"\r\n' | skep env set shop --env-file -; skep deploy --name shop --plan; `+deploy+read,
+		"keeps the value that the swarm has", "other values for GREETING", "from swarm s3cret")
+	f.want(t, ola+"GREETING=mine "+deploy+read+"; skep env ls --values", "mine s3cret", `"from swarm"`)
+	if out := f.Sh(t, "skep env ls; skep --json env ls; skep --json audit"); strings.Contains(out, "from swarm") {
+		t.Error("a value is shown")
+	}
+
+	f.Sh(t, "docker tag "+testimage.V1+" shop-eu-web; docker service create -d --name shop-eu_web --replicas 0 "+
+		"--label com.docker.stack.namespace=shop-eu --no-resolve-image shop-eu-web")
+	download := f.listen(t, func(http.ResponseWriter, *http.Request) { t.Error("the node has downloaded a URL for a build") })
+	download.Start()
+	for _, c := range [][3]string{
+		{"tags: [bank-web]", "", "not named after a stack in the scope"},
+		{"tags: [postgres]", "", "not named after a stack in the scope"},
+		{"tags: [shop-eu-web]", "", "not named after a stack in the scope"},
+		{"tags: [registry.example/shop-web]", "", "without a registry"},
+		{"network: host", "", "networkmode=host"},
+		{"network: shop_default", "", "networkmode=shop_default"},
+		{"", "RUN --network=host true", "network.host is not allowed"},
+		{"", "ADD " + download.URL + "/file /", "download it in a RUN instruction"},
+	} {
+		f.write(t, "compose.yaml", "services: {web: {build: {context: ., "+c[0]+"}}}", "Dockerfile", "FROM IMAGE\n"+c[1])
+		f.want(t, ola+"! "+deploy, c[2])
+	}
+	f.Sh(t, "skep disallow builds --stack shop")
+	f.want(t, ola+"! "+deploy, "skep allow builds --stack shop")
+}
+
+// TestPreviews runs the commands of the manual for a pull request.
+func TestPreviews(t *testing.T) {
+	t.Parallel()
+	f := emptyForge(t, 1)
+	f.write(t, "Dockerfile", "FROM IMAGE\n", ".dockerignore", "*.dockercontext\n", "compose.yaml", `
+services:
+  web:
+    build: .
+    command: [serve]
+    volumes: ["data:/data"]
+    deploy: {update_config: {monitor: 1s}, labels: {skep.https: "${APP_HOST}=80"}}
+volumes: {data: {}}
+`)
+	f.Replacer = strings.NewReplacer("example.com", "localhost", "--wait", "--wait --timeout 1m") // which needs no public authority
+	f.EnableHTTPS(t, "m1")
+	const page = "docs/use/git.md"
+	f.Sh(t, f.Commands(t, page, "Preparing previews"))
+	job := f.asOwnerOf(t, f.Dir+"/preview.dockercontext") + "PR=12; "
+	f.want(t, job+f.Commands(t, page, "Deploying a preview"), "route https://pr12.preview.localhost")
+	f.Sh(t, job+f.Commands(t, page, "Removing a preview"))
+	if out := f.Sh(t, "skep ls; docker volume ls"); strings.Contains(out, "preview_pr12") {
+		t.Error("the preview remains")
+	}
+}

@@ -1,0 +1,102 @@
+package git
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// TestWebAppFromGit releases examples/webapp by pushes, under a visitor's requests and with the default interval.
+func TestWebAppFromGit(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	w := harness.NewSwarm(t, 1, 1).NewWebApp(t)
+	f := newForge(t, w.Example, w.Visitor)
+	url, credentials := f.serveHTTPS(t)
+	messages := f.notifications(t, "webapp")
+	f.push(t, "First")
+	f.Sh(t, strings.Replace(f.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy --wait",
+		"skep allow builds --stack webapp; skep git add webapp "+url+credentials, 1))
+	const home = "https://webapp.localhost/"
+	w.WantPage(t, home, `"release":"1"`)
+	w.WithoutFailures(t, func() {
+		f.Sh(t, `sed -i 's/^RELEASE = .*/RELEASE = "2"/' app.py`)
+		second, pushed := f.push(t, "Second"), time.Now()
+		f.await(t, "m1", "webapp", "deploying "+second)
+		if took := time.Since(pushed); took > 70*time.Second {
+			t.Errorf("the deployment began after %s", took)
+		}
+		f.await(t, "m1", "webapp", second+" Second (Test Author): deployed")
+		f.Sh(t, `echo 'raise KeyError("DATABASE")' >>app.py`)
+		bad := f.push(t, "Bad")
+		f.wantFailure(t, "skep git sync webapp", "KeyError")
+		f.await(t, "m1", "webapp", second+" Second", "commit "+bad+" failed")
+		for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, "commit "+bad+" failed"); {
+			select {
+			case text = <-messages:
+			case <-deadline:
+				t.Fatal("no notification names the commit")
+			}
+		}
+	}, home)
+	w.WantPage(t, home, `"release":"2"`)
+}
+
+// TestHookAndSOPS runs the commands of the manual for a git server's hook and for encrypted secrets.
+func TestHookAndSOPS(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	tools, _ := filepath.Abs("../../bin/sops/bin")
+	if _, err := os.Stat(tools); err != nil {
+		t.Skip("needs SOPS from conda-forge")
+	}
+	const page = "docs/use/git.md"
+	f := emptyForge(t, 1)
+	f.write(t, "compose.yaml", fmt.Sprintf(application, "environment: PASSWORD"), "Dockerfile", "FROM IMAGE\n")
+	f.want(t, fmt.Sprintf(`export PATH=%s:$PATH SOPS_AGE_KEY_FILE=%s/age.key; age-keygen -o $SOPS_AGE_KEY_FILE; echo PASSWORD=s3cret >secrets.env
+		sops --encrypt --in-place --age $(age-keygen -y $SOPS_AGE_KEY_FILE) secrets.env; grep -c ENC secrets.env
+		%s; skep exec shop_web cat /run/secrets/password`, tools, f.dir, f.Commands(t, page, "Secrets from SOPS or a password manager")),
+		"stored PASSWORD", "s3cret")
+	url, credentials := f.serveHTTPS(t)
+	f.push(t, "First")
+	f.Sh(t, "skep allow builds --stack shop; skep git add shop --every 24h "+url+credentials)
+	f.asUser(t, "shop", "--role operator --stack shop")
+	f.Sh(t, "cd "+f.dir+"/shop.git\n"+f.Commands(t, page, "Deploying at once"))
+	f.want(t, fmt.Sprintf("git commit -q --allow-empty -m Hooked; HOME=%s NO_PROXY='*' nsenter --net=%s git push", f.dir, f.host.NetNS),
+		"requested a check")
+	f.await(t, "m1", "shop", "Hooked (Test Author): deployed")
+}
+
+// TestIdleRepositories measures what twenty repositories without pushes cost the leader.
+func TestIdleRepositories(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	s := harness.NewSwarm(t, 1, 1)
+	s.LoadImages(t)
+	f := newForge(t, &harness.Example{Swarm: s, Dir: t.TempDir()}, s.NewExternalHost(t))
+	url, credentials := f.serveHTTPS(t)
+	f.push(t, "Start", "compose.yaml", "services: {web: {image: IMAGE, deploy: {replicas: 0}}}")
+	f.Sh(t, "for i in {1..20}; do skep git add site$i "+url+credentials+"; done; sleep 20")
+	const records = "skep --json events | wc -l; skep --json audit | grep -v skep/v1/audit | grep -c -i git; skep --json history site1 | wc -l"
+	usedBy := func(pid string) time.Duration {
+		ticks, _ := strconv.Atoi(harness.LastLine(f.Sh(t, "awk '{print $14 + $15}' /proc/"+pid+"/stat")))
+		return time.Duration(ticks) * 10 * time.Millisecond
+	}
+	leader, before := strconv.Itoa(s.Node(t, "m1").PID), f.Sh(t, records)
+	const period = 2 * time.Minute
+	used := usedBy(leader)
+	time.Sleep(period)
+	share := 100 * float64(usedBy(leader)-used) / float64(period)
+	if t.Logf("the leader used %.2f %% of a core", share); share >= 2 {
+		t.Fail()
+	}
+	if after := f.Sh(t, records); after != before {
+		t.Errorf("the events, the audit log or the history have grown from %q to %q lines", before, after)
+	}
+	f.Sh(t, "skep top | tail -25")
+}

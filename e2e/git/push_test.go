@@ -1,0 +1,135 @@
+package git
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// shop is built, and reads a stored variable and a project file. A release with the word "broken" does not start.
+const shop = `
+services:
+  web:
+    build: .
+    entrypoint: [sh, -c, "! grep broken /release && exec sleep 9999"]
+    environment: [GREETING]
+    volumes: ["./page.txt:/page.txt:ro"]
+    stop_signal: SIGKILL
+    deploy: {update_config: {failure_action: rollback, monitor: 2s}, rollback_config: {monitor: 1s}}
+`
+
+const readShop = `skep exec shop_web sh -c 'echo "$GREETING $(cat /release /page.txt)"'`
+
+// TestPushOverSSH follows the guide, and then meets bad commits, rollbacks and changes of the server's keys.
+func TestPushOverSSH(t *testing.T) {
+	t.Parallel()
+	f := emptyForge(t, 1)
+	url := f.serveSSH(t)
+	first := f.push(t, "First release", "compose.yaml", shop, "Dockerfile", "FROM IMAGE\nCOPY release /release\n", "release", "1", "page.txt", "a")
+	f.wantFailure(t, "skep git add shop "+url, "the host key is not confirmed", "skep git trust --yes shop")
+	f.Replacer = strings.NewReplacer("git@github.com:acme/shop.git", url+" --yes --every 5s")
+	out := f.want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "trust, not a boundary", "Add this deploy key")
+	key := f.await(t, "m1", "shop", "refuses the deploy key").GetPublicKey()
+	if !strings.Contains(out, key) {
+		t.Errorf("the command did not print the key %q", key)
+	}
+	f.authorize(t, key)
+	f.want(t, f.Commands(t, "docs/guide/git.md", "Releasing"), first+" First release (Test Author)", "deployed")
+	f.want(t, readShop, "hello 1a")
+	f.WantProblem(t, "m1", time.Minute)
+
+	second := f.push(t, "Second release", "release", "2", "page.txt", "b")
+	f.await(t, "m1", "shop", second+" Second release (Test Author): deployed")
+	f.want(t, readShop+"; skep history shop", "hello 2b", second+" Second release (Test Author)")
+
+	bad := f.push(t, "Bad release", "release", "broken")
+	f.await(t, "m1", "shop", second+" Second", "commit "+bad+" failed: ")
+	f.WantProblem(t, "m1", time.Minute, "stack shop: commit "+bad+" failed", "The last deployed commit is "+second)
+	const attempts = "skep logs skep-git_shop | grep -c deploying"
+	before := f.Sh(t, attempts)
+	f.Sh(t, "docker service update -d --image skep.invalid/git:1 skep-git_shop; skep restart skep-git_shop; sleep 3")
+	if after := f.Sh(t, attempts); after != before {
+		t.Errorf("the bad commit was tried again: %s attempts, and then %s", before, after)
+	}
+	f.wantFailure(t, "skep git sync shop", "commit "+bad+" of stack shop failed")
+
+	f.Sh(t, "git reset -q --hard HEAD~")
+	third := f.push(t, "Forced", "release", "3")
+	f.want(t, "skep git sync shop; "+readShop, third+" Forced", "hello 3b")
+	f.WantProblem(t, "m1", time.Minute)
+
+	f.want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
+	f.want(t, "skep git sync --force shop; "+readShop, "hello 3b")
+	f.want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
+
+	f.authorize(t, "")
+	f.WantProblem(t, "m1", time.Minute, "stack shop cannot read its branch", "refuses the deploy key")
+	f.authorize(t, key)
+	f.serveSSH(t)
+	fourth := f.push(t, "Behind another host key", "page.txt", "c")
+	f.await(t, "m1", "shop", third, "host key has changed", "skep git trust shop")
+	f.want(t, "skep git trust --yes shop; "+readShop, fourth, "hi 3c")
+	f.WantProblem(t, "m1", time.Minute)
+
+	f.want(t, "skep git pause shop; skep status", "is paused")
+	f.wantFailure(t, "skep git sync shop", "skep git resume shop")
+	f.want(t, "skep git resume shop; skep rm shop; skep git ls", "the next commit deploys it again", "has been removed")
+	f.want(t, "skep git rm shop; skep git ls; skep env rm shop --all; skep env ls", "no stack follows", "no variables")
+	if out := f.Sh(t, "skep ls"); strings.Contains(out, "skep-git") {
+		t.Error("the job remains")
+	}
+}
+
+const site = `
+services:
+  web:
+    image: IMAGE
+    entrypoint: [sleep, "9999"]
+    environment: [RELEASE=%s]
+    stop_signal: SIGKILL
+    deploy: {update_config: {monitor: %s}}
+`
+
+// TestMonorepoOverHTTPS deploys one directory through an outage of the server and a change of the leader.
+func TestMonorepoOverHTTPS(t *testing.T) {
+	t.Parallel()
+	f := emptyForge(t, 3)
+	url, credentials := f.serveHTTPS(t)
+	first := f.push(t, "Start", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s"), "themes/a", "1", "compose.yaml", "not yaml")
+	add := "skep git add blog " + url + " --every 5s --path sites/blog --watch themes"
+	f.wantFailure(t, add, "--ca-file")
+	f.wantFailure(t, add+" --ca-file "+f.dir+"/ca.pem", "requires a token")
+	f.wantFailure(t, add+credentials+" --branch master", "no branch master", `"main"`)
+	f.wantFailure(t, add+" --path sites", "no compose.yaml")
+	f.want(t, add, "stack blog runs "+first)
+
+	other := f.push(t, "Elsewhere", "README", "text")
+	f.want(t, "skep git sync blog", first+" Start", "commit "+other+" changes no watched path")
+	themed := f.push(t, "Theme", "themes/a", "2")
+	f.want(t, "skep git sync blog", "runs "+themed)
+
+	f.down.Store(true)
+	slow := f.push(t, "Slow", "sites/blog/compose.yaml", fmt.Sprintf(site, "2", "8s"))
+	f.await(t, "m1", "blog", themed, "cannot read the branch")
+	f.down.Store(false)
+	f.await(t, "m1", "blog", "deploying "+slow)
+	leader, err := f.Leader(t, "m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Dev(t, "kill", leader)
+	f.await(t, map[bool]string{true: "m2", false: "m1"}[leader == "m1"], "blog", slow+" Slow (Test Author): deployed")
+	f.Dev(t, "start", leader)
+	f.WantProblem(t, "m1", 2*time.Minute)
+	f.want(t, "skep exec blog_web env", "RELEASE=2")
+
+	viewer, stranger := f.asUser(t, "vera", "--role viewer --stack blog"), f.asUser(t, "sam", "--role operator --stack other")
+	f.want(t, viewer+"skep git ls", slow)
+	f.want(t, viewer+"! skep git sync blog && ! skep env ls blog", "needs the role operator")
+	f.want(t, stranger+"skep git ls; ! skep git sync blog && ! skep env set blog A=1 && ! skep git add other "+url,
+		"no stack follows", "follows no git branch", "outside the scope", "needs the role admin")
+	if out := f.Sh(t, "skep --json git ls; skep --json audit; docker service inspect skep-git_blog"); strings.Contains(out, token) {
+		t.Error("the token is shown")
+	}
+}

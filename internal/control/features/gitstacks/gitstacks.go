@@ -1,0 +1,119 @@
+// Package gitstacks serves `skep git`: it stores which branch a stack follows, creates the job that does so, and takes
+// that job's reports. It keeps no state of its own, and never contacts a repository.
+package gitstacks
+
+import (
+	"context"
+	"io"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// Server implements skepv1.GitServer.
+type Server struct {
+	skepv1.UnimplementedGitServer
+
+	state    txn.State
+	services api.ControlServer
+	random   io.Reader
+}
+
+// New returns a Server that manages its jobs through services, and takes IDs and keys from random.
+func New(all replica.State, services api.ControlServer, random io.Reader) *Server {
+	return &Server{state: txn.New(all), services: services, random: random}
+}
+
+func notFound(stack string) error {
+	return model.Errorf(model.NotFound, "stack %s follows no git branch: `skep git ls` lists those that do", stack)
+}
+
+func describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
+	info := gitsource.Describe(s, r)
+	info.PublicKey = publicKey(r)
+	return info
+}
+
+// ListGit describes one stack that follows a branch, or all in the caller's scope.
+func (o *Server) ListGit(ctx context.Context, req *skepv1.ListGitRequest) (*skepv1.ListGitResponse, error) {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	records := []*skepv1.GitRecord{gitsource.Records().Get(s, req.GetStack())}
+	if req.GetStack() == "" {
+		records = gitsource.Records().List(s, "")
+	} else if records[0] == nil {
+		return nil, wire.ToStatus(notFound(req.GetStack()))
+	}
+	resp := new(skepv1.ListGitResponse)
+	for _, r := range records {
+		resp.Stacks = append(resp.Stacks, describe(s, r))
+	}
+	return resp, nil
+}
+
+// ControlGit requests a check, or pauses or resumes the checks, for a stack in the caller's scope.
+func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
+	stack, action := req.GetStack(), req.GetAction()
+	s, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
+		visible, err := scope.View(ctx, tx.Snapshot())
+		if err != nil {
+			return err
+		}
+		r := gitsource.Records().Get(visible, stack)
+		switch {
+		case r == nil:
+			return notFound(stack)
+		case action == skepv1.ControlGitRequest_PAUSE, action == skepv1.ControlGitRequest_RESUME:
+			r.Paused = action == skepv1.ControlGitRequest_PAUSE
+		case r.GetPaused():
+			return model.Errorf(model.Precondition, "stack %s is paused: run `skep git resume %[1]s` first", stack)
+		default:
+			if r.Sync++; action == skepv1.ControlGitRequest_FORCE {
+				r.ForcedSync = r.GetSync()
+			}
+		}
+		return gitsource.Records().Put(tx, o.random, stack, r)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return describe(s, gitsource.Records().Get(s, stack)), nil
+}
+
+// ReportGit stores the status that the job of a stack reports.
+func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*skepv1.ReportGitResponse, error) {
+	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
+		r, err := gitsource.OfJob(tx.Snapshot(), req.GetStack(), wire.PrincipalOf(ctx).GetTask())
+		if err != nil {
+			return err
+		}
+		was, status := r.GetStatus(), new(skepv1.GitStatus)
+		proto.Merge(status, req.GetStatus())
+		gitsource.Clean(status)
+		status.ChangedAt, status.DeployedMessage = was.GetChangedAt(), was.GetDeployedMessage()
+		if status.GetState() != was.GetState() || status.GetAttempted().GetId() != was.GetAttempted().GetId() {
+			status.ChangedAt = timestamppb.New(tx.Now())
+			if status.GetState() == skepv1.GitStatus_DEPLOYED {
+				status.DeployedMessage = gitsource.CurrentMessage(tx.Snapshot(), req.GetStack())
+			}
+		}
+		r.Status = status
+		return gitsource.Records().Put(tx, o.random, req.GetStack(), r)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.ReportGitResponse), nil
+}

@@ -1,0 +1,104 @@
+package gitsource
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
+)
+
+// The programs in the job's container, which its node provides, and the directory that it can write to.
+const (
+	JobProgram    = "/bin/skep-git"
+	ClientProgram = "/bin/skep"
+	WorkDir       = "/tmp"
+)
+
+// The limits of a repository. The compressed commit and its files may each have MaxBytes.
+const (
+	MaxBytes = 200 << 20
+	MaxFiles = 100_000
+)
+
+// jobPrefix puts the jobs outside of their stacks, so that a repository can neither change nor enter its job.
+const jobPrefix = "skep-git_"
+
+// JobName returns the name of the service that follows the branch of a stack.
+func JobName(stack string) string { return jobPrefix + stack }
+
+// JobSpec returns that service. It has no credentials, and gets them with its order.
+func JobSpec(stack string) *api.ServiceSpec {
+	return &api.ServiceSpec{
+		Annotations: &api.Annotations{
+			Name: JobName(stack), Labels: map[string]string{apigrant.Label: apigrant.Operator.String(), apigrant.StacksLabel: stack},
+		},
+		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
+		Task: &api.TaskSpec{
+			Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
+				Image: model.GitImage, Command: []string{JobProgram}, Args: []string{"follow", stack}, User: "65534:65534",
+				ReadOnly: true, CapabilityDrop: []string{"ALL"}, Privileges: &api.Privileges{NoNewPrivileges: true}, PidsLimit: 256,
+				Mounts: []*api.Mount{{
+					Type: api.Mount_TMPFS, Target: WorkDir, TmpfsOptions: &api.Mount_TmpfsOptions{SizeBytes: 4 * MaxBytes},
+				}},
+			}},
+			Resources: &api.ResourceRequirements{Limits: &api.Resources{MemoryBytes: 1 << 30, NanoCpus: 1e9}},
+			Restart:   &api.RestartPolicy{Condition: api.RestartPolicy_ANY, Delay: durationpb.New(5 * time.Second)},
+		},
+	}
+}
+
+// OfJob returns the record of a stack if a task belongs to its job, and otherwise a Denied error.
+func OfJob(s *store.Snapshot, stack, taskID string) (*skepv1.GitRecord, error) {
+	r, t := Records().Get(s.Whole(), stack), s.Whole().Task(taskID)
+	if r == nil || t == nil || t.GetServiceId() != r.GetServiceId() || t.GetDesiredState() > api.TaskState_RUNNING {
+		return nil, model.Errorf(model.Denied, "permission denied: only the running task of service %s may call this: see `skep git ls`",
+			JobName(stack))
+	}
+	return r, nil
+}
+
+// Order returns what a task of a stack's job works from.
+func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
+	r, err := OfJob(s, stack, taskID)
+	if err != nil {
+		return nil, err
+	}
+	s = s.Whole()
+	return &skepv1.GitOrder{
+		Record: r, Variables: variables.Version(s, stack), Version: fmt.Sprint(r.GetSync(), r.GetPaused()),
+		NodeVersion: s.Node(s.Task(taskID).GetNodeId()).GetDescription().GetEngine().GetLabels()[model.GitLabel],
+	}, nil
+}
+
+// Requested reports whether a user waits for a check.
+func Requested(r *skepv1.GitRecord) bool { return r.GetSync() > r.GetStatus().GetSynced() }
+
+// Repeats reports whether the content of the last attempt is deployed again, a time after that attempt.
+func Repeats(o *skepv1.GitOrder, waited time.Duration) bool {
+	r := o.GetRecord()
+	status := r.GetStatus()
+	switch {
+	case status.GetState() == skepv1.GitStatus_DEPLOYING: // the job ended during the attempt, possibly because of it
+		return waited >= backoff(max(status.GetAttempts(), 1)-1)
+	case r.GetForcedSync() > status.GetSynced(), r.GetGeneration() != status.GetGeneration():
+		return true
+	case Requested(r):
+		return status.GetState() != skepv1.GitStatus_DEPLOYED || o.GetVariables() != status.GetVariables()
+	}
+	return status.GetState() == skepv1.GitStatus_RETRYING && waited >= backoff(status.GetAttempts())
+}
+
+// backoff returns the wait after some attempts without a verdict.
+func backoff(attempts uint32) time.Duration {
+	if attempts == 0 {
+		return 0
+	}
+	return min(15*time.Second<<min(attempts-1, 10), time.Hour)
+}

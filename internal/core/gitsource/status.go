@@ -1,0 +1,169 @@
+package gitsource
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// The bounds of the texts of a status, in characters. A commit's fit into the message of a deployment.
+const (
+	maxSubject = 120
+	maxAuthor  = 60
+	maxError   = 2000
+	// MaxOutput is how much of the end of a deployment's output is kept.
+	MaxOutput = 4000
+)
+
+// CleanCommit bounds the texts of a commit, which may be nil, and removes what could control a terminal.
+func CleanCommit(c *skepv1.GitCommit) {
+	if c != nil {
+		c.Id, c.Subject, c.Author = cleanLine(c.GetId(), 64), cleanLine(c.GetSubject(), maxSubject), cleanLine(c.GetAuthor(), maxAuthor)
+	}
+}
+
+// Clean does the same for all texts of a status.
+func Clean(s *skepv1.GitStatus) {
+	for _, c := range []*skepv1.GitCommit{s.GetHead(), s.GetAttempted(), s.GetDeployed()} {
+		CleanCommit(c)
+	}
+	s.Error, s.Output, s.Content = cleanText(s.GetError(), maxError), cleanText(s.GetOutput(), MaxOutput), cleanLine(s.GetContent(), 64)
+	s.FetchError, s.OfferedHostKey = cleanLine(s.GetFetchError(), maxError), cleanLine(s.GetOfferedHostKey(), maxError)
+}
+
+func cleanLine(text string, limit int) string {
+	return cleanText(strings.Join(strings.Fields(text), " "), limit)
+}
+
+func cleanText(text string, limit int) string {
+	runes := []rune(strings.Map(func(r rune) rune {
+		if r != '\n' && unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
+			return ' '
+		}
+		return r
+	}, text))
+	if len(runes) > limit {
+		runes = append(runes[:limit-1], '…')
+	}
+	return strings.TrimSpace(string(runes))
+}
+
+// ShortID returns the abbreviated ID of a commit.
+func ShortID(c *skepv1.GitCommit) string { return fmt.Sprintf("%.7s", c.GetId()) }
+
+// Message describes a commit in one line, as the history records it. It is "" for nil.
+func Message(c *skepv1.GitCommit) string {
+	if c.GetAuthor() == "" {
+		return strings.TrimSpace(ShortID(c) + " " + c.GetSubject())
+	}
+	return fmt.Sprintf("%s %s (%s)", ShortID(c), c.GetSubject(), c.GetAuthor())
+}
+
+// CurrentMessage returns the message of the newest complete revision that a stack's services match, or "".
+func CurrentMessage(s *store.Snapshot, stack string) string {
+	var complete []history.StackRevision
+	for _, r := range history.OfStack(s, stack) {
+		if !r.Incomplete && r.Message != "" {
+			complete = append(complete, r)
+		}
+	}
+	if at := history.CurrentOfStack(s, stack, complete); at >= 0 {
+		return complete[at].Message
+	}
+	return ""
+}
+
+// Failure says why the last commit that was tried does not run. It is "" if that has not failed.
+func Failure(status *skepv1.GitStatus) string {
+	cause, _, _ := strings.Cut(status.GetError(), "\n")
+	switch {
+	case cause == "":
+		return ""
+	case status.GetState() == skepv1.GitStatus_FAILED:
+		return fmt.Sprintf("commit %s failed: %s", ShortID(status.GetAttempted()), cause)
+	}
+	return fmt.Sprintf("commit %s failed, and is tried again: %s", ShortID(status.GetAttempted()), cause)
+}
+
+// JobError says why the job of a record does not run, or is "" if it does or is starting.
+func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
+	s = s.Whole()
+	name, job := JobName(r.GetSource().GetStack()), s.Service(r.GetServiceId())
+	switch {
+	case job == nil:
+		return "its job " + name + " has been removed: an admin can run `skep git add` again"
+	case job.GetSpec().GetReplicated().GetReplicas() == 0:
+		return "its job has no replicas: an admin can run `skep scale " + name + "=1`"
+	}
+	why := ""
+	for t := range s.TasksByService(job.GetId()) {
+		if t.GetDesiredState() == api.TaskState_RUNNING && t.GetStatus().GetState() == api.TaskState_RUNNING {
+			return ""
+		}
+		if state := t.GetStatus().GetState(); state == api.TaskState_PENDING || state == api.TaskState_REJECTED {
+			why = cmp.Or(why, t.GetStatus().GetErr())
+		}
+	}
+	if why == "" {
+		return ""
+	}
+	return "its job " + name + " cannot start: " + why
+}
+
+// Describe returns what users see of a record, except for its deploy key.
+func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
+	stack, status := r.GetSource().GetStack(), r.GetStatus()
+	info := &skepv1.GitInfo{
+		Source: r.GetSource(), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(), Status: status,
+		Job: JobName(stack), JobError: JobError(s, r), Running: Message(status.GetDeployed()),
+	}
+	deployed, current := "deployed", CurrentMessage(s, stack)
+	switch {
+	case !hasServices(s, stack):
+		info.Running, deployed = "", "the stack has been removed, until the next commit or `skep git sync --force "+stack+"`"
+	case current == status.GetDeployedMessage():
+	case current == "":
+		deployed = "deployed, and changed by hand since"
+	default:
+		info.Running = current
+		deployed = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
+			ShortID(status.GetDeployed()), stack)
+	}
+	info.Summary = summary(info, deployed)
+	return info
+}
+
+func hasServices(s *store.Snapshot, stack string) bool {
+	for range s.ServicesOfStack(stack) {
+		return true
+	}
+	return false
+}
+
+// summary returns the most important fact about a connection. deployed is the text for a successful last attempt.
+func summary(info *skepv1.GitInfo, deployed string) string {
+	status := info.GetStatus()
+	switch {
+	case info.GetPaused():
+		return "paused"
+	case info.GetJobError() != "":
+		return info.GetJobError()
+	case status.GetState() == skepv1.GitStatus_DEPLOYING:
+		return "deploying " + Message(status.GetAttempted())
+	case status.GetFetchError() != "":
+		return "cannot read the branch: " + status.GetFetchError()
+	case status.GetError() != "":
+		return Failure(status)
+	case status.GetState() == skepv1.GitStatus_NONE:
+		return "waiting for the first check"
+	case status.GetHead().GetId() != status.GetAttempted().GetId():
+		return deployed + "; commit " + ShortID(status.GetHead()) + " changes no watched path"
+	}
+	return deployed
+}

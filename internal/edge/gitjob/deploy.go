@@ -1,0 +1,129 @@
+package gitjob
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+)
+
+// deployTimeout bounds a deployment with its builds, in addition to the source's own timeout.
+const deployTimeout = time.Hour
+
+// outcome is the result of one attempt.
+type outcome struct {
+	state         skepv1.GitStatus_State
+	error, output string
+}
+
+// deployInChild runs `skep deploy` in a checkout. If ctx ends, that is killed, and the leader continues the deployment.
+func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, log io.Writer) outcome {
+	dir := filepath.Join(checkoutDir, s.GetPath())
+	if len(s.GetFiles()) == 0 && !hasComposeFile(dir) { // the search would continue in the directories above
+		return outcome{state: skepv1.GitStatus_FAILED, error: fmt.Sprintf(
+			"the repository has no compose.yaml in %q: add one, or run `skep git add` again with --path or --file", cmp.Or(s.GetPath(), "."))}
+	}
+	limit := deployTimeout + s.GetTimeout().AsDuration()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var printed bytes.Buffer
+	output := new(tail)
+	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(s, f.Commit)...) //nolint:gosec // no shell reads the arguments
+	c.Dir, c.Stdout, c.Stderr = dir, &printed, io.MultiWriter(output, log)
+	c.Env = []string{"HOME=" + gitsource.WorkDir, "SKEP_COMMIT=" + f.Commit.GetId()}
+	for _, note := range f.Notes {
+		_, _ = fmt.Fprintln(c.Stderr, "note: "+note) // there is no other place to report to
+	}
+	err := c.Run()
+	if ctx.Err() != nil {
+		return outcome{state: skepv1.GitStatus_RETRYING, error: fmt.Sprintf("the deployment did not end within %s", limit)}
+	}
+	return judge(err, printed.Bytes(), output)
+}
+
+func hasComposeFile(dir string) bool {
+	env, _ := os.Stat(filepath.Join(dir, ".env"))
+	if env != nil && env.Mode().IsRegular() {
+		if text, _ := os.ReadFile(filepath.Join(dir, ".env")); bytes.Contains(text, []byte("COMPOSE_FILE")) {
+			return true
+		}
+	}
+	return slices.ContainsFunc([]string{"compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"}, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil
+	})
+}
+
+func deployArgs(s *skepv1.GitSource, commit *skepv1.GitCommit) []string {
+	args := []string{
+		"--host=" + socket, "--json", "deploy", "--name=" + s.GetStack(), "--wait", "--copy-files", "--message=" + gitsource.Message(commit),
+		fmt.Sprint("--prune=", s.GetPrune()), fmt.Sprint("--build=", s.GetBuild()),
+	}
+	if timeout := s.GetTimeout().AsDuration(); timeout > 0 {
+		args = append(args, "--timeout="+timeout.String())
+	}
+	return slices.Concat(args, []string{"--"}, s.GetFiles())
+}
+
+// judge interprets the end of `skep deploy --json --wait`. That prints a result only once it has begun to change the
+// stack; an earlier failure has disturbed nothing, and can be tried again.
+func judge(exit error, printed []byte, output *tail) outcome {
+	var result struct {
+		Error     string `json:"error"`
+		Transient bool   `json:"transient"`
+	}
+	switch {
+	case exit == nil:
+		return outcome{state: skepv1.GitStatus_DEPLOYED}
+	case json.Unmarshal(printed, &result) != nil || result.Error == "":
+		cause := cmp.Or(output.lastError(), "`skep deploy` ended with "+exit.Error()+", as it does if it needs more memory than the job has")
+		return outcome{skepv1.GitStatus_RETRYING, cause, output.beforeError()}
+	case result.Transient:
+		return outcome{skepv1.GitStatus_RETRYING, result.Error, output.beforeError()}
+	}
+	return outcome{skepv1.GitStatus_FAILED, result.Error, output.beforeError()}
+}
+
+// errorPrefix begins the error with which skep exits.
+const errorPrefix = "\nskep: "
+
+// tail is a writer that keeps the end of its input.
+type tail struct{ text []byte }
+
+// Write implements [io.Writer].
+func (t *tail) Write(p []byte) (int, error) {
+	t.text = append(t.text, p...)
+	t.text = t.text[max(0, len(t.text)-16*gitsource.MaxOutput):]
+	return len(p), nil
+}
+
+func (t *tail) cut() (before, last string) {
+	text := "\n" + strings.ToValidUTF8(string(t.text), "?")
+	if at := strings.LastIndex(text, errorPrefix); at >= 0 {
+		return text[:at], strings.TrimSpace(text[at+len(errorPrefix):])
+	}
+	return text, ""
+}
+
+// lastError returns the error with which skep has exited, or "".
+func (t *tail) lastError() string {
+	_, last := t.cut()
+	return last
+}
+
+// beforeError returns the end of the output before that.
+func (t *tail) beforeError() string {
+	before, _ := t.cut()
+	return strings.TrimSpace(strings.ToValidUTF8(before[max(0, len(before)-gitsource.MaxOutput):], ""))
+}

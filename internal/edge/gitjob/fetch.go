@@ -1,0 +1,187 @@
+package gitjob
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/go-git/go-billy/v5/osfs"
+	"github.com/go-git/go-git/v5"
+	"github.com/go-git/go-git/v5/config"
+	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/cache"
+	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/storage/filesystem"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+)
+
+// FetchCommand is the argument with which the job's program runs ServeFetch.
+const FetchCommand = "fetch"
+
+const (
+	// workDir holds the repository during one check, and checkoutDir its files.
+	workDir     = gitsource.WorkDir + "/work"
+	checkoutDir = workDir + "/repository"
+
+	listTimeout  = 30 * time.Second
+	fetchTimeout = 10 * time.Minute
+)
+
+// fetchRequest is the input of the child process.
+type fetchRequest struct {
+	// Record is an encoded skepv1.GitRecord.
+	Record []byte
+	// Skip is a commit that is not downloaded.
+	Skip string
+}
+
+// fetched is the result of reading a branch.
+type fetched struct {
+	// Unreachable says why the branch cannot be read. OfferedHostKey is set if that is the server's key.
+	Unreachable, OfferedHostKey string
+	// Commit is the head of the branch, unless it was skipped. Content is the digest of its watched paths.
+	Commit  *skepv1.GitCommit
+	Content string
+	// Refused says why the commit cannot be checked out. Notes name what its checkout lacks.
+	Refused string
+	Notes   []string
+}
+
+// fetchInChild runs ServeFetch in another process, and returns its last result.
+func fetchInChild(ctx context.Context, r *skepv1.GitRecord, skip string) fetched {
+	record, _ := proto.Marshal(r)                                        // it was decoded
+	request, _ := json.Marshal(fetchRequest{Record: record, Skip: skip}) // of strings and bytes
+	bounded, cancel := context.WithTimeout(ctx, listTimeout+fetchTimeout+time.Minute)
+	defer cancel()
+	c := exec.CommandContext(bounded, gitsource.JobProgram, FetchCommand)
+	c.Stdin, c.Env = bytes.NewReader(request), []string{"GOMEMLIMIT=400MiB"}
+	printed, err := c.Output()
+	var last fetched
+	for results := json.NewDecoder(bytes.NewReader(printed)); ; {
+		var next fetched
+		if results.Decode(&next) != nil {
+			break
+		}
+		last = next
+	}
+	if err != nil && (last.Commit == nil || bounded.Err() != nil) {
+		return fetched{Unreachable: "the git client ended with " + err.Error()}
+	}
+	return last
+}
+
+// ServeFetch reads a request, and checks out the head of its branch. It writes the result, and before that the one that
+// holds if this process does not survive the repository.
+func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
+	var request fetchRequest
+	r := new(skepv1.GitRecord)
+	if err := json.NewDecoder(in).Decode(&request); err != nil {
+		return err
+	}
+	if err := errors.Join(proto.Unmarshal(request.Record, r), os.RemoveAll(workDir)); err != nil {
+		return err
+	}
+	results := json.NewEncoder(out)
+	return results.Encode(fetch(ctx, r, request.Skip, workDir, func(head string) {
+		_ = results.Encode(refused(head, "the git client has crashed, as it does if the repository needs more memory than the job has"))
+	}))
+}
+
+func refused(head, why string) fetched {
+	return fetched{Commit: &skepv1.GitCommit{Id: head}, Content: head, Refused: why}
+}
+
+// fetch checks out the head of a record's branch below a directory, unless it is skip. It first passes its ID to begin.
+func fetch(ctx context.Context, r *skepv1.GitRecord, skip, dir string, begin func(head string)) fetched {
+	server := newRemote(r)
+	branch, err := server.head(ctx)
+	if err != nil {
+		return server.unreachable(err)
+	}
+	head := branch.Hash().String()
+	if head == skip {
+		return fetched{}
+	}
+	begin(head)
+	objects := filepath.Join(dir, "objects")
+	defer os.RemoveAll(objects) //nolint:errcheck // only to free memory
+	commit, err := download(ctx, server, branch.Name(), objects)
+	switch {
+	case errors.Is(err, errTooLarge):
+		return refused(head, errTooLarge.Error())
+	case err != nil:
+		return server.unreachable(err)
+	}
+	f := fetched{Commit: describe(commit)}
+	if f.Content, err = digest(commit, gitsource.Watched(r.GetSource())); err == nil {
+		f.Notes, err = checkout(commit, filepath.Join(dir, filepath.Base(checkoutDir)), limits{gitsource.MaxFiles, gitsource.MaxBytes})
+	}
+	if err != nil {
+		f.Refused = err.Error()
+	}
+	return f
+}
+
+// download fetches the newest commit of a branch, without its history, into a directory.
+func download(ctx context.Context, server *remote, branch plumbing.ReferenceName, dir string) (*object.Commit, error) {
+	const local = "refs/heads/deploy"
+	storage := &limitedStorage{Storage: filesystem.NewStorageWithOptions(osfs.New(dir), cache.NewObjectLRU(32*cache.MiByte),
+		filesystem.Options{LargeObjectThreshold: 1 << 20})}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	err := git.NewRemote(storage, server.config()).FetchContext(ctx, &git.FetchOptions{
+		RefSpecs: []config.RefSpec{config.RefSpec("+" + branch.String() + ":" + local)}, Depth: 1, Tags: git.NoTags,
+		Auth: server.auth, CABundle: server.rootCertificates(),
+	})
+	if storage.received > gitsource.MaxBytes { // the library does not wrap the writer's error
+		return nil, errTooLarge
+	}
+	if err != nil {
+		return nil, err
+	}
+	ref, err := storage.Reference(local)
+	if err != nil {
+		return nil, err
+	}
+	return object.GetCommit(storage, ref.Hash())
+}
+
+var errTooLarge = fmt.Errorf("the commit exceeds the limit of %d MiB or %d files: deploy it from CI with `skep deploy`",
+	gitsource.MaxBytes>>20, gitsource.MaxFiles)
+
+// limitedStorage stores at most gitsource.MaxBytes of packs.
+type limitedStorage struct {
+	*filesystem.Storage
+
+	received int
+}
+
+// PackfileWriter implements storer.PackfileWriter.
+func (s *limitedStorage) PackfileWriter() (io.WriteCloser, error) {
+	w, err := s.Storage.PackfileWriter()
+	return limitedPack{w, s}, err
+}
+
+type limitedPack struct {
+	io.WriteCloser
+
+	storage *limitedStorage
+}
+
+// Write implements [io.Writer].
+func (p limitedPack) Write(data []byte) (int, error) {
+	if p.storage.received += len(data); p.storage.received > gitsource.MaxBytes {
+		return 0, errTooLarge
+	}
+	return p.WriteCloser.Write(data)
+}

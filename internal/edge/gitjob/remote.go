@@ -1,0 +1,175 @@
+package gitjob
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/go-git/go-git/v5"
+	"github.com/go-git/go-git/v5/config"
+	"github.com/go-git/go-git/v5/plumbing"
+	"github.com/go-git/go-git/v5/plumbing/transport"
+	githttp "github.com/go-git/go-git/v5/plumbing/transport/http"
+	gitssh "github.com/go-git/go-git/v5/plumbing/transport/ssh"
+	"github.com/go-git/go-git/v5/storage/memory"
+	"golang.org/x/crypto/ssh"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+)
+
+// remote is the server of a repository, with the credentials for it.
+type remote struct {
+	source *skepv1.GitSource
+	auth   transport.AuthMethod
+	// offered is the SSH host key that was refused.
+	offered ssh.PublicKey
+}
+
+func newRemote(r *skepv1.GitRecord) *remote {
+	server := &remote{source: r.GetSource()}
+	user := ""
+	if endpoint, err := transport.NewEndpoint(r.GetSource().GetUrl()); err == nil { // the first request reports an error
+		user = endpoint.User
+	}
+	switch {
+	case gitsource.UsesSSH(r.GetSource()):
+		signer, _ := ssh.NewSignerFromKey(ed25519.NewKeyFromSeed(r.GetKeySeed())) // the type is supported
+		server.auth = &gitssh.PublicKeys{User: user, Signer: signer, HostKeyCallbackHelper: gitssh.HostKeyCallbackHelper{
+			HostKeyCallback: server.checkHostKey, HostKeyAlgorithms: hostKeyAlgorithms(r.GetSource().GetHostKeys()),
+		}}
+	case r.GetToken() != "":
+		server.auth = &githttp.BasicAuth{Username: cmp.Or(user, "x-access-token"), Password: r.GetToken()}
+	}
+	return server
+}
+
+// hostKeyAlgorithms returns the supported algorithms, first those of the accepted keys.
+func hostKeyAlgorithms(accepted []string) []string {
+	var first, rest []string
+	for _, algorithm := range []string{
+		ssh.KeyAlgoED25519, ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256,
+	} {
+		keyType := algorithm
+		if strings.HasPrefix(algorithm, "rsa-") {
+			keyType = ssh.KeyAlgoRSA
+		}
+		if slices.ContainsFunc(accepted, func(key string) bool { return strings.HasPrefix(key, keyType+" ") }) {
+			first = append(first, algorithm)
+		} else {
+			rest = append(rest, algorithm)
+		}
+	}
+	return append(first, rest...)
+}
+
+func formatKey(key ssh.PublicKey) string {
+	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
+}
+
+func (r *remote) checkHostKey(_ string, _ net.Addr, key ssh.PublicKey) error {
+	if slices.Contains(r.source.GetHostKeys(), formatKey(key)) {
+		return nil
+	}
+	r.offered = key
+	return errors.New("unknown host key")
+}
+
+func (r *remote) config() *config.RemoteConfig {
+	return &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{r.source.GetUrl()}}
+}
+
+func (r *remote) rootCertificates() []byte { return []byte(r.source.GetCaCertificates()) }
+
+// head returns the source's branch with its newest commit.
+func (r *remote) head(ctx context.Context) (*plumbing.Reference, error) {
+	type listing struct {
+		refs []*plumbing.Reference
+		err  error
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	listed := make(chan listing, 1)
+	go func() { // an SSH handshake ignores ctx; it then ends with the process
+		refs, err := git.NewRemote(memory.NewStorage(), r.config()).ListContext(ctx, &git.ListOptions{Auth: r.auth, CABundle: r.rootCertificates()})
+		listed <- listing{refs, err}
+	}()
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case l := <-listed:
+		if l.err != nil {
+			return nil, l.err
+		}
+		return findBranch(l.refs, r.source.GetBranch())
+	}
+}
+
+// findBranch returns a branch among the references of a repository, or its default branch for "".
+func findBranch(refs []*plumbing.Reference, branch string) (*plumbing.Reference, error) {
+	wanted := plumbing.NewBranchReferenceName(branch)
+	var others []string
+	for _, ref := range refs {
+		if branch == "" && ref.Name() == plumbing.HEAD && ref.Type() == plumbing.SymbolicReference {
+			wanted = ref.Target()
+		}
+		if ref.Name().IsBranch() {
+			others = append(others, ref.Name().Short())
+		}
+	}
+	if at := slices.IndexFunc(refs, func(ref *plumbing.Reference) bool { return ref.Name() == wanted }); at >= 0 {
+		return refs[at], nil
+	}
+	slices.Sort(others)
+	missing := "default branch"
+	if branch != "" {
+		missing = "branch " + branch
+	}
+	return nil, fmt.Errorf("the repository has no %s: push it, or run `skep git add` again with --branch and one of %q",
+		missing, others[:min(len(others), 5)])
+}
+
+// unreachable explains why the branch cannot be read.
+func (r *remote) unreachable(err error) fetched {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fetched{Unreachable: "the server did not respond in time: check that the nodes can reach " + r.source.GetUrl()}
+	}
+	stack := r.source.GetStack()
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	isRefused := errors.Is(err, transport.ErrAuthenticationRequired) || errors.Is(err, transport.ErrAuthorizationFailed) ||
+		strings.Contains(err.Error(), "unable to authenticate")
+	isHidden := errors.Is(err, transport.ErrRepositoryNotFound)
+	text := err.Error()
+	switch {
+	case r.offered != nil:
+		what := "is not confirmed yet"
+		if len(r.source.GetHostKeys()) > 0 {
+			what = "has changed"
+		}
+		return fetched{OfferedHostKey: formatKey(r.offered), Unreachable: fmt.Sprintf(
+			"the server's host key %s: it is %s. If that is right, an admin can run `skep git trust %s`",
+			what, ssh.FingerprintSHA256(r.offered), stack)}
+	case errors.Is(err, transport.ErrEmptyRemoteRepository):
+		text = "the repository is empty: push a commit"
+	case isRefused && gitsource.UsesSSH(r.source):
+		text = "the server refuses the deploy key: add it to the repository; `skep git ls " + stack + "` shows it"
+	case isRefused && r.auth == nil:
+		text = "the server requires a token: run `skep git add` again with --token-file"
+	case isRefused:
+		text = "the server refuses the token: run `skep git add` again with a valid one in --token-file"
+	case isHidden:
+		text = "the server has no such repository, or the deploy key or token may not read it: check the URL " + r.source.GetUrl()
+	case untrusted:
+		text += ": if the server has a private CA, run `skep git add` again with --ca-file"
+	}
+	if basic, ok := r.auth.(*githttp.BasicAuth); ok { // errors quote responses, which could repeat it
+		text = strings.ReplaceAll(text, basic.Password, "***")
+	}
+	return fetched{Unreachable: strings.ToValidUTF8(text[:min(len(text), 1000)], "?")}
+}

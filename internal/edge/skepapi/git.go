@@ -1,0 +1,97 @@
+package skepapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+)
+
+// maxOrderWait bounds the wait for a new order.
+const maxOrderWait = 5 * time.Minute
+
+func (a *API) gitEndpoints() []Endpoint {
+	return []Endpoint{
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/git", Role: users.Viewer, Scope: httpapi.Filtered,
+			Doc:   "Lists the stacks that follow a git branch, as `skep git ls`.",
+			Query: []Param{{"stack", String, "Only this stack."}},
+		}, skepv1.NewGitClient, skepv1.GitClient.ListGit, func(r *http.Request, req *skepv1.ListGitRequest) {
+			req.Stack = r.URL.Query().Get("stack")
+		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/git", Role: users.Admin, MaxBody: mediumBody,
+			Summary: "set the git branch of stack",
+			Doc:     "Connects a stack to a git branch, or changes that connection, and requests a check.",
+		}, skepv1.NewGitClient, skepv1.GitClient.PutGit, func(r *http.Request, req *skepv1.PutGitRequest) {
+			authz.SetObject(r, req.GetSource().GetStack())
+			if gitsource.Normalize(req.GetSource()) != nil { // the URL may have a password
+				authz.SetChange(r, "")
+			}
+		}),
+		forward(a, Endpoint{
+			Pattern: "DELETE /skep/v1/git/{name}", Role: users.Admin,
+			Summary: "removed the git branch of stack",
+			Doc:     "Disconnects a stack from its branch, and deletes the credentials and the job. The stack keeps running.",
+		}, skepv1.NewGitClient, skepv1.GitClient.RemoveGit, func(r *http.Request, req *skepv1.RemoveGitRequest) {
+			req.Stack = r.PathValue("name")
+		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/git/{name}/control", Role: users.Operator, Scope: httpapi.Filtered,
+			Summary: "changed the git checks of stack",
+			Doc:     "Requests a check of a stack's branch, or pauses or resumes the checks.",
+		}, skepv1.NewGitClient, skepv1.GitClient.ControlGit, func(r *http.Request, req *skepv1.ControlGitRequest) {
+			req.Stack = r.PathValue("name")
+			authz.SetChange(r, "action: "+req.GetAction().String())
+		}),
+		handle(Endpoint{
+			Pattern: "GET /skep/v1/git/{name}/order", Role: users.Operator, Scope: httpapi.Filtered,
+			Doc: "Returns the settings and credentials of a stack's git job, and can wait for a change. Only that job may call it.",
+			Query: []Param{
+				{"after", String, "Wait while the version is this one."},
+				{"timeout", Integer, "The longest wait in milliseconds, up to five minutes."},
+			},
+		}, a.awaitGitOrder),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/git/{name}/status", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: mediumBody,
+			Summary: "reported the git status of stack",
+			Doc:     "Stores the status of a stack's git job. Only that job may call it.",
+		}, skepv1.NewGitClient, skepv1.GitClient.ReportGit, func(r *http.Request, req *skepv1.ReportGitRequest) {
+			req.Stack = r.PathValue("name")
+			authz.SetChange(r, "state: "+req.GetStatus().GetState().String()) // without the output
+		}),
+	}
+}
+
+// awaitGitOrder reads this manager's replica. Tasks call the leader.
+func (a *API) awaitGitOrder(r *http.Request, _ *noBody) (*skepv1.GitOrder, error) {
+	var timeout uint64
+	if err := readNumbers(r, map[string]*uint64{"timeout": &timeout}); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(timeout, uint64(maxOrderWait.Milliseconds())))*time.Millisecond)
+	defer cancel()
+	cursor, err := a.Manager.Follow()
+	if err != nil {
+		return nil, err
+	}
+	for {
+		order, err := gitsource.Order(cursor.Snapshot(), r.PathValue("name"), authz.CallerOf(ctx).Task)
+		if err != nil || order.GetVersion() != r.URL.Query().Get("after") || ctx.Err() != nil {
+			return order, err
+		}
+		for changed := false; !changed; {
+			events, reset, err := cursor.Next(ctx)
+			if err != nil && ctx.Err() == nil {
+				return nil, err
+			}
+			changed = err != nil || reset || slices.ContainsFunc(events, gitsource.Records().Concerns)
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package skepapi
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
+)
+
+func (a *API) variableEndpoints() []Endpoint {
+	return []Endpoint{
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/variables", Role: users.Operator, Scope: httpapi.Filtered,
+			Doc:   "Returns the variables that are stored for the compose files of stacks, with their values.",
+			Query: []Param{{"stack", String, "Only this stack."}},
+		}, skepv1.NewVariablesClient, skepv1.VariablesClient.ListVariables, func(r *http.Request, req *skepv1.ListVariablesRequest) {
+			req.Stack = r.URL.Query().Get("stack")
+		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
+			Summary: "changed the variables of stack",
+			Doc:     "Sets and removes variables of a stack.",
+		}, skepv1.NewVariablesClient, skepv1.VariablesClient.SetVariables, func(r *http.Request, req *skepv1.SetVariablesRequest) {
+			req.Stack = r.PathValue("name")
+			authz.SetChange(r, fmt.Sprintf("%d set, %d removed", len(req.GetSet()), len(req.GetRemove())))
+		}),
+	}
+}
