@@ -123,7 +123,7 @@ func TestRemoteContainers(t *testing.T) {
 		shell(t, "exec %s sh -c 'echo > /enough'", name)
 	})
 	t.Run("refuse", func(t *testing.T) {
-		if _, err := s.TryDocker(t, 20*time.Second, "m2", "stop", name); err == nil || !strings.Contains(err.Error(), "docker service scale") {
+		if _, err := s.TryDocker(t, 20*time.Second, "m2", "stop", name); err == nil || !strings.Contains(err.Error(), "skep scale") {
 			t.Errorf("stopped from another node: %v", err)
 		}
 		if _, err := s.TryDocker(t, 20*time.Second, "w1", "exec", name, "true"); err == nil || !strings.Contains(err.Error(), "ask a manager") {

@@ -31,7 +31,7 @@ func TestColleague(t *testing.T) {
 	f.write(t, "compose.yaml", fmt.Sprintf(application, "file: password.txt"), "Dockerfile", "FROM IMAGE\n", ".env", "GREETING=local\n")
 	const deploy, read = "skep deploy --name shop --wait", `; skep exec shop_web sh -c 'echo $GREETING $(cat /run/secrets/password)'`
 	f.wantFailure(t, deploy, "password.txt", "skep secret create shop_password FILE")
-	f.want(t, "echo s3cret >password.txt; "+deploy+read+"; rm password.txt", "local s3cret")
+	f.want(t, "echo s3cret >value; skep secret create shop_password value; rm value; "+deploy+read, "local s3cret")
 
 	ola := f.asUser(t, "ola", "--role operator --stack shop")
 	f.want(t, ola+"! "+deploy, "needs the role admin", "skep allow builds --stack shop")

@@ -45,7 +45,7 @@ func TestPushOverSSH(t *testing.T) {
 
 	bad := f.push(t, "Bad release", "release", "broken")
 	f.await(t, "m1", "shop", second+" Second", "commit "+bad+" failed: ")
-	f.WantProblem(t, "m1", time.Minute, "stack shop: commit "+bad+" failed", "The last deployed commit is "+second)
+	f.WantProblem(t, "m1", time.Minute, "stack shop: commit "+bad+" failed", "The stack runs "+second)
 	const attempts = "skep logs skep-git_shop | grep -c deploying"
 	before := f.Sh(t, attempts)
 	f.Sh(t, "docker service update -d --image skep.invalid/git:1 skep-git_shop; skep restart skep-git_shop; sleep 3")
@@ -62,6 +62,9 @@ func TestPushOverSSH(t *testing.T) {
 	f.want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
 	f.want(t, "skep git sync --force shop; "+readShop, "hello 3b")
 	f.want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
+
+	f.Sh(t, "skep git add shop "+url+"x || true; skep git add shop --every 5s "+url)
+	f.want(t, "skep git ls shop", key, "deployed")
 
 	f.authorize(t, "")
 	f.WantProblem(t, "m1", time.Minute, "stack shop cannot read its branch", "refuses the deploy key")
@@ -108,6 +111,12 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.want(t, "skep git sync blog", first+" Start", "commit "+other+" changes no watched path")
 	themed := f.push(t, "Theme", "themes/a", "2")
 	f.want(t, "skep git sync blog", "runs "+themed)
+
+	crash := f.push(t, "Crash", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s")+
+		"  extra: {image: IMAGE, entrypoint: [sh, -c, 'exit 1'], deploy: {restart_policy: {delay: 100ms}}}")
+	f.await(t, "m1", "blog", "an incomplete rollout of "+crash, "commit "+crash+" failed")
+	themed = f.push(t, "Revert", "sites/blog/compose.yaml", fmt.Sprintf(site, "1${UNSET}", "1s"))
+	f.want(t, "skep git sync blog; skep rm --service blog_extra", "UNSET is not set", "service blog_extra is not in the files")
 
 	f.down.Store(true)
 	slow := f.push(t, "Slow", "sites/blog/compose.yaml", fmt.Sprintf(site, "2", "8s"))

@@ -142,7 +142,7 @@ func TestShopViews(t *testing.T) {
 
 	s.open(t, "overview")
 	s.press(t, `#health [id^="do-removenode"]`)
-	s.apply(t, "Make sure that w1 is powered off", "docker node rm --force")
+	s.apply(t, "Make sure that w1 is powered off", "skep nodes rm")
 	s.Docker(t, "m1", "service", "update", "-d", "--constraint-rm", "node.role==worker", "shop_db")
 	s.press(t, `[id="do-restore-shop_db.1-problem"]`)
 	s.apply(t, "without the data that was written after", "skep volume restore shop_db.1 --backup")

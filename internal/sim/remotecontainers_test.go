@@ -85,7 +85,7 @@ func TestContainersAnywhere(t *testing.T) {
 					continue
 				}
 				if err := from.call("POST", "/containers/"+name+"/stop", nil, nil); err == nil ||
-					!strings.Contains(err.Error(), "docker service scale") {
+					!strings.Contains(err.Error(), "skep scale") {
 					t.Errorf("stopped from another node: %v", err)
 				}
 			}

@@ -402,7 +402,7 @@ func TestContainerCommandsDoNotBypassTheAgent(t *testing.T) {
 		w.createOn(m, fence(service(fencedName, 1)))
 		path := "/containers/" + w.of(fencedName)[0].container
 		refused := func(command string, body any) {
-			if err := m.call("POST", path+command, body, nil); err == nil || !strings.Contains(err.Error(), "docker service update --force fenced") {
+			if err := m.call("POST", path+command, body, nil); err == nil || !strings.Contains(err.Error(), "skep restart fenced") {
 				w.t.Errorf("%s: %v", command, err)
 			}
 		}

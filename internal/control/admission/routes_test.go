@@ -197,7 +197,7 @@ func TestSecretsOfRoutes(t *testing.T) {
 	s.want(err, "")
 	for label, want := range map[[2]string]string{
 		{routes.UsersLabel, "blog_key"}:       "its stack has no secret blog_key",
-		{routes.UsersLabel, "missing"}:        "`docker secret create shop_missing FILE`",
+		{routes.UsersLabel, "missing"}:        "`skep secret create shop_missing FILE`",
 		{routes.UsersLabel, "key"}:            "secret shop_key: line 1 is not NAME:HASH",
 		{routes.CertificateLabel, "shop_key"}: "label skep.https.certificate: secret shop_key: ",
 	} {

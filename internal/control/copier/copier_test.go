@@ -228,7 +228,7 @@ func TestOpen(t *testing.T) {
 		d.Status.State = api.NodeStatus_DOWN
 		return errors.Join(copies.Keep(tx, rand.Reader, image, "app:1", "d"), tx.Update(d))
 	})
-	want := "No such image: app:1@" + image + " is in no registry, and no node that can be reached has it: `docker load` it on any node, " +
+	want := "No such image: app:1@" + image + " is in no registry, and no node that can be reached has it: load it with `skep load` on any node, " +
 		"or wait for host-d, which may have it. An image that was built again has another digest: deploy again to use it"
 	if _, err := r.open("a", true); model.KindOf(err) != model.Unavailable || err.Error() != want {
 		t.Errorf("%v", err)

@@ -141,7 +141,7 @@ func TestOverview(t *testing.T) {
 		{Code: "node-down", Severity: skepv1.Severity_SEVERITY_DOWN, Kind: "node", Names: []string{"hostn2 (n2)"}, Text: want.GetProblems()[0]},
 		{Code: "quorum-at-risk", Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[1]},
 	}
-	want.Details[0].Command, want.Details[1].Command = "skep events hostn2", "docker node ls"
+	want.Details[0].Command, want.Details[1].Command = "skep events hostn2", "skep nodes"
 	for _, p := range want.GetDetails() {
 		p.Cause = p.GetText() // neither has consequences
 	}

@@ -27,11 +27,8 @@ const (
 	MaxFiles = 100_000
 )
 
-// jobPrefix puts the jobs outside of their stacks, so that a repository can neither change nor enter its job.
-const jobPrefix = "skep-git_"
-
 // JobName returns the name of the service that follows the branch of a stack.
-func JobName(stack string) string { return jobPrefix + stack }
+func JobName(stack string) string { return model.GitJobPrefix + stack }
 
 // JobSpec returns that service. It has no credentials, and gets them with its order.
 func JobSpec(stack string) *api.ServiceSpec {

@@ -39,6 +39,17 @@ func Records() store.Collection[*skepv1.GitRecord] {
 // UsesSSH reports whether a valid source is read over SSH, and not over HTTPS.
 func UsesSSH(s *skepv1.GitSource) bool { return !strings.HasPrefix(s.GetUrl(), "https://") }
 
+// Server returns the host and port of a valid source, with its protocol. It is "" for nil.
+func Server(s *skepv1.GitSource) string {
+	if u, err := url.Parse(s.GetUrl()); err == nil && u.Host != "" {
+		return u.Scheme + "://" + u.Host
+	}
+	if match := scpPattern.FindStringSubmatch(s.GetUrl()); match != nil {
+		return "ssh://" + match[2]
+	}
+	return ""
+}
+
 // Normalize validates a source, cleans its paths and sets its defaults.
 func Normalize(s *skepv1.GitSource) error {
 	if err := CheckStack(s.GetStack()); err != nil {
@@ -75,7 +86,7 @@ func CheckStack(stack string) error {
 	switch {
 	case !projectPattern.MatchString(stack) || !stackname.Valid(stack):
 		return model.Invalidf("%.80q is not a valid name of a stack: use only a-z, 0-9, _ and -", stack)
-	case strings.HasPrefix(stack+"_", jobPrefix):
+	case strings.HasPrefix(stack+"_", model.GitJobPrefix):
 		return model.Invalidf("the name %s is reserved for the jobs of `skep git`: choose another", stack)
 	}
 	return nil

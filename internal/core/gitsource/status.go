@@ -9,7 +9,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // The bounds of the texts of a status, in characters. A commit's fit into the message of a deployment.
@@ -65,18 +67,40 @@ func Message(c *skepv1.GitCommit) string {
 	return fmt.Sprintf("%s %s (%s)", ShortID(c), c.GetSubject(), c.GetAuthor())
 }
 
-// CurrentMessage returns the message of the newest complete revision that a stack's services match, or "".
+// earlier stands for a revision that a rollback has restored, if that cannot be identified.
+const earlier = "an earlier revision"
+
+// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or "".
 func CurrentMessage(s *store.Snapshot, stack string) string {
-	var complete []history.StackRevision
+	var deployed, restored []history.StackRevision
 	for _, r := range history.OfStack(s, stack) {
-		if !r.Incomplete && r.Message != "" {
-			complete = append(complete, r)
+		if r.Message == history.RollbackMessage {
+			restored = append(restored, r)
+		} else if !r.Incomplete && r.Message != "" {
+			deployed = append(deployed, r)
 		}
 	}
-	if at := history.CurrentOfStack(s, stack, complete); at >= 0 {
-		return complete[at].Message
+	if at := history.CurrentOfStack(s, stack, deployed); at >= 0 {
+		return deployed[at].Message
+	}
+	if history.CurrentOfStack(s, stack, restored) >= 0 {
+		return earlier
 	}
 	return ""
+}
+
+// isHalfDeployed reports whether a service still has the spec of a commit that has failed or is being deployed.
+func isHalfDeployed(s *store.Snapshot, stack string, status *skepv1.GitStatus) bool {
+	if status.GetAttempted().GetId() == status.GetDeployed().GetId() {
+		return false
+	}
+	for service := range s.ServicesOfStack(stack) {
+		revisions := history.Of(s, service.GetId())
+		if !model.IsJob(service.GetSpec()) && len(revisions) > 0 && revisions[0].Message == Message(status.GetAttempted()) {
+			return true
+		}
+	}
+	return false
 }
 
 // Failure says why the last commit that was tried does not run. It is "" if that has not failed.
@@ -127,6 +151,8 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	switch {
 	case !hasServices(s, stack):
 		info.Running, deployed = "", "the stack has been removed, until the next commit or `skep git sync --force "+stack+"`"
+	case isHalfDeployed(s, stack, status):
+		info.Running = "an incomplete rollout of " + ShortID(status.GetAttempted())
 	case current == status.GetDeployedMessage():
 	case current == "":
 		deployed = "deployed, and changed by hand since"
@@ -134,6 +160,9 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 		info.Running = current
 		deployed = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
 			ShortID(status.GetDeployed()), stack)
+	}
+	if variables.Version(s, stack) != status.GetVariables() {
+		deployed += "; `skep git sync " + stack + "` applies the changed variables"
 	}
 	info.Summary = summary(info, deployed)
 	return info

@@ -22,8 +22,8 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
 		case status.GetError() != "":
 			p.Code, p.Text = "git-commit-failed", "stack "+stack+": "+gitsource.Failure(status)
-			if running := status.GetDeployed(); running != nil {
-				p.Text += ". The last deployed commit is " + gitsource.ShortID(running)
+			if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
+				p.Text += ". The stack runs " + running
 			}
 		default:
 			continue

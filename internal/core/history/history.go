@@ -37,6 +37,9 @@ const (
 	StackLabel   = "stack"
 )
 
+// RollbackMessage is the message of the revisions of a rollback.
+const RollbackMessage = "rollback"
+
 // restoredLabel holds the ID of the service on the resource of a revision that Restores.
 const restoredLabel = "restored"
 
@@ -170,7 +173,7 @@ func (a Author) rollsBack() bool { return a.Restores && a.Who != AutomaticRollba
 // Record adds revisions for a transaction's changes to services.
 func Record(tx *store.Tx, author Author) error {
 	if author.rollsBack() {
-		author.Message = cmp.Or(author.Message, "rollback")
+		author.Message = cmp.Or(author.Message, RollbackMessage)
 	}
 	for _, e := range slices.Clone(tx.Events()) {
 		before, _ := e.Old.(*api.Service)

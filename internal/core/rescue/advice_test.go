@@ -29,7 +29,7 @@ func TestAdvise(t *testing.T) {
 		{
 			"no swarm",
 			Facts{Dir: "/d"},
-			[]string{"docker swarm init", "docker swarm join", "skep backup restore"},
+			[]string{"skep up", "skep up --join", "skep backup restore"},
 			[]string{"leave", "force-new-cluster"},
 		},
 		{
@@ -46,12 +46,12 @@ func TestAdvise(t *testing.T) {
 		{"not running", with(manager, func(f *Facts) { f.Log, f.Running = three, false }), []string{"skep daemon --data-root /d"}, nil},
 		{
 			"locked", with(manager, func(f *Facts) { f.Log, f.Locked = &Log{RaftID: "1", Voters: 5}, true }),
-			[]string{"docker swarm unlock", "skep recover --unlock-key - /d", "3 of 5"},
+			[]string{"skep unlock", "skep recover --unlock-key - /d", "3 of 5"},
 			nil,
 		},
 		{
 			"opened", with(manager, func(f *Facts) { f.Log, f.Locked, f.Opened = three, true, true }),
-			[]string{"docker swarm unlock"},
+			[]string{"skep unlock"},
 			[]string{"skep recover"},
 		},
 		{

@@ -96,9 +96,12 @@ configs: {c: {file: ./conf/c}}
 		t.Errorf("absolute sources: %v", err)
 	}
 	// Files that are there, and that root can read.
+	stack, err = sandbox.Load(t.Context(), "services: {web: {image: a, secrets: [s]}}\nsecrets: {s: {file: /etc/passwd}}", "shop", stored)
+	if err != nil || len(stack.Secrets[0].Spec.Data) > 0 || !strings.Contains(stack.Secrets[0].Absent, "no such file") {
+		t.Errorf("secret: %+v, %v", stack, err)
+	}
 	for what, text := range map[string]string{
 		"env_file": "services: {web: {image: a, env_file: /etc/passwd}}",
-		"secret":   "services: {web: {image: a, secrets: [s]}}\nsecrets: {s: {file: /etc/passwd}}",
 		"config":   "services: {web: {image: a, configs: [s]}}\nconfigs: {s: {file: /etc/passwd}}",
 		"include":  "include: [/etc/passwd]\nservices: {web: {image: a}}",
 		"extends":  "services: {web: {image: a, extends: {file: /etc/passwd, service: x}}}",

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,8 +15,12 @@ import (
 	"strings"
 	"time"
 
+	moby "github.com/moby/moby/client"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // deployTimeout bounds a deployment with its builds, in addition to the source's own timeout.
@@ -28,7 +33,7 @@ type outcome struct {
 }
 
 // deployInChild runs `skep deploy` in a checkout. If ctx ends, that is killed, and the leader continues the deployment.
-func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, log io.Writer) outcome {
+func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, docker *moby.Client, log io.Writer) outcome {
 	dir := filepath.Join(checkoutDir, s.GetPath())
 	if len(s.GetFiles()) == 0 && !hasComposeFile(dir) { // the search would continue in the directories above
 		return outcome{state: skepv1.GitStatus_FAILED, error: fmt.Sprintf(
@@ -49,7 +54,31 @@ func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, log io.W
 	if ctx.Err() != nil {
 		return outcome{state: skepv1.GitStatus_RETRYING, error: fmt.Sprintf("the deployment did not end within %s", limit)}
 	}
+	if err == nil {
+		for _, name := range leftOver(ctx, docker, s.GetStack(), printed.Bytes()) {
+			_, _ = fmt.Fprintf(c.Stderr, "note: service %s is not in the files, and keeps running: run `skep rm --service %[1]s`, "+
+				"or `skep git add` again with --prune\n", name)
+		}
+	}
 	return judge(err, printed.Bytes(), output)
+}
+
+// leftOver returns the names of the services of a stack that the result of a deployment does not list.
+func leftOver(ctx context.Context, docker *moby.Client, stack string, printed []byte) (names []string) {
+	var result struct {
+		Services map[string]string `json:"services"`
+	}
+	list, err := docker.ServiceList(ctx, moby.ServiceListOptions{Filters: moby.Filters{}.Add("label", stackname.Label+"="+stack)})
+	if err != nil || json.Unmarshal(printed, &result) != nil {
+		return nil // the deployment has succeeded all the same
+	}
+	deployed := slices.Collect(maps.Values(result.Services))
+	for _, service := range list.Items {
+		if !slices.Contains(deployed, service.ID) && service.Spec.Labels[model.RunLabel] == "" {
+			names = append(names, service.Spec.Name)
+		}
+	}
+	return names
 }
 
 func hasComposeFile(dir string) bool {
@@ -85,7 +114,7 @@ func judge(exit error, printed []byte, output *tail) outcome {
 	}
 	switch {
 	case exit == nil:
-		return outcome{state: skepv1.GitStatus_DEPLOYED}
+		return outcome{state: skepv1.GitStatus_DEPLOYED, output: output.notes()}
 	case json.Unmarshal(printed, &result) != nil || result.Error == "":
 		cause := cmp.Or(output.lastError(), "`skep deploy` ended with "+exit.Error()+", as it does if it needs more memory than the job has")
 		return outcome{skepv1.GitStatus_RETRYING, cause, output.beforeError()}
@@ -114,6 +143,18 @@ func (t *tail) cut() (before, last string) {
 		return text[:at], strings.TrimSpace(text[at+len(errorPrefix):])
 	}
 	return text, ""
+}
+
+// notes returns the lines that are notes or warnings.
+func (t *tail) notes() string {
+	before, _ := t.cut()
+	var notes strings.Builder
+	for line := range strings.Lines(before) {
+		if strings.HasPrefix(line, "note: ") || strings.HasPrefix(line, "warning: ") {
+			notes.WriteString(line)
+		}
+	}
+	return notes.String()
 }
 
 // lastError returns the error with which skep has exited, or "".

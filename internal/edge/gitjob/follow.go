@@ -57,7 +57,7 @@ func Follow(ctx context.Context, stack string, log io.Writer) error {
 	j := &job{stack: stack, log: log, fetch: fetchInChild, attempted: time.Now()}
 	j.cleanUp = func() { _ = os.RemoveAll(workDir) } // the next fetch starts with that too
 	j.deploy = func(ctx context.Context, s *skepv1.GitSource, f fetched) outcome {
-		return deployInChild(ctx, s, f, log)
+		return deployInChild(ctx, s, f, docker, log)
 	}
 	j.report = func(ctx context.Context, status *skepv1.GitStatus) error {
 		return j.retry(ctx, func(ctx context.Context) error {

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
@@ -23,7 +25,7 @@ func (w *world) job() *job {
 	return &job{
 		log: io.Discard, cleanUp: func() {},
 		report: func(_ context.Context, status *skepv1.GitStatus) error {
-			w.record.Status = status
+			w.record = &skepv1.GitRecord{Status: proto.CloneOf(status)}
 			w.reports++
 			return nil
 		},

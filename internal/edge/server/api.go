@@ -99,7 +99,10 @@ func NewAPI(cfg APIConfig) *API {
 }
 
 func (a *API) needs(ctx context.Context, pattern string) string {
-	return authz.Needs(ctx, a.Route(pattern))
+	if route := a.Route(pattern); route != nil {
+		return authz.Needs(ctx, route)
+	}
+	return "Needs a node that runs containers"
 }
 
 func (a *API) summary(pattern string) string {

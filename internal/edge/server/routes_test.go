@@ -62,9 +62,11 @@ func TestRouteDeclarations(t *testing.T) {
 		if route.Summary != "" && !route.Audited() {
 			t.Errorf("%s has a summary for the audit log, but is not audited", route.Pattern)
 		}
-		if route.Scope == httpapi.OwnContainers && !strings.HasPrefix(route.Path(), "/containers/{") &&
-			!strings.HasPrefix(route.Path(), "/exec/{") && !strings.HasPrefix(route.Path(), "/skep/v1/services/{") {
-			t.Errorf("%s names no container or service whose scope could be checked", route.Pattern)
+		namesObject := slices.ContainsFunc([]string{
+			"/containers/{", "/exec/{", "/skep/v1/services/{", "/skep/v1/volumes/archive", "/skep/v1/volumes/stat", // the last in their query
+		}, func(prefix string) bool { return strings.HasPrefix(route.Path(), prefix) })
+		if route.Scope == httpapi.OwnContainers && !namesObject {
+			t.Errorf("%s names no container, service or volume whose scope could be checked", route.Pattern)
 		}
 	}
 }

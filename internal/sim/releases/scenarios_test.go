@@ -34,7 +34,7 @@ func TestUpdateWaitsForOnlyNode(t *testing.T) {
 		for _, p := range health.Evaluate(health.Input{State: u.state.View()}, time.Now()).GetDetails() {
 			problems += p.GetText() + "\n"
 		}
-		if !strings.Contains(problems, "docker node ls") || strings.Contains(problems, "deploy a fix") {
+		if !strings.Contains(problems, "skep nodes") || strings.Contains(problems, "deploy a fix") {
 			t.Errorf("status reports:\n%s", problems)
 		}
 		u.editNode("n2", func(n *api.Node) { n.Status.State = api.NodeStatus_DOWN })

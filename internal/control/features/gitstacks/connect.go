@@ -49,10 +49,10 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 	return describe(s, gitsource.Records().Get(s, stack)), nil
 }
 
-// change gives a record another source. Its credentials and what it trusts are kept only for the same URL.
+// change gives a record another source. Its token and what it trusts are kept only for the same server.
 func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token string) error {
-	if was := r.GetSource(); was.GetUrl() != source.GetUrl() {
-		r.Token, r.KeySeed = "", nil
+	if was := r.GetSource(); gitsource.Server(was) != gitsource.Server(source) {
+		r.Token = ""
 	} else {
 		source.CaCertificates = cmp.Or(source.GetCaCertificates(), was.GetCaCertificates())
 		if len(source.GetHostKeys()) == 0 {
@@ -93,7 +93,7 @@ func checkCredentials(s *skepv1.GitSource, token string) error {
 
 // publicKey returns the deploy key of a record as a line of authorized_keys, or "" if it has none.
 func publicKey(r *skepv1.GitRecord) string {
-	if len(r.GetKeySeed()) != ed25519.SeedSize {
+	if !gitsource.UsesSSH(r.GetSource()) || len(r.GetKeySeed()) != ed25519.SeedSize {
 		return ""
 	}
 	key, _ := ssh.NewPublicKey(ed25519.NewKeyFromSeed(r.GetKeySeed()).Public()) // the type is supported

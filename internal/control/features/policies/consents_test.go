@@ -82,7 +82,7 @@ func TestConsentRefuses(t *testing.T) {
 	state := fixture.NewState(t)
 	consents := policies.NewConsents(state, rand.Reader)
 	_, err := consents.ChangeConsents(t.Context(), &skepv1.ChangeConsentsRequest{Allow: []string{"everything"}})
-	fixture.WantStatus(t, err, codes.InvalidArgument, `there is no consent "everything": choose from privileged, devices, host-namespaces, plugins`)
+	fixture.WantStatus(t, err, codes.InvalidArgument, `there is no consent "everything": choose from privileged, devices, host-namespaces, plugins, builds`)
 	_, err = consents.ChangeConsents(t.Context(), &skepv1.ChangeConsentsRequest{Allow: []string{"devices"}})
 	fixture.WantStatus(t, err, codes.FailedPrecondition, "not all managers of the swarm know consents: …")
 }

@@ -37,8 +37,8 @@ For an SSH URL, the swarm generates a deploy key, which you add to the repositor
 shows the server's host key for confirmation. For an HTTPS URL, give a token that can read the repository,
 unless it is public. No command shows the private key or the token again.
 
-Run the command again to change the settings. It replaces all of them, but while the URL is the same it
-keeps the deploy key, the token, the host key and the root certificates.
+Run the command again to change the settings. It replaces all of them, but keeps the deploy key, and for
+the same server also the token, the host key and the root certificates.
 
 Services with the key build need skep allow builds --stack STACK. Variables come from skep env.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
@@ -113,11 +113,18 @@ func readLimited(a *cmdutil.App, path string, limit int) (string, error) {
 
 // add connects a stack, and leads the user through its first check.
 func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, yes bool) error {
+	before, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetSource().GetStack())) // none for a new one
 	info, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, req))
 	if err != nil {
 		return err
 	}
-	a.Infof("stack %s follows %s", req.GetSource().GetStack(), req.GetSource().GetUrl())
+	followed := req.GetSource().GetUrl()
+	for _, was := range before.GetStacks() {
+		if url := was.GetSource().GetUrl(); url != followed {
+			followed += ", in place of " + url
+		}
+	}
+	a.Infof("stack %s follows %s", req.GetSource().GetStack(), followed)
 	if info.GetPaused() {
 		a.Infof("it is paused: `skep git resume %s` continues", req.GetSource().GetStack())
 		return a.PrintResponse(info, nil)

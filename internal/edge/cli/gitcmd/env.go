@@ -86,6 +86,9 @@ deployment.`,
   skep env set shop --env-file .env`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if strings.Contains(given[0], "=") {
+				return errors.New("the stack is missing: run `skep env set STACK NAME=VALUE`")
+			}
 			values, err := readVariables(a, files, given[1:])
 			if err != nil {
 				return err

@@ -54,7 +54,8 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 		Use:     "rm STACK",
 		Aliases: []string{"remove"},
 		Short:   "Disconnect a stack from its branch",
-		Long:    `Disconnect a stack from its branch, and delete its deploy key or token. The stack keeps running, and its variables stay.`,
+		Long: `Disconnect a stack from its branch, and delete its deploy key or token. The stack keeps running,
+and its variables stay.`,
 		Example: `  skep git rm shop`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {

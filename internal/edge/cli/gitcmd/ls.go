@@ -18,7 +18,7 @@ func lsCommand(a *cmdutil.App) *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "Show the commit that runs, and why a newer one does not",
 		Long: `List the stacks that follow a branch, with the commit that runs and the state of the newest one. For one
-stack, also show its settings, its deploy key and the output of a failed deployment.`,
+stack, also show its settings, its deploy key and the notes or errors of its last deployment.`,
 		Example: `  skep git ls
   skep git ls shop`,
 		Args: cmdutil.Args(0, 1),
@@ -75,7 +75,7 @@ func printDetails(a *cmdutil.App, info *skepv1.GitInfo) {
 			a.Infof("%-11s %s", row[0]+":", row[1])
 		}
 	}
-	if status.GetError() != "" {
-		a.Infof("\n%s", strings.TrimSpace(status.GetOutput()+"\n"+status.GetError()))
+	if output := strings.TrimSpace(status.GetOutput() + "\n" + status.GetError()); output != "" {
+		a.Infof("\n%s", output)
 	}
 }

@@ -97,15 +97,15 @@ func await(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.G
 // conclude prints the result of a check, and fails unless the newest commit has been deployed.
 func conclude(a *cmdutil.App, info *skepv1.GitInfo) error {
 	stack, status := info.GetSource().GetStack(), info.GetStatus()
+	if status.GetOutput() != "" && status.GetFetchError() == "" {
+		a.Infof("%s", status.GetOutput())
+	}
 	var failure error
 	switch {
 	case status.GetFetchError() != "":
 		failure = fmt.Errorf("stack %s cannot read its branch: %s", stack, status.GetFetchError())
 	case status.GetError() != "":
 		failure = fmt.Errorf("commit %s of stack %s failed: %s", gitsource.ShortID(status.GetAttempted()), stack, status.GetError())
-		if status.GetOutput() != "" {
-			a.Infof("%s", status.GetOutput())
-		}
 	case info.GetRunning() == "":
 		a.Infof("stack %s: %s", stack, stateOf(info))
 	default:

@@ -16,7 +16,8 @@ import (
 
 // buildTrust says what the consent to builds means.
 const buildTrust = `Allowing builds is trust, not a boundary. A build gets no host network, privileges or host files, but it
-runs on a manager without quotas or network policies, and shares the build cache and the images there with all other stacks.`
+runs on a manager without quotas or network policies, and shares the build cache and the images there with
+all other stacks.`
 
 func allowCommand(a *cmdutil.App) *cobra.Command {
 	c, set := grantCommand(a), cmdutil.Verb(grantCommand(a), "set", "Allow a feature, like skep allow", "  skep allow set devices --team ai")

@@ -2,6 +2,8 @@ package servicecmd
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -16,12 +18,20 @@ import (
 
 func secretCreateCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
-		Use:     "create SECRET < FILE",
+		Use:     "create SECRET [FILE]",
 		Short:   "Create a secret",
-		Long:    `Create a secret with the value on standard input. A compose file uses it with external: true.`,
+		Long:    `Create a secret with the value in a file, or on standard input. A compose file uses it with external: true.`,
 		Example: `  skep secret create shop_db_password < password.txt`,
-		Args:    cmdutil.Args(1, 1),
+		Args:    cmdutil.Args(1, 2),
 		RunE: func(c *cobra.Command, given []string) error {
+			if len(given) > 1 && given[1] != "-" {
+				f, err := os.Open(given[1])
+				if err != nil { // without the argument, which may be the value
+					return fmt.Errorf("read the file of secret %s: %w", given[0], errors.Unwrap(err))
+				}
+				defer f.Close() //nolint:errcheck // only read
+				a.In = f
+			}
 			d, _, err := a.Manager(c.Context())
 			if err != nil {
 				return err

@@ -102,7 +102,7 @@ func TestSealedContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.wait(t, id)
-	if err := b.Start(t.Context(), id); model.KindOf(err) != model.Unavailable || !strings.Contains(err.Error(), "docker swarm unlock") {
+	if err := b.Start(t.Context(), id); model.KindOf(err) != model.Unavailable || !strings.Contains(err.Error(), "skep unlock") {
 		t.Errorf("start while locked: %v", err)
 	}
 	b.restart(t)
