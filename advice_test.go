@@ -27,8 +27,8 @@ func dockerMentions() map[string][]string {
 		// The swarm, or the node, is one of Docker Engines.
 		"internal/node/join.go": {"docker swarm join-token", "docker node rm"},
 		// Docker's rollback returns to the previous spec, which need not be in the history.
-		"internal/control/features/releases/history.go":      {"docker service rollback"},
-		"internal/edge/ui/serviceactions.go":                 {"docker service rollback"},
+		"internal/control/features/releases/history.go": {"docker service rollback"},
+		"internal/edge/ui/serviceactions.go":            {"docker service rollback"},
 		// Volumes with a driver or options, and cluster volumes.
 		"internal/control/volumemover/remove.go":                    {"docker volume rm"},
 		"internal/core/health/clustervolumes.go":                    {"docker volume ls"},

@@ -8,7 +8,7 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"net/http/cgi" //nolint:gosec // the version of Go is recent
+	"net/http/cgi"
 	"net/http/httptest"
 	"os"
 	"os/exec"

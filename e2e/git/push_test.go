@@ -89,7 +89,7 @@ services:
   web:
     image: IMAGE
     entrypoint: [sleep, "9999"]
-    environment: [RELEASE=%s]
+    environment: ["RELEASE=%s"]
     stop_signal: SIGKILL
     deploy: {update_config: {monitor: %s}}
 `

@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Referenced returns those of some digests and tags, in their short form, by which a service, a revision, a deployment or a
-// task that has not ended names an image. A tag counts only where it has no digest beside it.
+// Referenced returns those of some digests and tags, in their short form, by which a service, a revision, a
+// deployment or a task that has not ended names an image. A tag counts only where it has no digest beside it.
 func Referenced(s *store.Snapshot, names []string) []string {
 	images := slices.Concat(new(history.Images).In(s), deployments.Images(s))
 	for service := range s.Services() {

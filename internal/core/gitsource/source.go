@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -150,10 +151,8 @@ func Watched(s *skepv1.GitSource) []string {
 	for _, file := range s.GetFiles() {
 		paths = append(paths, path.Join(s.GetPath(), file))
 	}
-	for _, p := range paths {
-		if p == "" {
-			return nil
-		}
+	if slices.Contains(paths, "") {
+		return nil
 	}
 	return paths
 }

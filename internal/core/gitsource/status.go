@@ -105,7 +105,11 @@ func isHalfDeployed(s *store.Snapshot, stack string, status *skepv1.GitStatus) b
 
 // Failure says why the last commit that was tried does not run. It is "" if that has not failed.
 func Failure(status *skepv1.GitStatus) string {
-	cause, _, _ := strings.Cut(status.GetError(), "\n")
+	cause, rest, _ := strings.Cut(status.GetError(), "\n")
+	if strings.HasPrefix(cause, "the swarm refuses") { // the reasons follow
+		first, _, _ := strings.Cut(rest, "\n")
+		cause += ": " + strings.TrimSpace(first)
+	}
 	switch {
 	case cause == "":
 		return ""

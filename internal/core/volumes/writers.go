@@ -68,7 +68,8 @@ func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
 	return nil
 }
 
-// duplicates returns a finding if two services that differ only in their names write to one copy, and no label allows that.
+// duplicates returns a finding if two services that differ only in their names write to one copy, and no label
+// allows that.
 func (rs *recordSet) duplicates(r *record) []Finding {
 	writers := slices.DeleteFunc(rs.active(r), func(u *consumer) bool {
 		return !rs.isActiveWriter(u) || rs.shares(u) || !rs.hasTask(u)

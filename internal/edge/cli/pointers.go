@@ -24,7 +24,8 @@ func dockerHabits() (commands []*cobra.Command) {
 		"inspect": "`skep explain SERVICE` describes a service, and `skep history SERVICE` its changes",
 		"build":   "`skep deploy` builds the services that have the key build",
 		"prune":   "`skep disk prune` removes unneeded images and the build cache",
-		"images":  "`skep disk` shows the size of the images, and `docker images` lists them", "config": "use the key configs of a compose file, or `docker config`",
+		"images":  "`skep disk` shows the size of the images, and `docker images` lists them",
+		"config":  "use the key configs of a compose file, or `docker config`",
 		"version": "`skep --version` prints the version of this program, and `skep status` that of the daemon",
 	} {
 		c := pointer(name, fmt.Sprintf("unknown command %q: %s", name, advice))

@@ -44,7 +44,7 @@ func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, docker *
 	defer cancel()
 	var printed bytes.Buffer
 	output := new(tail)
-	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(s, f.Commit)...) //nolint:gosec // no shell reads the arguments
+	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(s, f.Commit)...)
 	c.Dir, c.Stdout, c.Stderr = dir, &printed, io.MultiWriter(output, log)
 	c.Env = []string{"HOME=" + gitsource.WorkDir, "SKEP_COMMIT=" + f.Commit.GetId()}
 	for _, note := range f.Notes {
@@ -60,7 +60,9 @@ func deployInChild(ctx context.Context, s *skepv1.GitSource, f fetched, docker *
 				"or `skep git add` again with --prune\n", name)
 		}
 	}
-	return judge(err, printed.Bytes(), output)
+	result := judge(err, printed.Bytes(), output)
+	result.error = strings.ReplaceAll(result.error, checkoutDir+"/", "")
+	return result
 }
 
 // leftOver returns the names of the services of a stack that the result of a deployment does not list.

@@ -97,7 +97,8 @@ func (r *remote) head(ctx context.Context) (*plumbing.Reference, error) {
 	defer cancel()
 	listed := make(chan listing, 1)
 	go func() { // an SSH handshake ignores ctx; it then ends with the process
-		refs, err := git.NewRemote(memory.NewStorage(), r.config()).ListContext(ctx, &git.ListOptions{Auth: r.auth, CABundle: r.rootCertificates()})
+		options := &git.ListOptions{Auth: r.auth, CABundle: r.rootCertificates()}
+		refs, err := git.NewRemote(memory.NewStorage(), r.config()).ListContext(ctx, options)
 		listed <- listing{refs, err}
 	}()
 	select {

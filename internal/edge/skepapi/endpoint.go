@@ -190,6 +190,6 @@ func writeBody(w http.ResponseWriter, response any) error {
 		return err
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, err = w.Write(append(data, '\n'))
+	_, err = w.Write(append(data, '\n')) //nolint:gosec // JSON, with its content type
 	return err
 }

@@ -59,7 +59,8 @@ func (m *TaskMetrics) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-// slotOf returns the slot of a task from the name of its container, SERVICE.SLOT.ID. A global task has its node's ID there.
+// slotOf returns the slot of a task from the name of its container, SERVICE.SLOT.ID. A global task has its node's ID
+// there.
 func slotOf(c runtime.RunningContainer) string {
 	slot, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(c.Name, "/"), c.Service+"."), ".")
 	return cmp.Or(slot, "0")

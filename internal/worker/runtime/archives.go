@@ -25,8 +25,9 @@ type Archives interface {
 	Changes(ctx context.Context, id string) ([]container.FilesystemChange, error)
 }
 
-// VolumeArchives is like Archives for a local volume, whether or not a container mounts it. Paths are relative to its root,
-// and no symbolic link leads out of it. A volume that a transfer has locked is refused. A runtime need not have it.
+// VolumeArchives is like Archives for a local volume, whether or not a container mounts it. Paths are relative to
+// its root, and no symbolic link leads out of it. A volume that a transfer has locked is refused. A runtime need not
+// have it.
 type VolumeArchives interface {
 	// StatInVolume returns nil if the volume has nothing at the path.
 	StatInVolume(ctx context.Context, volume, path string) (*container.PathStat, error)

@@ -164,13 +164,14 @@ func upload(ctx context.Context, a *cmdutil.App, from, name, to string, o copyOp
 	return reportCopy(a, counted.bytes.Load(), "to", remote)
 }
 
-// packLocal returns an archive of a local path. It first opens all files, because the archiver skips those that it cannot read.
+// packLocal returns an archive of a local path. It first opens all files, because the archiver skips those that it
+// cannot read.
 func packLocal(source archive.CopyInfo) (io.ReadCloser, error) {
 	err := filepath.WalkDir(source.Path, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		f, err := os.Open(name)
+		f, err := os.Open(name) //nolint:gosec // the user's own files, and nothing is read
 		if err != nil {
 			return err
 		}

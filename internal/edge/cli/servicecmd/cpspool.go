@@ -47,7 +47,7 @@ func passComplete(to *tar.Writer, from *tar.Reader, spool *os.File) error {
 		if err != nil {
 			return err
 		}
-		size, err := io.Copy(io.NewOffsetWriter(spool, 0), from) //nolint:gosec // the user's own files
+		size, err := io.Copy(io.NewOffsetWriter(spool, 0), from)
 		if err != nil {
 			return err
 		}

@@ -83,7 +83,9 @@ func keepVolume(o *skepv1.VolumeOverview, name string) bool {
 	o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool { return !slices.Contains(transfers.Names(t), name) })
 	o.Slots = slices.DeleteFunc(o.Slots, func(r *skepv1.SlotVolumes) bool { return !volumes.Has(r.GetCurrent(), name) })
 	o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
-		return !slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool { return volumes.SlotName(r) == volumes.SlotName(b.GetSlot()) })
+		return !slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
+			return volumes.SlotName(r) == volumes.SlotName(b.GetSlot())
+		})
 	})
 	return len(o.GetCopies()) > 0
 }
