@@ -31,8 +31,8 @@ func TestOptions(t *testing.T) {
 		{query: "extrahosts=a", err: `bad format for add-host: "a"`},
 		{query: "buildargs=x", err: "error reading buildargs: invalid character 'x' looking for beginning of value"},
 		{query: "memory=much", err: `invalid memory: "much" is not a number`},
-		{query: "networkmode=mine", want: map[string]string{"hostname": "skep-network:mine/"}},
-		{query: `networkmode=mine&buildargs={"BUILDKIT_SANDBOX_HOSTNAME":"me"}`, want: map[string]string{"hostname": "skep-network:mine/me"}},
+		{query: "networkmode=mine", want: map[string]string{"hostname": markNetwork("mine", "")}},
+		{query: `networkmode=mine&buildargs={"BUILDKIT_SANDBOX_HOSTNAME":"me"}`, want: map[string]string{"hostname": markNetwork("mine", "me")}},
 		{
 			query: "networkmode=container:x",
 			err:   `network mode "container:x" not supported by buildkit: use default, host, none or the name of a network`,
@@ -65,6 +65,7 @@ func TestOptions(t *testing.T) {
 func TestNamedNetwork(t *testing.T) {
 	for marked, want := range map[string][2]string{
 		"": {}, "host": {"", "host"}, markNetwork("mine", ""): {"mine", ""}, markNetwork("mine", "host"): {"mine", "host"},
+		"skep-network:other/": {"", "skep-network:other/"}, // as a Dockerfile could write it
 	} {
 		ctx, hostname := withNetwork(t.Context(), marked)
 		if name, _ := ctx.Value(networkKey{}).(string); name != want[0] || hostname != want[1] {

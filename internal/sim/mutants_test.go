@@ -57,7 +57,7 @@ var volumeMutants = []mutant{
 	}},
 	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
-	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(rs.splits(r), rs.unused(r))", "rs.unused(r)"}}},
+	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(rs.splits(r), ", "slices.Concat("}}},
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 

@@ -165,7 +165,9 @@ func (j *job) attempt(ctx context.Context, order *skepv1.GitOrder, status *skepv
 		if err := j.report(ctx, status); err != nil {
 			return err
 		}
-		result = j.deploy(ctx, order.GetRecord().GetSource(), f)
+		if result = j.deploy(ctx, order.GetRecord().GetSource(), f); ctx.Err() != nil {
+			return ctx.Err()
+		}
 	}
 	j.attempted = time.Now()
 	status.State, status.Error, status.Output = result.state, result.error, result.output
