@@ -103,6 +103,22 @@ func isHalfDeployed(s *store.Snapshot, stack string, status *skepv1.GitStatus) b
 	return false
 }
 
+// isChangedByHand reports whether a user has changed a service of a stack since the job last did so with success.
+func isChangedByHand(s *store.Snapshot, stack string) bool {
+	for service := range s.ServicesOfStack(stack) {
+		for _, r := range history.WithVerdicts(s, service) {
+			isOfJob := model.CallerName(r.Who) == JobName(stack)
+			if isOfJob && !r.Incomplete {
+				break
+			}
+			if !isOfJob && r.Who != history.AutomaticRollback {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Failure says why the last commit that was tried does not run. It is "" if that has not failed.
 func Failure(status *skepv1.GitStatus) string {
 	cause, rest, _ := strings.Cut(status.GetError(), "\n")
@@ -160,7 +176,7 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	case current == status.GetDeployedMessage():
 	case current == "":
 		deployed = "deployed, and changed by hand since"
-	default:
+	case isChangedByHand(s, stack): // otherwise it only resembles an earlier commit, as after the removal of a service
 		info.Running = current
 		deployed = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
 			ShortID(status.GetDeployed()), stack)

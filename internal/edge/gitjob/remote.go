@@ -146,7 +146,7 @@ func (r *remote) unreachable(err error) fetched {
 	isRefused := errors.Is(err, transport.ErrAuthenticationRequired) || errors.Is(err, transport.ErrAuthorizationFailed) ||
 		strings.Contains(err.Error(), "unable to authenticate")
 	isHidden := errors.Is(err, transport.ErrRepositoryNotFound)
-	text := err.Error()
+	text := strings.TrimPrefix(err.Error(), "unexpected client error: unexpected ")
 	switch {
 	case r.offered != nil:
 		what := "is not confirmed yet"
