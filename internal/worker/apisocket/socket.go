@@ -78,9 +78,19 @@ func (d Dial) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	transport := &http.Transport{
 		DisableKeepAlives: true, DisableCompression: true,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return answeredConn{conn}, nil },
 	}
 	return transport.RoundTrip(r)
+}
+
+// answeredConn is a connection whose writes do not fail. The leader may refuse a request and close the connection before
+// it has read the body; reading then gives its response, or else the reason for the end of the connection.
+type answeredConn struct{ net.Conn }
+
+// Write implements [io.Writer].
+func (c answeredConn) Write(p []byte) (int, error) {
+	_, _ = c.Conn.Write(p)
+	return len(p), nil
 }
 
 // writeError responds in the form of Docker's errors.
