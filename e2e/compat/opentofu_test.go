@@ -60,16 +60,20 @@ resource "docker_service" "web" {
         file_name   = "/settings"
       }
     }
-    networks_advanced { name = docker_network.back.id }
+    networks_advanced { id = docker_network.back.id }
   }
 }
 `
 
 func testOpenTofu(t *testing.T, s *harness.Swarm, program string) {
+	// The swarm adds the digest to an image that no registry has, which the provider would plan to remove again.
+	s.Docker(t, "m1", "service", "create", "--detach", "--no-resolve-image", "--name", "pinned", "--replicas", "0", testimage.V1)
+	image := strings.TrimSpace(s.Docker(t, "m1", "service", "inspect", "--format", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "pinned"))
+	s.Docker(t, "m1", "service", "rm", "pinned")
 	dir := t.TempDir()
 	plugins, err := filepath.Abs(filepath.Join(filepath.Dir(program), "../plugins"))
 	if err == nil {
-		err = os.WriteFile(filepath.Join(dir, "main.tf"), []byte(strings.Replace(tofuConfiguration, "IMAGE", testimage.V1, 1)), 0o600)
+		err = os.WriteFile(filepath.Join(dir, "main.tf"), []byte(strings.Replace(tofuConfiguration, "IMAGE", image, 1)), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -71,7 +71,7 @@ func replayAgent(t *testing.T, p *harness.Project) {
 	if len(addresses) != 1 {
 		t.Fatalf("the agent's addresses in overlay networks are %q", addresses)
 	}
-	p.Must(t, "", "exec tools_agent nslookup -type=a tasks."+service+". 127.0.0.11", addresses[0])
+	p.Must(t, "", "exec tools_agent busybox nslookup -type=a tasks."+service+". 127.0.0.11", addresses[0])
 	for command, want := range map[string]string{
 		"container ls --all": "tools_db.1", "volume ls": "tools_data", "network ls": "tools_default", "image ls": "MB", "node ls": "Leader",
 		"service ps tools_db": "Running", "stats --no-stream " + own: "tools_agent",
