@@ -82,7 +82,7 @@ func TestIdleRepositories(t *testing.T) {
 	url, credentials := f.serveHTTPS(t)
 	f.push(t, "Start", "compose.yaml", "services: {web: {image: IMAGE, deploy: {replicas: 0}}}")
 	f.Sh(t, "for i in {1..20}; do skep git add site$i "+url+credentials+"; done; sleep 20")
-	const records = "skep --json events | wc -l; skep --json audit | grep -v skep/v1/audit | grep -c -i git; skep --json history site1 | wc -l"
+	const records = "skep events --tail 0 | wc -l; skep audit ls --tail 10000 | grep -c skep-git_; skep history site1 | wc -l"
 	usedBy := func(pid string) time.Duration {
 		ticks, _ := strconv.Atoi(harness.LastLine(f.Sh(t, "awk '{print $14 + $15}' /proc/"+pid+"/stat")))
 		return time.Duration(ticks) * 10 * time.Millisecond

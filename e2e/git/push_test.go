@@ -138,7 +138,8 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.want(t, viewer+"! skep git sync blog && ! skep env ls blog", "needs the role operator")
 	f.want(t, stranger+"skep git ls; ! skep git sync blog && ! skep env set blog A=1 && ! skep git add other "+url,
 		"no stack follows", "follows no git branch", "outside the scope", "needs the role admin")
-	if out := f.Sh(t, "skep --json git ls; skep --json audit; docker service inspect skep-git_blog"); strings.Contains(out, token) {
+	const records = "skep --json git ls; skep --json audit ls --all --tail 1000; docker service inspect skep-git_blog"
+	if out := f.want(t, records, "POST /skep/v1/git"); strings.Contains(out, token) {
 		t.Error("the token is shown")
 	}
 }

@@ -96,7 +96,7 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 	for _, c := range record.GetOthers() {
 		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
 		case current == nil: // released with its node; there is one copy until a task starts
-		case c.GetLost():
+		case c.GetLost() || isLostSince(s, c):
 			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, "+
 				"or accept that with `skep volume dismiss %[2]s`",
 				volumes.Names(c), slot, c.GetHostname())
@@ -122,6 +122,16 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		}
 	}
 	return list
+}
+
+// isLostSince reports whether all volumes of a copy have been deleted since a slot left them.
+func isLostSince(s *store.Snapshot, c *skepv1.VolumeCopy) bool {
+	copies := volumes.Copies(s, "")
+	return len(c.GetVolumes()) > 0 && !slices.ContainsFunc(c.GetVolumes(), func(v *skepv1.LocalVolume) bool {
+		return !slices.ContainsFunc(copies, func(o *skepv1.ListedCopy) bool {
+			return o.GetLost() && o.GetNodeId() == c.GetNodeId() && o.GetVolume() == v.GetName()
+		})
+	})
 }
 
 // mountsAny reports whether a slot's next task mounts one of the volumes of a copy. That of a removed service would mount

@@ -103,6 +103,8 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 20270108, 33561, map[string]int{}, true)
 	// The backups of a replica passed to another one when their volume became shared.
 	playWith(t, 20270108, 43582, map[string]int{}, true)
+	// Status advised the return to a copy that had been deleted since.
+	playWith(t, 20270109, 6777, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
