@@ -94,7 +94,7 @@ services:
     deploy: {update_config: {monitor: %s}}
 `
 
-// TestMonorepoOverHTTPS deploys one directory through an outage of the server and a change of the leader.
+// TestMonorepoOverHTTPS deploys one directory through outages of a node and the server, and a change of the leader.
 func TestMonorepoOverHTTPS(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 3)
@@ -117,6 +117,14 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.await(t, "m1", "blog", "an incomplete rollout of "+crash, "commit "+crash+" failed")
 	themed = f.push(t, "Revert", "sites/blog/compose.yaml", fmt.Sprintf(site, "1${UNSET}", "1s"))
 	f.want(t, "skep git sync blog; skep rm --service blog_extra", "UNSET is not set", "service blog_extra is not in the files")
+	f.await(t, "m1", "blog", themed+" Revert (Test Author): deployed")
+
+	jobNode := f.WantRunning(t, "m1", "skep-git_blog", 1, time.Minute)[0].Node
+	f.Dev(t, "cut", jobNode)
+	themed = f.push(t, "During an outage", "sites/blog/compose.yaml", fmt.Sprintf(site, "3", "1s"))
+	time.Sleep(10 * time.Second)
+	f.Dev(t, "heal", jobNode)
+	f.await(t, "m1", "blog", themed+" During an outage (Test Author): deployed")
 
 	f.down.Store(true)
 	slow := f.push(t, "Slow", "sites/blog/compose.yaml", fmt.Sprintf(site, "2", "8s"))
