@@ -91,5 +91,10 @@ func (l *location) formerName(dir string, files []types.ConfigFile) string {
 			files = append(files, types.ConfigFile{Content: data})
 		}
 	}
-	return loader.NormalizeProjectName(cmp.Or(declared(files, l.first), filepath.Base(dir)))
+	return derivedName(dir, files, l.first)
+}
+
+// derivedName returns the name of a stack that only its files or their directory give.
+func derivedName(dir string, files []types.ConfigFile, values types.Mapping) string {
+	return loader.NormalizeProjectName(cmp.Or(declared(files, values), filepath.Base(dir)))
 }

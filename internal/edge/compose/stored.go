@@ -3,10 +3,8 @@ package compose
 import (
 	"cmp"
 	"maps"
-	"path/filepath"
 	"slices"
 
-	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
@@ -28,7 +26,7 @@ func (l *location) withStored(o Options, dir string, files []types.ConfigFile) (
 	if err != nil || o.Stored == nil {
 		return l, nil //nolint:nilerr // Load reports an invalid name
 	}
-	stored, err := o.Stored(cmp.Or(name, loader.NormalizeProjectName(cmp.Or(declared(files, l.Environment), filepath.Base(dir)))))
+	stored, err := o.Stored(cmp.Or(name, derivedName(dir, files, l.Environment)))
 	if err != nil || len(stored) == 0 {
 		return l, err
 	}

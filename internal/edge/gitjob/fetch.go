@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"time"
 
 	"github.com/go-git/go-billy/v5/osfs"
@@ -92,7 +91,7 @@ func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	results := json.NewEncoder(out)
-	return results.Encode(fetch(ctx, r, request.Skip, workDir, func(head string) {
+	return results.Encode(fetch(ctx, r, request.Skip, func(head string) {
 		_ = results.Encode(refused(head, "the git client has crashed, as it does if the repository needs more memory than the job has"))
 	}))
 }
@@ -101,8 +100,8 @@ func refused(head, why string) fetched {
 	return fetched{Commit: &skepv1.GitCommit{Id: head}, Content: head, Refused: why}
 }
 
-// fetch checks out the head of a record's branch below a directory, unless it is skip. It first passes its ID to begin.
-func fetch(ctx context.Context, r *skepv1.GitRecord, skip, dir string, begin func(head string)) fetched {
+// fetch checks out the head of a record's branch, unless it is skip. It first passes its ID to begin.
+func fetch(ctx context.Context, r *skepv1.GitRecord, skip string, begin func(head string)) fetched {
 	server := newRemote(r)
 	branch, err := server.head(ctx)
 	if err != nil {
@@ -113,7 +112,7 @@ func fetch(ctx context.Context, r *skepv1.GitRecord, skip, dir string, begin fun
 		return fetched{}
 	}
 	begin(head)
-	objects := filepath.Join(dir, "objects")
+	const objects = workDir + "/objects"
 	defer os.RemoveAll(objects) //nolint:errcheck // only to free memory
 	commit, err := download(ctx, server, branch.Name(), objects)
 	switch {
@@ -124,7 +123,7 @@ func fetch(ctx context.Context, r *skepv1.GitRecord, skip, dir string, begin fun
 	}
 	f := fetched{Commit: describe(commit)}
 	if f.Content, err = digest(commit, gitsource.Watched(r.GetSource())); err == nil {
-		f.Notes, err = checkout(commit, filepath.Join(dir, filepath.Base(checkoutDir)), limits{gitsource.MaxFiles, gitsource.MaxBytes})
+		f.Notes, err = checkout(commit, checkoutDir, limits{gitsource.MaxFiles, gitsource.MaxBytes})
 	}
 	if err != nil {
 		f.Refused = err.Error()

@@ -32,8 +32,7 @@ const (
 
 // job follows one branch. It is used by one goroutine.
 type job struct {
-	stack string
-	log   io.Writer
+	log io.Writer
 	// report stores a status, and fails only when ctx ends. fetch and deploy run the child processes.
 	report func(ctx context.Context, status *skepv1.GitStatus) error
 	fetch  func(ctx context.Context, r *skepv1.GitRecord, skip string) fetched
@@ -54,7 +53,7 @@ func Follow(ctx context.Context, stack string, log io.Writer) error {
 		return err
 	}
 	api := client.New(docker)
-	j := &job{stack: stack, log: log, fetch: fetchInChild, attempted: time.Now()}
+	j := &job{log: log, fetch: fetchInChild, attempted: time.Now()}
 	j.cleanUp = func() { _ = os.RemoveAll(workDir) } // the next fetch starts with that too
 	j.deploy = func(ctx context.Context, s *skepv1.GitSource, f fetched) outcome {
 		return deployInChild(ctx, s, f, docker, log)

@@ -37,11 +37,11 @@ func (a *API) awaitEndpoint() Endpoint {
 
 // awaitServices reads this manager's replica.
 func (a *API) awaitServices(r *http.Request, _ *noBody) (*client.ServicesVersion, error) {
-	var timeout uint64
-	if err := readNumbers(r, map[string]*uint64{"timeout": &timeout}); err != nil {
+	timeout, err := readTimeout(r, maxAwait)
+	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(timeout, uint64(maxAwait.Milliseconds())))*time.Millisecond)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	cursor, err := a.Manager.Follow()
 	if err != nil {
@@ -69,6 +69,13 @@ func (a *API) awaitServices(r *http.Request, _ *noBody) (*client.ServicesVersion
 			changed = reset || slices.ContainsFunc(events, concerns)
 		}
 	}
+}
+
+// readTimeout returns the parameter timeout, which is in milliseconds, up to a limit.
+func readTimeout(r *http.Request, limit time.Duration) (time.Duration, error) {
+	var timeout uint64
+	err := readNumbers(r, map[string]*uint64{"timeout": &timeout})
+	return time.Duration(min(timeout, uint64(limit.Milliseconds()))) * time.Millisecond, err
 }
 
 // serviceIDOf returns the ID of the service that a record is, or whose task or rollouts it is; otherwise "".

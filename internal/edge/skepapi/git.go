@@ -71,11 +71,11 @@ func (a *API) gitEndpoints() []Endpoint {
 
 // awaitGitOrder reads this manager's replica. Tasks call the leader.
 func (a *API) awaitGitOrder(r *http.Request, _ *noBody) (*skepv1.GitOrder, error) {
-	var timeout uint64
-	if err := readNumbers(r, map[string]*uint64{"timeout": &timeout}); err != nil {
+	timeout, err := readTimeout(r, maxOrderWait)
+	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(min(timeout, uint64(maxOrderWait.Milliseconds())))*time.Millisecond)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	cursor, err := a.Manager.Follow()
 	if err != nil {

@@ -83,3 +83,11 @@ func RouteTarget(r *skepv1.RouteInfo) string {
 	}
 	return r.GetService() + Prefixed(":", strings.Join(ports, ","))
 }
+
+// ByteSize formats a size, or returns a dash for a negative one, which is unknown.
+func ByteSize(bytes int64) string {
+	if bytes < 0 {
+		return "-"
+	}
+	return units.HumanSizeWithPrecision(float64(bytes), 3)
+}

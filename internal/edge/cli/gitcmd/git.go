@@ -18,8 +18,8 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		Use:   "git",
 		Short: "Deploy stacks from git branches",
 		Long: `Connect a stack to a branch, and every push to it is deployed, as by skep deploy --wait --copy-files. A job
-in the swarm checks the branch every minute, with the rights of an operator of that stack. So whoever can
-push to the branch has these rights too.
+in the swarm checks the branch every minute, with the rights of an operator of that stack. So every user who
+can push to the branch has these rights too.
 
 A commit whose rollout has failed is not tried again, and a manual rollback lasts until the next commit.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main

@@ -17,8 +17,8 @@ import (
 
 const (
 	pollEvery = 500 * time.Millisecond
-	// patience is how long a wait tolerates a swarm without a leader, or a job that does not run.
-	patience = 30 * time.Second
+	// outageTimeout is how long a wait tolerates a swarm without a leader, or a job that does not run.
+	outageTimeout = 30 * time.Second
 )
 
 func syncCommand(a *cmdutil.App) *cobra.Command {
@@ -76,7 +76,7 @@ func await(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.G
 		if err == nil {
 			info = list.GetStacks()[0]
 		}
-		switch isLate := time.Since(fine) > patience; {
+		switch isLate := time.Since(fine) > outageTimeout; {
 		case err != nil && (isLate || !deploy.Transient(err)):
 			return nil, cmdutil.Unreachable(d, err)
 		case info.GetJobError() != "" && isLate:

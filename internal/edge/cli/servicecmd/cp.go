@@ -214,7 +214,7 @@ func reportCopy(a *cmdutil.App, bytes int64, direction string, remote remoteFile
 	if a.JSON {
 		return a.PrintJSON(map[string]any{"bytes": bytes, direction: remote.String()})
 	}
-	a.Infof("copied %s %s %s", byteSize(bytes), direction, remote)
+	a.Infof("copied %s %s %s", cmdutil.ByteSize(bytes), direction, remote)
 	return nil
 }
 

@@ -67,7 +67,7 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 			outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]
 			return cmp.Or(err, fmt.Errorf("the %s %s: %s", what, outcome, result.GetError()))
 		}
-		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), byteSize(int64(result.GetBytes())))
+		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), cmdutil.ByteSize(int64(result.GetBytes())))
 		if paused := time.Duration(result.GetPausedMillis()) * time.Millisecond; paused >= time.Second {
 			a.Infof("its containers were paused for %s", paused.Round(time.Second/10))
 		}
@@ -156,7 +156,7 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 		}
 		rows = append(rows, []string{
 			fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
-			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), byteSize(int64(b.GetBytes())), tested, swarm,
+			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), cmdutil.ByteSize(int64(b.GetBytes())), tested, swarm,
 		}[:len(header)])
 	}
 	return a.Table(header, rows)

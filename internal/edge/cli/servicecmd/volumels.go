@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	units "github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -145,12 +144,4 @@ func lastResult(good, last *skepv1.BackupResult) string {
 		text += " (last attempt failed)"
 	}
 	return text
-}
-
-// byteSize formats a size, which is unknown if it is negative.
-func byteSize(bytes int64) string {
-	if bytes < 0 {
-		return "-"
-	}
-	return units.HumanSizeWithPrecision(float64(bytes), 3)
 }

@@ -170,7 +170,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 }
 
 func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
-	size := byteSize(int64(t.GetBytes()))
+	size := cmdutil.ByteSize(int64(t.GetBytes()))
 	from := "from node " + t.GetFrom() + ", " + size
 	switch b := t.GetBackup(); t.GetKind() { //nolint:exhaustive // a move is the default
 	case skepv1.VolumeTransfer_RESTORE:
@@ -222,7 +222,8 @@ func transferProgress(t *skepv1.VolumeTransfer, exact bool) string {
 	if copied == 0 || t.GetStep() != skepv1.VolumeTransfer_COPYING {
 		return transfers.State(t)
 	}
-	return fmt.Sprintf("%s (sent %s; the data has %s)", transfers.State(t), byteSize(int64(copied)), byteSize(int64(t.GetBytes())))
+	return fmt.Sprintf("%s (sent %s; the data has %s)", transfers.State(t),
+		cmdutil.ByteSize(int64(copied)), cmdutil.ByteSize(int64(t.GetBytes())))
 }
 
 // poll repeats a request until done accepts its response. It outlasts a leader change.

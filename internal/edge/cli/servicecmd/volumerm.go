@@ -99,7 +99,7 @@ func printRemoval(a *cmdutil.App, r *skepv1.RemoveVolumeResponse) error {
 		if v.GetWrittenAt() != nil {
 			written = cmdutil.Ago(v.GetWrittenAt().AsTime())
 		}
-		rows = append(rows, []string{v.GetName(), v.GetHostname(), byteSize(v.GetBytes()), written})
+		rows = append(rows, []string{v.GetName(), v.GetHostname(), cmdutil.ByteSize(v.GetBytes()), written})
 	}
 	if len(rows) == 0 {
 		a.Infof("No node of the swarm has a copy, so only the record will be deleted.")

@@ -40,7 +40,7 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 			state = "driver " + v.GetDriver()
 		}
 		usedBy := cmdutil.OrDash(cmdutil.ListSome(slices.Concat(v.GetTasks(), v.GetContainers())))
-		rows = append(rows, []string{v.GetName(), v.GetHostname(), state, byteSize(v.GetBytes()), usedBy, "-", "-"})
+		rows = append(rows, []string{v.GetName(), v.GetHostname(), state, cmdutil.ByteSize(v.GetBytes()), usedBy, "-", "-"})
 	}
 	slices.SortStableFunc(rows, func(a, b []string) int { return cmp.Compare(a[0], b[0]) })
 	return rows
@@ -64,7 +64,7 @@ func slotLookup(o *skepv1.VolumeOverview) func(volumes.Slot) (*skepv1.SlotVolume
 func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.BackupStatus) []string {
 	size, backup, test := "-", "-", "-"
 	if found != nil {
-		size = byteSize(found.GetBytes())
+		size = cmdutil.ByteSize(found.GetBytes())
 	}
 	if status != nil {
 		backup, test = lastResult(status.GetGood(), status.GetLast()), lastResult(status.GetGoodTest(), status.GetLastTest())

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 
-	units "github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func diskCommand(a *cmdutil.App) *cobra.Command {
@@ -54,7 +54,8 @@ still work. It never removes volumes, logs, or the images that you have loaded o
 					failures = append(failures, fmt.Errorf("not pruned: %s", d.Error))
 					continue
 				}
-				a.Infof("%s: removed %s, freed about %s, %s free", d.Hostname, countImages(d.RemovedImages), diskSize(d.Freed), diskSize(d.Free))
+				a.Infof("%s: removed %s, freed about %s, %s free", d.Hostname, planfmt.Plural(d.RemovedImages, "image"),
+					cmdutil.ByteSize(d.Freed), cmdutil.ByteSize(d.Free))
 			}
 			return errors.Join(append(failures, a.PrintResponse(disks, nil))...)
 		},
@@ -70,7 +71,7 @@ func printDisks(a *cmdutil.App, disks []skepclient.NodeDisk) error {
 			if d.Error != "" {
 				row = append(row, "-")
 			} else {
-				row = append(row, diskSize(bytes))
+				row = append(row, cmdutil.ByteSize(bytes))
 			}
 		}
 		rows = append(rows, row)
@@ -84,13 +85,4 @@ func printDisks(a *cmdutil.App, disks []skepclient.NodeDisk) error {
 		}
 	}
 	return nil
-}
-
-func diskSize(bytes int64) string { return units.HumanSizeWithPrecision(float64(bytes), 3) }
-
-func countImages(n int) string {
-	if n == 1 {
-		return "1 image"
-	}
-	return fmt.Sprintf("%d images", n)
 }

@@ -22,7 +22,7 @@ func (e *Engine) Running() []runtime.RunningContainer {
 		mode := c.Host.NetworkMode
 		list = append(list, runtime.RunningContainer{
 			ID: c.id, Name: c.Name, TaskID: c.Config.Labels[model.TaskIDLabel], ServiceID: c.Config.Labels[model.ServiceIDLabel],
-			Service: c.Config.Labels["com.docker.swarm.service.name"], Stack: c.Config.Labels[stackname.Label],
+			Service: c.Config.Labels[model.ServiceNameLabel], Stack: c.Config.Labels[stackname.Label],
 			Cgroup: ocispec.CgroupPath(&ocispec.Container{ID: c.id, Host: c.Host}, &machine),
 			Pid:    c.Pid, OwnNetwork: !mode.IsHost() && !mode.IsContainer() && !mode.IsNone(),
 		})
