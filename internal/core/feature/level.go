@@ -57,9 +57,11 @@ const (
 	// LevelReleases adds deployments from git, stored variables, the consent to builds, and the record of a deployment
 	// that was rolled back in part.
 	LevelReleases Level = 18
+	// LevelSignIn adds single sign-on, and the options of routes such as forward authentication.
+	LevelSignIn Level = 19
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelReleases
+	LevelNewest = LevelSignIn
 )
 
 // LevelSpec lists what a level introduces.
@@ -145,6 +147,7 @@ func Levels() []LevelSpec {
 			Level: LevelReleases, Since: "0.28.0", Kinds: []string{model.GitKind, model.VariablesKind},
 			Settings: []protoreflect.FullName{"skep.v1.StackHistory.failed"},
 		},
+		{Level: LevelSignIn, Since: "0.29.0"},
 	}
 }
 
