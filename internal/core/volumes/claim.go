@@ -125,12 +125,14 @@ func (c *claim) compare(m mount, id string) (wait string) {
 }
 
 // forgetFormerWriters removes the former writers of a copy that was replaced, so that they do not keep the home there.
+// Without a writer, whatever is there now counts as found, as it does in a report.
 func (c *claim) forgetFormerWriters(r *record, replaced *nodeCopy) {
 	for _, u := range consumersOn(r, replaced.GetNodeId()) {
 		if writes(u) && c.isFormer(u) && u.GetHold() == nil {
 			removeConsumer(r, u)
 		}
 	}
+	replaced.Found = replaced.GetFound() || !written(r, replaced)
 	c.settleHome(r)
 	c.foundReplaced = true
 }

@@ -105,6 +105,8 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 20270108, 43582, map[string]int{}, true)
 	// Status advised the return to a copy that had been deleted since.
 	playWith(t, 20270109, 6777, map[string]int{}, true)
+	// A reader claimed a copy that a restored state knew under another ID, and a new writer then ignored that data.
+	playWith(t, 20270109, 15038, map[string]int{}, true)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
