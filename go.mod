@@ -16,9 +16,11 @@ require (
 	github.com/chromedp/cdproto v0.161.4
 	github.com/chromedp/chromedp v0.24.8
 	github.com/container-storage-interface/spec v1.14.0
+	github.com/coreos/go-oidc/v3 v3.22.0
 	github.com/fluent/fluent-logger-golang v1.10.2
 	github.com/go-git/go-billy/v5 v5.9.2
 	github.com/go-git/go-git/v5 v5.19.4
+	github.com/go-jose/go-jose/v4 v4.1.9
 	github.com/hashicorp/memberlist v0.7.0
 	github.com/hashicorp/yamux v0.1.2
 	github.com/klauspost/compress v1.21.0
@@ -32,6 +34,7 @@ require (
 	github.com/opencontainers/selinux v1.15.1
 	github.com/tinylib/msgp v1.6.5
 	github.com/zeebo/xxh3 v1.2.1
+	golang.org/x/oauth2 v0.38.0
 	golang.org/x/time v0.16.0
 	golang.zx2c4.com/wireguard v0.0.0-20261024220952-b3bc704ef0ee
 	golang.zx2c4.com/wireguard/wgctrl v0.0.0-20241231184526-a9ab2273dd10

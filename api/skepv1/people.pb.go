@@ -137,14 +137,18 @@ type User struct {
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// Names of the stacks that the user can access, sorted. Without stacks and teams, it is the whole swarm.
 	Stacks []string `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
-	// The valid certificates, oldest first.
+	// The valid certificates, oldest first. With sso, they have no digest and only record the addresses in login files.
 	Certificates []*UserCertificate `protobuf:"bytes,4,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// Who created the user, as named in the audit log.
 	MadeBy string `protobuf:"bytes,5,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	// Names of the teams whose stacks the user can access as well, sorted.
 	Teams []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
 	// True if the user may renew a valid certificate without an admin. Requires feature level 14.
-	SelfRenew     bool `protobuf:"varint,7,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
+	SelfRenew bool `protobuf:"varint,7,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
+	// Set if the user gets certificates only by single sign-on. Requires feature level 19.
+	Sso *SignInRule `protobuf:"bytes,8,opt,name=sso,proto3" json:"sso,omitempty"`
+	// With sso, a random ID that the user's sessions carry. Replacing it revokes them all.
+	SessionEpoch  string `protobuf:"bytes,9,opt,name=session_epoch,json=sessionEpoch,proto3" json:"session_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -226,6 +230,20 @@ func (x *User) GetSelfRenew() bool {
 		return x.SelfRenew
 	}
 	return false
+}
+
+func (x *User) GetSso() *SignInRule {
+	if x != nil {
+		return x.Sso
+	}
+	return nil
+}
+
+func (x *User) GetSessionEpoch() string {
+	if x != nil {
+		return x.SessionEpoch
+	}
+	return ""
 }
 
 // UserCertificate is the swarm's record of a certificate issued to a user.
@@ -468,9 +486,11 @@ func (x *ListUsersResponse) GetUsers() []*UserInfo {
 }
 
 type UserInfo struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	User          *User                  `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	Created       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	User    *User                  `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
+	// The people or jobs that are signed in as the user, one for each valid certificate, sorted.
+	SignedIn      []string `protobuf:"bytes,3,rep,name=signed_in,json=signedIn,proto3" json:"signed_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,14 +539,23 @@ func (x *UserInfo) GetCreated() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *UserInfo) GetSignedIn() []string {
+	if x != nil {
+		return x.SignedIn
+	}
+	return nil
+}
+
 type AddUserRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	Stacks        []string               `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
-	Certificate   *CertificateRequest    `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
-	Teams         []string               `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
-	SelfRenew     bool                   `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role        string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	Stacks      []string               `protobuf:"bytes,3,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	Certificate *CertificateRequest    `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Teams       []string               `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
+	SelfRenew   bool                   `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3" json:"self_renew,omitempty"`
+	// If set, no certificate is issued: the field certificate has only the host and port for the login file.
+	Sso           *SignInRule `protobuf:"bytes,7,opt,name=sso,proto3" json:"sso,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -601,6 +630,13 @@ func (x *AddUserRequest) GetSelfRenew() bool {
 		return x.SelfRenew
 	}
 	return false
+}
+
+func (x *AddUserRequest) GetSso() *SignInRule {
+	if x != nil {
+		return x.Sso
+	}
+	return nil
 }
 
 // CertificateRequest specifies the certificate to issue to a user.
@@ -705,7 +741,9 @@ type UserCertificateResponse struct {
 	// Problems that would prevent the user from using the certificate, added by the receiving manager.
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The web UI URL of a link, without the code, added by the receiving manager.
-	Page          string `protobuf:"bytes,6,opt,name=page,proto3" json:"page,omitempty"`
+	Page string `protobuf:"bytes,6,opt,name=page,proto3" json:"page,omitempty"`
+	// The provider of a user with single sign-on, who gets no certificate.
+	Provider      *IdentityProvider `protobuf:"bytes,7,opt,name=provider,proto3" json:"provider,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -782,6 +820,13 @@ func (x *UserCertificateResponse) GetPage() string {
 	return ""
 }
 
+func (x *UserCertificateResponse) GetProvider() *IdentityProvider {
+	if x != nil {
+		return x.Provider
+	}
+	return nil
+}
+
 type ChangeUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -793,7 +838,9 @@ type ChangeUserRequest struct {
 	// With set_stacks, they replace the user's teams.
 	Teams []string `protobuf:"bytes,5,rep,name=teams,proto3" json:"teams,omitempty"`
 	// If set, whether the user may renew a valid certificate without an admin.
-	SelfRenew     *bool `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3,oneof" json:"self_renew,omitempty"`
+	SelfRenew *bool `protobuf:"varint,6,opt,name=self_renew,json=selfRenew,proto3,oneof" json:"self_renew,omitempty"`
+	// If set, the user's new rule; without a provider, that stays. A change revokes all of the user's certificates.
+	Sso           *SignInRule `protobuf:"bytes,7,opt,name=sso,proto3" json:"sso,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -868,6 +915,13 @@ func (x *ChangeUserRequest) GetSelfRenew() bool {
 		return *x.SelfRenew
 	}
 	return false
+}
+
+func (x *ChangeUserRequest) GetSso() *SignInRule {
+	if x != nil {
+		return x.Sso
+	}
+	return nil
 }
 
 type ChangeUserResponse struct {
@@ -1338,7 +1392,9 @@ type WhoAmI struct {
 	// When the user's certificate expires.
 	Ends *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=ends,proto3" json:"ends,omitempty"`
 	// The teams that the caller is a member of.
-	Teams         []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
+	Teams []string `protobuf:"bytes,6,rep,name=teams,proto3" json:"teams,omitempty"`
+	// The person or job that has signed in as the user; empty without single sign-on.
+	Identity      string `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1415,11 +1471,18 @@ func (x *WhoAmI) GetTeams() []string {
 	return nil
 }
 
+func (x *WhoAmI) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
 var File_skep_v1_people_proto protoreflect.FileDescriptor
 
 const file_skep_v1_people_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb0\x01\n" +
+	"\x14skep/v1/people.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/signin.proto\"\xb0\x01\n" +
 	"\x06Person\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -1429,7 +1492,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04task\x18\x0f \x01(\tR\x04task\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x10 \x01(\tR\n" +
-	"deployment\"\xd2\x01\n" +
+	"deployment\"\x9e\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
@@ -1438,7 +1501,9 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\amade_by\x18\x05 \x01(\tR\x06madeBy\x12\x14\n" +
 	"\x05teams\x18\x06 \x03(\tR\x05teams\x12\x1d\n" +
 	"\n" +
-	"self_renew\x18\a \x01(\bR\tselfRenew\"\xdd\x01\n" +
+	"self_renew\x18\a \x01(\bR\tselfRenew\x12%\n" +
+	"\x03sso\x18\b \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\x12#\n" +
+	"\rsession_epoch\x18\t \x01(\tR\fsessionEpoch\"\xdd\x01\n" +
 	"\x0fUserCertificate\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12.\n" +
 	"\x04ends\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x12\n" +
@@ -1452,10 +1517,11 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"\x12\n" +
 	"\x10ListUsersRequest\"<\n" +
 	"\x11ListUsersResponse\x12'\n" +
-	"\x05users\x18\x01 \x03(\v2\x11.skep.v1.UserInfoR\x05users\"c\n" +
+	"\x05users\x18\x01 \x03(\v2\x11.skep.v1.UserInfoR\x05users\"\x80\x01\n" +
 	"\bUserInfo\x12!\n" +
 	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x124\n" +
-	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xc4\x01\n" +
+	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x1b\n" +
+	"\tsigned_in\x18\x03 \x03(\tR\bsignedIn\"\xeb\x01\n" +
 	"\x0eAddUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
@@ -1463,21 +1529,23 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\vcertificate\x18\x04 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x14\n" +
 	"\x05teams\x18\x05 \x03(\tR\x05teams\x12\x1d\n" +
 	"\n" +
-	"self_renew\x18\x06 \x01(\bR\tselfRenew\"\xb0\x01\n" +
+	"self_renew\x18\x06 \x01(\bR\tselfRenew\x12%\n" +
+	"\x03sso\x18\a \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\"\xb0\x01\n" +
 	"\x12CertificateRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\x12-\n" +
 	"\x04life\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04life\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x04 \x01(\rR\x04port\x12\x18\n" +
 	"\amanager\x18\x05 \x01(\tR\amanager\x12\x17\n" +
-	"\x04link\x18\x06 \x01(\tB\x03\x80\x01\x01R\x04link\"\xda\x01\n" +
+	"\x04link\x18\x06 \x01(\tB\x03\x80\x01\x01R\x04link\"\x91\x02\n" +
 	"\x17UserCertificateResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x01(\fR\tauthority\x12,\n" +
 	"\x04info\x18\x03 \x01(\v2\x18.skep.v1.UserCertificateR\x04info\x12!\n" +
 	"\x04user\x18\x04 \x01(\v2\r.skep.v1.UserR\x04user\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04page\x18\x06 \x01(\tR\x04page\"\xbb\x01\n" +
+	"\x04page\x18\x06 \x01(\tR\x04page\x125\n" +
+	"\bprovider\x18\a \x01(\v2\x19.skep.v1.IdentityProviderR\bprovider\"\xe2\x01\n" +
 	"\x11ChangeUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1d\n" +
@@ -1486,7 +1554,8 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x14\n" +
 	"\x05teams\x18\x05 \x03(\tR\x05teams\x12\"\n" +
 	"\n" +
-	"self_renew\x18\x06 \x01(\bH\x00R\tselfRenew\x88\x01\x01B\r\n" +
+	"self_renew\x18\x06 \x01(\bH\x00R\tselfRenew\x88\x01\x01\x12%\n" +
+	"\x03sso\x18\a \x01(\v2\x13.skep.v1.SignInRuleR\x03ssoB\r\n" +
 	"\v_self_renew\"K\n" +
 	"\x12ChangeUserResponse\x12!\n" +
 	"\x04user\x18\x01 \x01(\v2\r.skep.v1.UserR\x04user\x12\x12\n" +
@@ -1511,14 +1580,15 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x11RemoveUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"(\n" +
 	"\x12RemoveUserResponse\x12\x12\n" +
-	"\x04kept\x18\x01 \x03(\tR\x04kept\"\xa0\x01\n" +
+	"\x04kept\x18\x01 \x03(\tR\x04kept\"\xbc\x01\n" +
 	"\x06WhoAmI\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04user\x18\x03 \x01(\tR\x04user\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12.\n" +
 	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
-	"\x05teams\x18\x06 \x03(\tR\x05teams2\xa7\x06\n" +
+	"\x05teams\x18\x06 \x03(\tR\x05teams\x12\x1a\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity2\xaa\t\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12]\n" +
@@ -1537,7 +1607,15 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\rswarm-manager\x18\x03\x12^\n" +
 	"\n" +
 	"RemoveUser\x12\x1a.skep.v1.RemoveUserRequest\x1a\x1b.skep.v1.RemoveUserResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rswarm-manager\x18\x03\x12g\n" +
+	"\rListProviders\x12\x1d.skep.v1.ListProvidersRequest\x1a\x1e.skep.v1.ListProvidersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x04\x12Z\n" +
+	"\vAddProvider\x12\x1b.skep.v1.AddProviderRequest\x1a\x15.skep.v1.ProviderInfo\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12j\n" +
+	"\x0eRemoveProvider\x12\x1e.skep.v1.RemoveProviderRequest\x1a\x1f.skep.v1.RemoveProviderResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12P\n" +
+	"\x06SignIn\x12\x16.skep.v1.SignInRequest\x1a\x17.skep.v1.SignInResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-managerB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_people_proto_rawDescOnce sync.Once
@@ -1574,44 +1652,66 @@ var file_skep_v1_people_proto_goTypes = []any{
 	(*RemoveUserRequest)(nil),          // 18: skep.v1.RemoveUserRequest
 	(*RemoveUserResponse)(nil),         // 19: skep.v1.RemoveUserResponse
 	(*WhoAmI)(nil),                     // 20: skep.v1.WhoAmI
-	(*timestamppb.Timestamp)(nil),      // 21: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 22: google.protobuf.Duration
+	(*SignInRule)(nil),                 // 21: skep.v1.SignInRule
+	(*timestamppb.Timestamp)(nil),      // 22: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 23: google.protobuf.Duration
+	(*IdentityProvider)(nil),           // 24: skep.v1.IdentityProvider
+	(*ListProvidersRequest)(nil),       // 25: skep.v1.ListProvidersRequest
+	(*AddProviderRequest)(nil),         // 26: skep.v1.AddProviderRequest
+	(*RemoveProviderRequest)(nil),      // 27: skep.v1.RemoveProviderRequest
+	(*SignInRequest)(nil),              // 28: skep.v1.SignInRequest
+	(*ListProvidersResponse)(nil),      // 29: skep.v1.ListProvidersResponse
+	(*ProviderInfo)(nil),               // 30: skep.v1.ProviderInfo
+	(*RemoveProviderResponse)(nil),     // 31: skep.v1.RemoveProviderResponse
+	(*SignInResponse)(nil),             // 32: skep.v1.SignInResponse
 }
 var file_skep_v1_people_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.User.certificates:type_name -> skep.v1.UserCertificate
-	21, // 1: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
-	21, // 2: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
-	6,  // 3: skep.v1.ListUsersResponse.users:type_name -> skep.v1.UserInfo
-	1,  // 4: skep.v1.UserInfo.user:type_name -> skep.v1.User
-	21, // 5: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
-	8,  // 6: skep.v1.AddUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	22, // 7: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
-	2,  // 8: skep.v1.UserCertificateResponse.info:type_name -> skep.v1.UserCertificate
-	1,  // 9: skep.v1.UserCertificateResponse.user:type_name -> skep.v1.User
-	1,  // 10: skep.v1.ChangeUserResponse.user:type_name -> skep.v1.User
-	8,  // 11: skep.v1.RenewUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	21, // 12: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
-	4,  // 13: skep.v1.People.ListUsers:input_type -> skep.v1.ListUsersRequest
-	7,  // 14: skep.v1.People.AddUser:input_type -> skep.v1.AddUserRequest
-	10, // 15: skep.v1.People.ChangeUser:input_type -> skep.v1.ChangeUserRequest
-	12, // 16: skep.v1.People.RenewUser:input_type -> skep.v1.RenewUserRequest
-	13, // 17: skep.v1.People.RenewOwnCertificate:input_type -> skep.v1.RenewOwnCertificateRequest
-	14, // 18: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
-	16, // 19: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
-	18, // 20: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
-	5,  // 21: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
-	9,  // 22: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
-	11, // 23: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
-	9,  // 24: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
-	9,  // 25: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
-	15, // 26: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
-	17, // 27: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
-	19, // 28: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	21, // 1: skep.v1.User.sso:type_name -> skep.v1.SignInRule
+	22, // 2: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
+	22, // 3: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
+	6,  // 4: skep.v1.ListUsersResponse.users:type_name -> skep.v1.UserInfo
+	1,  // 5: skep.v1.UserInfo.user:type_name -> skep.v1.User
+	22, // 6: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
+	8,  // 7: skep.v1.AddUserRequest.certificate:type_name -> skep.v1.CertificateRequest
+	21, // 8: skep.v1.AddUserRequest.sso:type_name -> skep.v1.SignInRule
+	23, // 9: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
+	2,  // 10: skep.v1.UserCertificateResponse.info:type_name -> skep.v1.UserCertificate
+	1,  // 11: skep.v1.UserCertificateResponse.user:type_name -> skep.v1.User
+	24, // 12: skep.v1.UserCertificateResponse.provider:type_name -> skep.v1.IdentityProvider
+	21, // 13: skep.v1.ChangeUserRequest.sso:type_name -> skep.v1.SignInRule
+	1,  // 14: skep.v1.ChangeUserResponse.user:type_name -> skep.v1.User
+	8,  // 15: skep.v1.RenewUserRequest.certificate:type_name -> skep.v1.CertificateRequest
+	22, // 16: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
+	4,  // 17: skep.v1.People.ListUsers:input_type -> skep.v1.ListUsersRequest
+	7,  // 18: skep.v1.People.AddUser:input_type -> skep.v1.AddUserRequest
+	10, // 19: skep.v1.People.ChangeUser:input_type -> skep.v1.ChangeUserRequest
+	12, // 20: skep.v1.People.RenewUser:input_type -> skep.v1.RenewUserRequest
+	13, // 21: skep.v1.People.RenewOwnCertificate:input_type -> skep.v1.RenewOwnCertificateRequest
+	14, // 22: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
+	16, // 23: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
+	18, // 24: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
+	25, // 25: skep.v1.People.ListProviders:input_type -> skep.v1.ListProvidersRequest
+	26, // 26: skep.v1.People.AddProvider:input_type -> skep.v1.AddProviderRequest
+	27, // 27: skep.v1.People.RemoveProvider:input_type -> skep.v1.RemoveProviderRequest
+	28, // 28: skep.v1.People.SignIn:input_type -> skep.v1.SignInRequest
+	5,  // 29: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
+	9,  // 30: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
+	11, // 31: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
+	9,  // 32: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
+	9,  // 33: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
+	15, // 34: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
+	17, // 35: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
+	19, // 36: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
+	29, // 37: skep.v1.People.ListProviders:output_type -> skep.v1.ListProvidersResponse
+	30, // 38: skep.v1.People.AddProvider:output_type -> skep.v1.ProviderInfo
+	31, // 39: skep.v1.People.RemoveProvider:output_type -> skep.v1.RemoveProviderResponse
+	32, // 40: skep.v1.People.SignIn:output_type -> skep.v1.SignInResponse
+	29, // [29:41] is the sub-list for method output_type
+	17, // [17:29] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_people_proto_init() }
@@ -1620,6 +1720,7 @@ func file_skep_v1_people_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_signin_proto_init()
 	file_skep_v1_people_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -29,6 +29,10 @@ const (
 	People_OpenLink_FullMethodName            = "/skep.v1.People/OpenLink"
 	People_RotateAuthority_FullMethodName     = "/skep.v1.People/RotateAuthority"
 	People_RemoveUser_FullMethodName          = "/skep.v1.People/RemoveUser"
+	People_ListProviders_FullMethodName       = "/skep.v1.People/ListProviders"
+	People_AddProvider_FullMethodName         = "/skep.v1.People/AddProvider"
+	People_RemoveProvider_FullMethodName      = "/skep.v1.People/RemoveProvider"
+	People_SignIn_FullMethodName              = "/skep.v1.People/SignIn"
 )
 
 // PeopleClient is the client API for People service.
@@ -51,6 +55,14 @@ type PeopleClient interface {
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityResponse, error)
 	// RemoveUser deletes a user and revokes all of the user's certificates.
 	RemoveUser(ctx context.Context, in *RemoveUserRequest, opts ...grpc.CallOption) (*RemoveUserResponse, error)
+	// ListProviders returns the identity providers.
+	ListProviders(ctx context.Context, in *ListProvidersRequest, opts ...grpc.CallOption) (*ListProvidersResponse, error)
+	// AddProvider stores an identity provider, after reading its configuration and keys.
+	AddProvider(ctx context.Context, in *AddProviderRequest, opts ...grpc.CallOption) (*ProviderInfo, error)
+	// RemoveProvider deletes an identity provider that no user signs in with.
+	RemoveProvider(ctx context.Context, in *RemoveProviderRequest, opts ...grpc.CallOption) (*RemoveProviderResponse, error)
+	// SignIn exchanges an ID token for a certificate. A manager calls it for a client that is not authenticated.
+	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
 }
 
 type peopleClient struct {
@@ -141,6 +153,46 @@ func (c *peopleClient) RemoveUser(ctx context.Context, in *RemoveUserRequest, op
 	return out, nil
 }
 
+func (c *peopleClient) ListProviders(ctx context.Context, in *ListProvidersRequest, opts ...grpc.CallOption) (*ListProvidersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListProvidersResponse)
+	err := c.cc.Invoke(ctx, People_ListProviders_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peopleClient) AddProvider(ctx context.Context, in *AddProviderRequest, opts ...grpc.CallOption) (*ProviderInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProviderInfo)
+	err := c.cc.Invoke(ctx, People_AddProvider_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peopleClient) RemoveProvider(ctx context.Context, in *RemoveProviderRequest, opts ...grpc.CallOption) (*RemoveProviderResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveProviderResponse)
+	err := c.cc.Invoke(ctx, People_RemoveProvider_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peopleClient) SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignInResponse)
+	err := c.cc.Invoke(ctx, People_SignIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeopleServer is the server API for People service.
 // All implementations must embed UnimplementedPeopleServer
 // for forward compatibility.
@@ -161,6 +213,14 @@ type PeopleServer interface {
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityResponse, error)
 	// RemoveUser deletes a user and revokes all of the user's certificates.
 	RemoveUser(context.Context, *RemoveUserRequest) (*RemoveUserResponse, error)
+	// ListProviders returns the identity providers.
+	ListProviders(context.Context, *ListProvidersRequest) (*ListProvidersResponse, error)
+	// AddProvider stores an identity provider, after reading its configuration and keys.
+	AddProvider(context.Context, *AddProviderRequest) (*ProviderInfo, error)
+	// RemoveProvider deletes an identity provider that no user signs in with.
+	RemoveProvider(context.Context, *RemoveProviderRequest) (*RemoveProviderResponse, error)
+	// SignIn exchanges an ID token for a certificate. A manager calls it for a client that is not authenticated.
+	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)
 	mustEmbedUnimplementedPeopleServer()
 }
 
@@ -194,6 +254,18 @@ func (UnimplementedPeopleServer) RotateAuthority(context.Context, *RotateAuthori
 }
 func (UnimplementedPeopleServer) RemoveUser(context.Context, *RemoveUserRequest) (*RemoveUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveUser not implemented")
+}
+func (UnimplementedPeopleServer) ListProviders(context.Context, *ListProvidersRequest) (*ListProvidersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListProviders not implemented")
+}
+func (UnimplementedPeopleServer) AddProvider(context.Context, *AddProviderRequest) (*ProviderInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddProvider not implemented")
+}
+func (UnimplementedPeopleServer) RemoveProvider(context.Context, *RemoveProviderRequest) (*RemoveProviderResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveProvider not implemented")
+}
+func (UnimplementedPeopleServer) SignIn(context.Context, *SignInRequest) (*SignInResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignIn not implemented")
 }
 func (UnimplementedPeopleServer) mustEmbedUnimplementedPeopleServer() {}
 func (UnimplementedPeopleServer) testEmbeddedByValue()                {}
@@ -360,6 +432,78 @@ func _People_RemoveUser_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _People_ListProviders_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListProvidersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).ListProviders(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_ListProviders_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).ListProviders(ctx, req.(*ListProvidersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _People_AddProvider_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddProviderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).AddProvider(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_AddProvider_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).AddProvider(ctx, req.(*AddProviderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _People_RemoveProvider_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveProviderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).RemoveProvider(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_RemoveProvider_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).RemoveProvider(ctx, req.(*RemoveProviderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _People_SignIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).SignIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_SignIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).SignIn(ctx, req.(*SignInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // People_ServiceDesc is the grpc.ServiceDesc for People service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -398,6 +542,22 @@ var People_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveUser",
 			Handler:    _People_RemoveUser_Handler,
+		},
+		{
+			MethodName: "ListProviders",
+			Handler:    _People_ListProviders_Handler,
+		},
+		{
+			MethodName: "AddProvider",
+			Handler:    _People_AddProvider_Handler,
+		},
+		{
+			MethodName: "RemoveProvider",
+			Handler:    _People_RemoveProvider_Handler,
+		},
+		{
+			MethodName: "SignIn",
+			Handler:    _People_SignIn_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -434,8 +434,10 @@ type PolicyUser struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Role  string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// The user's scope. Without teams and stacks, it is the whole swarm.
-	Teams         []string `protobuf:"bytes,3,rep,name=teams,proto3" json:"teams,omitempty"`
-	Stacks        []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	Teams  []string `protobuf:"bytes,3,rep,name=teams,proto3" json:"teams,omitempty"`
+	Stacks []string `protobuf:"bytes,4,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	// As in User.
+	Sso           *SignInRule `protobuf:"bytes,5,opt,name=sso,proto3" json:"sso,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -494,6 +496,13 @@ func (x *PolicyUser) GetTeams() []string {
 func (x *PolicyUser) GetStacks() []string {
 	if x != nil {
 		return x.Stacks
+	}
+	return nil
+}
+
+func (x *PolicyUser) GetSso() *SignInRule {
+	if x != nil {
+		return x.Sso
 	}
 	return nil
 }
@@ -1261,7 +1270,7 @@ var File_skep_v1_policy_proto protoreflect.FileDescriptor
 
 const file_skep_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x13skep/v1/trust.proto\"\xcc\x03\n" +
+	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x14skep/v1/signin.proto\x1a\x13skep/v1/trust.proto\"\xcc\x03\n" +
 	"\vSwarmPolicy\x12#\n" +
 	"\x05teams\x18\x01 \x03(\v2\r.skep.v1.TeamR\x05teams\x12)\n" +
 	"\x05users\x18\x02 \x03(\v2\x13.skep.v1.PolicyUserR\x05users\x12\x14\n" +
@@ -1293,13 +1302,14 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"TaskLimits\x12\x1b\n" +
 	"\tnano_cpus\x18\x01 \x01(\x03R\bnanoCpus\x12!\n" +
 	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\x12\x12\n" +
-	"\x04pids\x18\x03 \x01(\x03R\x04pids\"b\n" +
+	"\x04pids\x18\x03 \x01(\x03R\x04pids\"\x89\x01\n" +
 	"\n" +
 	"PolicyUser\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x14\n" +
 	"\x05teams\x18\x03 \x03(\tR\x05teams\x12\x16\n" +
-	"\x06stacks\x18\x04 \x03(\tR\x06stacks\"\x12\n" +
+	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12%\n" +
+	"\x03sso\x18\x05 \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\"\x12\n" +
 	"\x10GetPolicyRequest\"A\n" +
 	"\x11GetPolicyResponse\x12,\n" +
 	"\x06policy\x18\x01 \x01(\v2\x14.skep.v1.SwarmPolicyR\x06policy\"\xa7\x01\n" +
@@ -1417,7 +1427,8 @@ var file_skep_v1_policy_proto_goTypes = []any{
 	(*ClosedNetworks)(nil),        // 22: skep.v1.ClosedNetworks
 	(*OutwardRule)(nil),           // 23: skep.v1.OutwardRule
 	(*Amounts)(nil),               // 24: skep.v1.Amounts
-	(*ImageSignatures)(nil),       // 25: skep.v1.ImageSignatures
+	(*SignInRule)(nil),            // 25: skep.v1.SignInRule
+	(*ImageSignatures)(nil),       // 26: skep.v1.ImageSignatures
 }
 var file_skep_v1_policy_proto_depIdxs = []int32{
 	3,  // 0: skep.v1.SwarmPolicy.teams:type_name -> skep.v1.Team
@@ -1431,37 +1442,38 @@ var file_skep_v1_policy_proto_depIdxs = []int32{
 	2,  // 8: skep.v1.SwarmPolicy.hosts:type_name -> skep.v1.HostGrant
 	24, // 9: skep.v1.Team.budget:type_name -> skep.v1.Amounts
 	4,  // 10: skep.v1.Team.task_limits:type_name -> skep.v1.TaskLimits
-	1,  // 11: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
-	1,  // 12: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
-	25, // 13: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
-	10, // 14: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
-	11, // 15: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
-	1,  // 16: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
-	14, // 17: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
-	3,  // 18: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
-	5,  // 19: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
-	24, // 20: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
-	15, // 21: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
-	11, // 22: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
-	0,  // 23: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
-	3,  // 24: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
-	6,  // 25: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
-	8,  // 26: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	8,  // 27: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	12, // 28: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
-	16, // 29: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
-	17, // 30: skep.v1.SwarmPolicies.ChangeGrants:input_type -> skep.v1.ChangeGrantsRequest
-	7,  // 31: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
-	9,  // 32: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
-	9,  // 33: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
-	13, // 34: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
-	9,  // 35: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
-	9,  // 36: skep.v1.SwarmPolicies.ChangeGrants:output_type -> skep.v1.PolicyPlan
-	31, // [31:37] is the sub-list for method output_type
-	25, // [25:31] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	25, // 11: skep.v1.PolicyUser.sso:type_name -> skep.v1.SignInRule
+	1,  // 12: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
+	1,  // 13: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
+	26, // 14: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
+	10, // 15: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
+	11, // 16: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
+	1,  // 17: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
+	14, // 18: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
+	3,  // 19: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
+	5,  // 20: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
+	24, // 21: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
+	15, // 22: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
+	11, // 23: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
+	0,  // 24: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
+	3,  // 25: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
+	6,  // 26: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
+	8,  // 27: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	8,  // 28: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	12, // 29: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
+	16, // 30: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
+	17, // 31: skep.v1.SwarmPolicies.ChangeGrants:input_type -> skep.v1.ChangeGrantsRequest
+	7,  // 32: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
+	9,  // 33: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
+	9,  // 34: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
+	13, // 35: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
+	9,  // 36: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
+	9,  // 37: skep.v1.SwarmPolicies.ChangeGrants:output_type -> skep.v1.PolicyPlan
+	32, // [32:38] is the sub-list for method output_type
+	26, // [26:32] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_policy_proto_init() }
@@ -1474,6 +1486,7 @@ func file_skep_v1_policy_proto_init() {
 	file_skep_v1_defaults_proto_init()
 	file_skep_v1_limits_proto_init()
 	file_skep_v1_netpolicy_proto_init()
+	file_skep_v1_signin_proto_init()
 	file_skep_v1_trust_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -147,7 +147,13 @@ func Levels() []LevelSpec {
 			Level: LevelReleases, Since: "0.28.0", Kinds: []string{model.GitKind, model.VariablesKind},
 			Settings: []protoreflect.FullName{"skep.v1.StackHistory.failed"},
 		},
-		{Level: LevelSignIn, Since: "0.29.0"},
+		{
+			Level: LevelSignIn, Since: "0.29.0", Kinds: []string{model.ProviderKind, model.SessionKind},
+			Settings: []protoreflect.FullName{
+				"skep.v1.User.sso", "skep.v1.User.session_epoch", "skep.v1.PolicyUser.sso", "skep.v1.AddUserRequest.sso",
+				"skep.v1.ChangeUserRequest.sso",
+			},
+		},
 	}
 }
 

@@ -62,6 +62,10 @@ const (
 	TrustKind = "skep.trust"
 	// SignaturesKind is the kind of the resources with the signatures of an image. Their names begin with it.
 	SignaturesKind = "skep.signatures"
+	// ProviderKind is the kind of the resources that hold an identity provider. Each is named KIND/PROVIDER.
+	ProviderKind = "skep.sso-provider"
+	// SessionKind is the kind of the resources that record a sign-in. Each is named KIND/EPOCH/CERTIFICATE-DIGEST.
+	SessionKind = "skep.sso-session"
 	// UserKind is the kind of the resources that hold the swarm's users. Each is named KIND/USER.
 	UserKind = "skep.user"
 	// UserAuthorityKind is the kind, and the name, of the resource that holds the certificate authority of

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/trust"
@@ -162,16 +163,20 @@ func checkAmounts(what string, m *skepv1.Amounts) error {
 
 func describeUser(u *skepv1.PolicyUser) Entry {
 	scope := settings(labeled("teams", u.GetTeams()...), labeled("stacks", u.GetStacks()...))
-	return Entry{Name: u.GetName(), Settings: settings(u.GetRole(), cmp.Or(scope, "the whole swarm"))}
+	sso := labeled("sso", signin.DescribeRule(u.GetSso()))
+	return Entry{Name: u.GetName(), Settings: settings(u.GetRole(), cmp.Or(scope, "the whole swarm"), sso)}
 }
 
 func userEntry(u *skepv1.User) *skepv1.PolicyUser {
-	return &skepv1.PolicyUser{Name: u.GetName(), Role: u.GetRole(), Teams: u.GetTeams(), Stacks: u.GetStacks()}
+	return &skepv1.PolicyUser{Name: u.GetName(), Role: u.GetRole(), Teams: u.GetTeams(), Stacks: u.GetStacks(), Sso: u.GetSso()}
 }
 
 func readUser(given *skepv1.PolicyUser) (*skepv1.PolicyUser, error) {
 	u := &skepv1.User{Name: given.GetName(), Role: fold(given.GetRole()), Teams: given.GetTeams(), Stacks: given.GetStacks()}
 	err := users.Check(u)
+	if err == nil && given.GetSso() != nil {
+		u.Sso, err = signin.ReadRule(u.GetName(), given.GetSso())
+	}
 	return userEntry(u), err
 }
 

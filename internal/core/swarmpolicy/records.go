@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -131,6 +132,9 @@ func writeUsers(tx *store.Tx, random io.Reader, was, p *skepv1.SwarmPolicy, by s
 			return model.Errorf(model.Exists, "user %s has a link to the web UI: choose another name, or run `skep ui link rm %[1]s`", u.GetName())
 		}
 		u.Role, u.Teams, u.Stacks = entry.GetRole(), entry.GetTeams(), entry.GetStacks()
+		if err := signin.SetRule(tx.Snapshot(), random, u, entry.GetSso()); err != nil {
+			return err
+		}
 		if err := users.Put(tx, random, u); err != nil {
 			return err
 		}

@@ -28,21 +28,31 @@ func AccessOf(s *store.Snapshot, p *skepv1.Person) (Access, error) {
 		role, _ := RoleNamed(p.GetRole())
 		return Access{Role: role}, nil
 	}
+	access, _, err := Identify(s, p)
+	return access, err
+}
+
+// Identify is AccessOf for a user of the swarm. It also returns the person or job that has signed in as that user, if any.
+func Identify(s *store.Snapshot, p *skepv1.Person) (_ Access, identity string, _ error) {
 	u := Find(s, p.GetUser())
 	if u == nil {
-		return Access{}, model.Errorf(model.Denied, "user %s was removed from this swarm: ask an admin for a new file (skep user add %s)",
-			p.GetUser(), p.GetUser())
+		return Access{}, "", model.Errorf(model.Denied,
+			"user %s was removed from this swarm: ask an admin for a new file (skep user add %s)", p.GetUser(), p.GetUser())
 	}
-	if CertificateOf(u, p.GetCertificate()) == nil {
-		return Access{}, model.Errorf(model.Denied,
+	session := SessionOf(s, u, p.GetCertificate())
+	if u.GetSso() != nil && session == nil {
+		return Access{}, "", model.Errorf(model.Denied, "this certificate of user %s was revoked: sign in again with `skep login`", u.GetName())
+	}
+	if u.GetSso() == nil && CertificateOf(u, p.GetCertificate()) == nil {
+		return Access{}, "", model.Errorf(model.Denied,
 			"this certificate of user %s was withdrawn: ask an admin for a new file (skep user renew %s)", u.GetName(), u.GetName())
 	}
 	role, _ := RoleNamed(u.GetRole())
 	stacks := StacksOf(s.Policy(), u)
 	if len(stacks) == 0 && len(u.GetTeams()) > 0 { // an empty scope would be the whole swarm
-		return Access{}, model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
+		return Access{}, "", model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
 	}
-	return Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}, nil
+	return Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}, session.GetIdentity(), nil
 }
 
 // CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.

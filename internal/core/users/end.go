@@ -23,6 +23,14 @@ func last(u *skepv1.User) *skepv1.UserCertificate {
 // Ends returns when a user's last certificate expires. For a user without certificates, that is long ago.
 func Ends(u *skepv1.User) time.Time { return last(u).GetEnds().AsTime() }
 
+// HasValidFile reports whether a user has an unexpired certificate or a login file.
+func HasValidFile(u *skepv1.User, now time.Time) bool {
+	if u.GetSso() != nil {
+		return len(u.GetCertificates()) > 0
+	}
+	return LinkOf(u) == nil && Ends(u).After(now)
+}
+
 // EndsSoon reports whether a user needs a new certificate: the last one expires within two weeks, or within a quarter
 // of its lifetime if that is shorter.
 func EndsSoon(u *skepv1.User, now time.Time) bool {

@@ -55,6 +55,8 @@ type user struct {
 	Role   string   `yaml:"role" required:"true" enum:"roles" doc:"The user's role."`
 	Teams  []string `yaml:"teams,omitempty,flow" doc:"The user's teams. Without teams and stacks, the scope is the whole swarm."`
 	Stacks []string `yaml:"stacks,omitempty,flow" doc:"Further stacks in the user's scope."`
+	SSO    string   `yaml:"sso,omitempty" doc:"The identity provider that the user signs in with, from skep sso add."`
+	Claims []string `yaml:"claims,omitempty" doc:"With sso, the claims that a token must all have, as NAME=VALUE."`
 }
 
 type rule struct {

@@ -106,7 +106,11 @@ func (f file) policy() (p *skepv1.SwarmPolicy, errs []error) {
 			if u.Teams != nil && len(u.Teams)+len(u.Stacks) == 0 || u.Stacks != nil && len(u.Teams)+len(u.Stacks) == 0 {
 				return nil, fmt.Errorf("user %s has an empty scope: remove the user, or remove the key to grant the whole swarm", u.Name)
 			}
-			return &skepv1.PolicyUser{Name: u.Name, Role: u.Role, Teams: u.Teams, Stacks: u.Stacks}, nil
+			entry := &skepv1.PolicyUser{Name: u.Name, Role: u.Role, Teams: u.Teams, Stacks: u.Stacks}
+			if u.SSO != "" || u.Claims != nil {
+				entry.Sso = &skepv1.SignInRule{Provider: u.SSO, Claims: u.Claims}
+			}
+			return entry, nil
 		}),
 		Allow: convert(swarmpolicy.Allow, f.Allow, &errs, swarmpolicy.ReadConsent),
 		Admission: convert(swarmpolicy.Admission, f.Admission, &errs, func(r rule) (*skepv1.RuleSetting, error) {

@@ -23,7 +23,10 @@ func Write(w io.Writer, p *skepv1.SwarmPolicy) error {
 		Version: version,
 		Teams:   each(p.GetTeams(), teamOf),
 		Users: each(p.GetUsers(), func(u *skepv1.PolicyUser) user {
-			return user{Name: u.GetName(), Role: u.GetRole(), Teams: u.GetTeams(), Stacks: u.GetStacks()}
+			return user{
+				Name: u.GetName(), Role: u.GetRole(), Teams: u.GetTeams(), Stacks: u.GetStacks(),
+				SSO: u.GetSso().GetProvider(), Claims: u.GetSso().GetClaims(),
+			}
 		}),
 		Allow: each(p.GetAllow(), func(name string) string { return name }),
 		Admission: each(p.GetAdmission(), func(r *skepv1.RuleSetting) rule {

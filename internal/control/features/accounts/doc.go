@@ -1,2 +1,3 @@
-// Package accounts implements skepv1.PeopleServer: the users of the swarm, their certificates and their web UI links.
+// Package accounts implements skepv1.PeopleServer: the users of the swarm, their certificates, their web UI links and
+// single sign-on.
 package accounts

@@ -30,6 +30,8 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 		u := users.Find(tx.Snapshot(), me.GetUser())
 		presented := users.CertificateOf(u, me.GetCertificate())
 		switch {
+		case u.GetSso() != nil:
+			return errSSORenewal(u)
 		case presented == nil || presented.GetLink() != "" || me.GetTask() != "":
 			return model.Errorf(model.Precondition, "%s has no user certificate to renew", me.GetWho())
 		case !u.GetSelfRenew() && access.Role != users.Admin: // who can renew any certificate
@@ -61,6 +63,8 @@ func checkSelfRenew(s *store.Snapshot, u *skepv1.User, link bool) error {
 	switch {
 	case !u.GetSelfRenew():
 		return nil
+	case u.GetSso() != nil:
+		return errSSORenewal(u)
 	case link:
 		return model.Invalidf("user %s has a link, which cannot be renewed", u.GetName())
 	}

@@ -24,10 +24,12 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/idp"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -46,8 +48,9 @@ const (
 type Server struct {
 	skepv1.UnimplementedPeopleServer
 
-	state  txn.State
-	random io.Reader
+	state    txn.State
+	random   io.Reader
+	verifier idp.Verifier
 }
 
 // New returns a Server that takes ids and keys from random.
@@ -64,7 +67,7 @@ func (o *Server) ListUsers(ctx context.Context, _ *skepv1.ListUsersRequest) (*sk
 	resp := new(skepv1.ListUsersResponse)
 	for r := range s.Resources() {
 		if u := users.Read(r); u != nil {
-			resp.Users = append(resp.Users, &skepv1.UserInfo{User: u, Created: r.GetMeta().GetCreatedAt()})
+			resp.Users = append(resp.Users, &skepv1.UserInfo{User: u, Created: r.GetMeta().GetCreatedAt(), SignedIn: signedIn(s, u)})
 		}
 	}
 	slices.SortFunc(resp.GetUsers(), func(a, b *skepv1.UserInfo) int { return cmp.Compare(a.GetUser().GetName(), b.GetUser().GetName()) })
@@ -98,9 +101,12 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 				"user %s exists: `skep user renew %s` makes another file, `skep user set %s` changes what the user may do",
 				had.GetName(), had.GetName(), had.GetName())
 		}
-		if req.GetCertificate().GetLink() != "" {
+		switch {
+		case req.GetSso() != nil:
+			resp, err = o.addSSOUser(tx, model.Clone(u), req)
+		case req.GetCertificate().GetLink() != "":
 			resp, err = o.link(tx, model.Clone(u), req.GetCertificate())
-		} else {
+		default:
 			resp, err = o.certify(tx, model.Clone(u), req.GetCertificate())
 		}
 		if err != nil {
@@ -114,7 +120,7 @@ func (o *Server) AddUser(ctx context.Context, req *skepv1.AddUserRequest) (*skep
 	return resp, nil
 }
 
-// ChangeUser changes role and stacks of a user.
+// ChangeUser changes the role, the scope or the sign-in rule of a user.
 func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) (*skepv1.ChangeUserResponse, error) {
 	resp := new(skepv1.ChangeUserResponse)
 	err := o.change(ctx, func(tx *store.Tx) error {
@@ -124,6 +130,9 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 		}
 		u.Role = cmp.Or(req.GetRole(), u.GetRole())
 		if err := checkNotSelf(ctx, u.GetName(), "demote"); err != nil && u.GetRole() != users.Admin.String() {
+			return err
+		}
+		if err := o.changeRule(ctx, tx.Snapshot(), u, req.GetSso()); err != nil {
 			return err
 		}
 		if req.SelfRenew != nil {
@@ -152,7 +161,7 @@ func (o *Server) ChangeUser(ctx context.Context, req *skepv1.ChangeUserRequest) 
 	return resp, nil
 }
 
-// RenewUser gives a user another certificate.
+// RenewUser gives a user another certificate, or with single sign-on another login file.
 func (o *Server) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*skepv1.UserCertificateResponse, error) {
 	var resp *skepv1.UserCertificateResponse
 	err := o.change(ctx, func(tx *store.Tx) (err error) {
@@ -177,15 +186,30 @@ func (o *Server) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 			if err := checkNotSelf(ctx, u.GetName(), "revoke"); err != nil {
 				return err
 			}
-			u.Certificates = nil
+			if err := o.revoke(u); err != nil {
+				return err
+			}
 		}
-		resp, err = o.certify(tx, u, want)
+		if u.GetSso() != nil {
+			resp, err = o.describeLogin(tx, u, want)
+		} else {
+			resp, err = o.certify(tx, u, want)
+		}
 		return err
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
+}
+
+// revoke revokes all certificates of a user. Login files have none, and stay valid.
+func (o *Server) revoke(u *skepv1.User) error {
+	if u.GetSso() != nil {
+		return signin.Revoke(u, o.random)
+	}
+	u.Certificates = nil
+	return nil
 }
 
 // RotateAuthority replaces the CA that signs users' certificates, for when its key may be compromised. This invalidates
@@ -221,6 +245,9 @@ func (o *Server) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 					c.Ends = timestamppb.New(tx.Now())
 				}
 			}
+			if err := signin.Revoke(u, o.random); err != nil {
+				return err
+			}
 			if err := users.Put(tx, o.random, u); err != nil {
 				return err
 			}
@@ -242,7 +269,7 @@ func (o *Server) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 func withFiles(s *store.Snapshot, now time.Time) []string {
 	var names []string
 	for _, u := range users.Users(s) {
-		if users.LinkOf(u) == nil && users.Ends(u).After(now) {
+		if users.HasValidFile(u, now) {
 			names = append(names, u.GetName())
 		}
 	}
@@ -314,18 +341,11 @@ func checkScope(s *store.Snapshot, u *skepv1.User) error {
 // certify issues another certificate to a user, and stores the user.
 func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRequest) (*skepv1.UserCertificateResponse, error) {
 	life, host := req.GetLife().AsDuration(), cmp.Or(req.GetHost(), req.GetManager())
-	switch {
-	case life < time.Hour || life > maxUserLife:
+	if life < time.Hour || life > maxUserLife {
 		return nil, model.Invalidf("a user's certificate is valid for at least an hour and at most %d days, not %s",
 			int(maxUserLife.Hours()/24), life)
-	case host == "":
-		return nil, model.Invalidf("user %s: missing the host name or address at which the user reaches the managers", u.GetName())
-	case !isHost(host):
-		return nil, model.Invalidf("user %s: %q is not a valid manager host name or address: give it without port", u.GetName(), host)
-	case req.GetPort() > 65535:
-		return nil, model.Invalidf("invalid port %d", req.GetPort())
 	}
-	if err := admission.CheckUsersPort(tx.Snapshot(), req.GetPort()); err != nil {
+	if err := checkAddress(tx.Snapshot(), u, req); err != nil {
 		return nil, err
 	}
 	root, err := users.NeedAuthority(tx, o.random, tx.Now())
@@ -347,6 +367,19 @@ func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRe
 		u.Certificates = u.GetCertificates()[over:]
 	}
 	return &skepv1.UserCertificateResponse{Certificate: certPEM, Authority: root.CertPEM, Info: info, User: u}, users.Put(tx, o.random, u)
+}
+
+// checkAddress validates the host and port at which a user is to reach the managers.
+func checkAddress(s *store.Snapshot, u *skepv1.User, req *skepv1.CertificateRequest) error {
+	switch host := cmp.Or(req.GetHost(), req.GetManager()); {
+	case host == "":
+		return model.Invalidf("user %s: missing the host name or address at which the user reaches the managers", u.GetName())
+	case !isHost(host):
+		return model.Invalidf("user %s: %q is not a valid manager host name or address: give it without port", u.GetName(), host)
+	case req.GetPort() > 65535:
+		return model.Invalidf("invalid port %d", req.GetPort())
+	}
+	return admission.CheckUsersPort(s, req.GetPort())
 }
 
 // isHost reports whether a text can be in a certificate as the name or address of a server.
@@ -381,6 +414,7 @@ func Problems(ctx context.Context, s *store.Snapshot) []string {
 	for _, u := range users.Users(s) {
 		switch {
 		case users.LinkOf(u) != nil: // links are meant to expire
+		case u.GetSso() != nil: // login files do not expire
 		case len(u.GetCertificates()) == 0: // a policy file added the user
 		case !users.Ends(u).After(now):
 			ended = append(ended, u.GetName())

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/policyedit"
@@ -19,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -89,11 +92,11 @@ func (o *Server) PlanPolicy(ctx context.Context, req *skepv1.ApplyPolicyRequest)
 	return o.ApplyPolicy(ctx, req)
 }
 
-// activeAdmins returns the names of the admins who have a valid certificate.
+// activeAdmins returns the names of the admins who have a valid certificate or a login file.
 func activeAdmins(s *store.Snapshot) []string {
 	var names []string
 	for _, u := range users.Users(s) {
-		if u.GetRole() == users.Admin.String() && users.LinkOf(u) == nil && users.Ends(u).After(time.Now()) {
+		if u.GetRole() == users.Admin.String() && users.HasValidFile(u, time.Now()) {
 			names = append(names, u.GetName())
 		}
 	}
@@ -108,6 +111,10 @@ func checkAdmins(ctx context.Context, s *store.Snapshot, former []string) error 
 	}
 	if me := wire.PrincipalOf(ctx).GetUser(); me != "" && users.Find(s, me) == nil {
 		return model.Errorf(model.Precondition, "the policy would remove you, user %s: keep that user, or have another admin apply it", me)
+	}
+	if _, err := users.AccessOf(s, wire.PrincipalOf(ctx)); err != nil {
+		return model.Errorf(model.Precondition, "the policy would revoke your certificate, user %s: "+
+			"keep the sso and the claims of that user, or have another admin apply it", wire.PrincipalOf(ctx).GetUser())
 	}
 	return nil
 }
@@ -129,9 +136,7 @@ func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	}
 	plan.Notes = append(plan.Notes, teamChanges(before, after)...)
 	for _, u := range users.Users(after) {
-		if users.Find(before, u.GetName()) == nil {
-			plan.Notes = append(plan.Notes, fmt.Sprintf("user %s has no certificate yet: `skep user renew %[1]s` writes the file", u.GetName()))
-		}
+		plan.Notes = append(plan.Notes, userNotes(users.Find(before, u.GetName()), u)...)
 	}
 	for _, t := range plan.GetPolicy().GetTeams() {
 		if len(nodesOf(after, t)) == 0 {
@@ -141,6 +146,28 @@ func planOf(r policyedit.Result) *skepv1.PolicyPlan {
 	}
 	plan.Notes = append(plan.Notes, netpolicy.Consequences(before, after)...)
 	return plan
+}
+
+// userNotes describes the consequences of adding a user, for whom old is nil, or of changing how a user signs in.
+func userNotes(old, u *skepv1.User) []string {
+	var notes []string
+	if old != nil {
+		if proto.Equal(old.GetSso(), u.GetSso()) {
+			return nil
+		}
+		notes = append(notes, fmt.Sprintf("all certificates of user %s are revoked, because its sso or claims change", u.GetName()))
+	}
+	switch {
+	case len(u.GetCertificates()) > 0:
+	case u.GetSso() != nil:
+		notes = append(notes, fmt.Sprintf("user %s has no login file yet: `skep user renew %[1]s` writes it", u.GetName()))
+	default:
+		notes = append(notes, fmt.Sprintf("user %s has no certificate yet: `skep user renew %[1]s` writes the file", u.GetName()))
+	}
+	for _, warning := range signin.Warnings(u.GetSso()) {
+		notes = append(notes, "user "+u.GetName()+": "+warning)
+	}
+	return notes
 }
 
 // teamChanges names the services that leave a team, and with it the team's rules.

@@ -1,0 +1,90 @@
+package accounts
+
+import (
+	"context"
+	"sync"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/idp"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// ListProviders describes the identity providers, by name.
+func (o *Server) ListProviders(ctx context.Context, req *skepv1.ListProvidersRequest) (*skepv1.ListProvidersResponse, error) {
+	s, err := o.state.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	resp := new(skepv1.ListProvidersResponse)
+	var checks sync.WaitGroup
+	for _, p := range signin.Providers().List(s, "") {
+		info := &skepv1.ProviderInfo{Provider: p, Users: signin.UsersOf(s, p.GetName())}
+		resp.Providers = append(resp.Providers, info)
+		if req.GetCheck() {
+			checks.Go(func() {
+				if err := idp.Check(ctx, p); err != nil {
+					info.Error = err.Error()
+				}
+			})
+		}
+	}
+	checks.Wait()
+	return resp, nil
+}
+
+// AddProvider stores an identity provider that the leader can use.
+func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest) (*skepv1.ProviderInfo, error) {
+	p := req.GetProvider()
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSignIn)
+	if err := o.change(ctx, func(tx *store.Tx) error { return checkAddition(tx.Snapshot(), req) }); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	if err := idp.Check(ctx, p); err != nil {
+		return nil, wire.ToStatus(model.Errorf(model.Precondition,
+			"provider %s: %v: check --issuer and --ca-file, and that the managers can reach it", p.GetName(), err))
+	}
+	info := &skepv1.ProviderInfo{Provider: p}
+	err := o.change(ctx, func(tx *store.Tx) error {
+		if err := checkAddition(tx.Snapshot(), req); err != nil {
+			return err
+		}
+		if err := signin.PutProvider(tx, o.random, p); err != nil {
+			return err
+		}
+		info.Users = signin.UsersOf(tx.Snapshot(), p.GetName())
+		if _, err := users.AccessOf(tx.Snapshot(), wire.PrincipalOf(ctx)); err != nil {
+			return checkNotSelf(ctx, wire.PrincipalOf(ctx).GetUser(), "revoke")
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	o.verifier.Forget(p.GetName())
+	return info, nil
+}
+
+func checkAddition(s *store.Snapshot, req *skepv1.AddProviderRequest) error {
+	if err := featurelevel.Require(s, feature.LevelSignIn, "single sign-on"); err != nil {
+		return err
+	}
+	if name := req.GetProvider().GetName(); !req.GetReplace() && signin.Providers().Get(s, name) != nil {
+		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it", name)
+	}
+	return signin.CheckProvider(req.GetProvider())
+}
+
+// RemoveProvider deletes an identity provider.
+func (o *Server) RemoveProvider(ctx context.Context, req *skepv1.RemoveProviderRequest) (*skepv1.RemoveProviderResponse, error) {
+	if err := o.change(ctx, func(tx *store.Tx) error { return signin.RemoveProvider(tx, req.GetName()) }); err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	o.verifier.Forget(req.GetName())
+	return new(skepv1.RemoveProviderResponse), nil
+}

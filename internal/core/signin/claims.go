@@ -1,0 +1,108 @@
+package signin
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// A pull request from a fork can start these events of GitHub, whose tokens then have the claims of the base repository.
+const (
+	pullRequestTarget = "pull_request_target"
+	workflowRun       = "workflow_run"
+)
+
+// Claims are the members of a token's payload.
+type Claims map[string]any
+
+// ParseClaims decodes the payload of a token. Numbers keep all their digits.
+func ParseClaims(payload []byte) (Claims, error) {
+	d := json.NewDecoder(bytes.NewReader(payload))
+	d.UseNumber()
+	var claims Claims
+	if err := d.Decode(&claims); err != nil {
+		return nil, model.Wrap(model.Invalid, err, "read the claims of the token")
+	}
+	return claims, nil
+}
+
+// values returns the value of a claim, or the members of a list, as text. Objects have none.
+func (c Claims) values(name string) []string {
+	members, isList := c[name].([]any)
+	if !isList {
+		members = []any{c[name]}
+	}
+	var values []string
+	for _, member := range members {
+		switch member.(type) {
+		case string, bool, json.Number:
+			values = append(values, fmt.Sprint(member))
+		}
+	}
+	return values
+}
+
+// text returns the only value of a claim, or "".
+func (c Claims) text(name string) string {
+	if values := c.values(name); len(values) == 1 {
+		return values[0]
+	}
+	return ""
+}
+
+func (c Claims) hasVerifiedEmail() bool {
+	return c.text("email") != "" && c.text("email_verified") == "true"
+}
+
+// match returns a Denied error unless the claims satisfy a user's rule. It never contains a value of the rule.
+func (c Claims) match(u *skepv1.User) error {
+	// IDs come first, so that an outsider cannot guess the other values one by one.
+	for _, ids := range []bool{true, false} {
+		for _, claim := range u.GetSso().GetClaims() {
+			name, want, _ := strings.Cut(claim, "=")
+			if isID(name) != ids {
+				continue
+			}
+			if err := c.matchOne(u.GetName(), name, want); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c Claims) matchOne(user, name, want string) error {
+	switch values := c.values(name); {
+	case len(values) == 0:
+		return denyf("the token lacks the claim %s, which user %s requires: have the provider add it to ID tokens", name, user)
+	case !slices.Contains(values, want):
+		return denyf("the token's claim %s is %.200q, but user %s requires another value: an admin sees it with `skep user ls`",
+			name, strings.Join(values, ", "), user)
+	case name == "email" && !c.hasVerifiedEmail():
+		return denyf("the provider has not verified the token's email address: verify it there, and sign in again")
+	}
+	return nil
+}
+
+// checkJob applies the restrictions of the CI system that issued the claims.
+func (c Claims) checkJob(u *skepv1.User) error {
+	switch event := c.text("event_name"); {
+	case event == pullRequestTarget:
+		return denyf("jobs of the event %s cannot sign in, because forks start them: deploy on another event, such as push", event)
+	case event == workflowRun && !requiresAny(u.GetSso(), "event_name"):
+		return denyf("forks can cause the event %s: deploy on another event, or give user %s the claim event_name=%[1]s", event, u.GetName())
+	}
+	if system, found := systemOf(c); found {
+		if err := system.checkPinned(u.GetName(), u.GetSso()); err != nil {
+			return denyf("%v", err)
+		}
+	}
+	return nil
+}
+
+func denyf(format string, args ...any) error { return model.Errorf(model.Denied, format, args...) }
