@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/skep-dev/skep/internal/core/model"
@@ -31,11 +32,13 @@ type Config struct {
 type Authorizer struct {
 	config Config
 	roles  atomic.Pointer[RoleRules]
+	// publicLimits creates the rate limits of public routes at their first use.
+	publicLimits func() *clientLimits
 }
 
 // New returns an Authorizer.
 func New(config Config) *Authorizer {
-	a := &Authorizer{config: config}
+	a := &Authorizer{config: config, publicLimits: sync.OnceValue(newClientLimits)}
 	a.SetRoles(config.Roles)
 	return a
 }
@@ -45,6 +48,9 @@ func (a *Authorizer) SetRoles(rules RoleRules) { a.roles.Store(&rules) }
 
 // Gate authorizes a request for a route, and audits it as the route declares. It implements httpapi.Gate.
 func (a *Authorizer) Gate(r *http.Request, route *httpapi.Route) (*http.Request, func(int, error), error) {
+	if route.Public {
+		return a.admitPublic(r, route)
+	}
 	caller := a.identify(r)
 	c := &call{record: audit.Record{Who: caller.Who, Role: caller.Role.String(), From: caller.From, What: route.Pattern, Object: objectOf(r)}}
 	record := &c.record

@@ -18,6 +18,8 @@ type Caller struct {
 	// User and Certificate identify a user of the swarm; Scope limits what that user may read and change.
 	User, Certificate string
 	Scope             users.Scope
+	// Identity is the person or job that has signed in as the user, if any.
+	Identity string
 	// Teams are those that the user is a member of.
 	Teams []string
 	// Task is the ID of a task that calls through its socket. User is then only its name in messages.

@@ -12,6 +12,8 @@ import (
 // User is a user of the swarm by a certificate.
 type User struct {
 	Name string
+	// Identity is the person or job that has signed in as the user, if any.
+	Identity string
 	// Certificate is the certificate's digest, and Ends its expiry.
 	Certificate string
 	Ends        time.Time
@@ -52,8 +54,8 @@ func Revoked(ctx context.Context) context.Context {
 
 func callerOfUser(u User, from string) Caller {
 	return Caller{
-		Who: "user " + u.Name, From: from, Role: u.Access.Role, Scope: u.Access.Scope, refusal: u.Err,
-		User: u.Name, Certificate: u.Certificate, Expires: u.Ends, Teams: u.Access.Teams,
+		Who: users.Who(u.Name, u.Identity), From: from, Role: u.Access.Role, Scope: u.Access.Scope, refusal: u.Err,
+		User: u.Name, Certificate: u.Certificate, Expires: u.Ends, Teams: u.Access.Teams, Identity: u.Identity,
 	}
 }
 

@@ -12,8 +12,12 @@ type Route struct {
 	// Pattern is the method and the path, as in "GET /services/{id}". "{id}" matches one path segment and "{name...}" one or
 	// more, also in the middle of a path. GET does not include HEAD. The audit log names the route by its pattern.
 	Pattern string
-	// Role is the role that the caller's must include. It must be set. users.Auditor admits auditors and admins.
+	// Role is the role that the caller's must include. It must be set, unless the route is public. users.Auditor admits
+	// auditors and admins.
 	Role users.Role
+	// Public opens a route to every client, at a limited rate. Its handler authenticates the caller. Its calls to the leader
+	// carry no user, and so have the permissions of the manager.
+	Public bool
 	// Auditors opens a route for viewers to auditors too. Their responses must contain no environment value, content of a
 	// config or output of a container.
 	Auditors bool

@@ -74,7 +74,7 @@ func NewRouter(config Config) *Router {
 func (rt *Router) Add(routes ...Route) {
 	for _, r := range routes {
 		added, first := &route{Route: r, method: r.Method(), match: parsePattern(r.Path())}, firstSegment(r.Path())
-		if r.Role == users.NoRole {
+		if r.Role == users.NoRole && !r.Public {
 			panic(fmt.Sprintf("httpapi: route %s has no role", r.Pattern))
 		}
 		if slices.ContainsFunc(rt.routes[first], func(o *route) bool { return o.method == added.method && o.match.equal(added.match) }) {

@@ -38,7 +38,7 @@ func TestClientMatchesEndpoints(t *testing.T) {
 	for _, section := range new(skepapi.API).Sections() {
 		for _, e := range section.Endpoints {
 			unreached[e.Pattern] = true
-			router.Add(httpapi.Route{Pattern: e.Pattern, Role: e.Role, Handler: func(_ http.ResponseWriter, r *http.Request) error {
+			router.Add(httpapi.Route{Pattern: e.Pattern, Role: e.Role, Public: e.Public, Handler: func(_ http.ResponseWriter, r *http.Request) error {
 				calls++
 				delete(unreached, e.Pattern)
 				checkCall(t, method, e, r)

@@ -157,12 +157,20 @@ func (u *userServer) Identify(cert *x509.Certificate) (authz.User, bool) {
 		found.Err = model.Errorf(model.Denied,
 			"the certificate of user %s belongs to another swarm: ask an admin of this one for a file (skep user add %s)", p.GetUser(), p.GetUser())
 	case u.cfg.Now().After(cert.NotAfter):
-		found.Err = model.Errorf(model.Denied, "the certificate of user %s expired on %s: ask an admin for a new file (skep user renew %s)",
-			p.GetUser(), cert.NotAfter.Format(time.DateOnly), p.GetUser())
+		found.Err = errExpired(k.view(), p.GetUser(), cert.NotAfter)
 	default:
-		found.Access, found.Err = users.AccessOf(k.view(), p)
+		found.Access, found.Identity, found.Err = users.Identify(k.view(), p)
 	}
 	return found, true
+}
+
+func errExpired(s *store.Snapshot, user string, at time.Time) error {
+	if users.Find(s, user).GetSso() != nil {
+		return model.Errorf(model.Denied, "the certificate of user %s expired at %s: sign in again with `skep login`",
+			user, at.Format(time.RFC3339))
+	}
+	return model.Errorf(model.Denied, "the certificate of user %s expired on %s: ask an admin for a new file (skep user renew %[1]s)",
+		user, at.Format(time.DateOnly))
 }
 
 // Serving implements Users.

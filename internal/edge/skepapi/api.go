@@ -60,6 +60,7 @@ func (a *API) Sections() []Section {
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},
 		{"Images and registries", a.imageEndpoints()},
 		{"Users", a.userEndpoints()},
+		{"Single sign-on", a.signInEndpoints()},
 		{"Audit log", a.auditEndpoints()},
 		{"Nodes", slices.Concat(a.nodeEndpoints(), a.diskEndpoints())},
 		{"Drains, rebalancing and canaries", a.moveEndpoints()},
@@ -73,7 +74,7 @@ func (a *API) Routes() []httpapi.Route {
 	for _, section := range a.Sections() {
 		for _, e := range section.Endpoints {
 			routes = append(routes, httpapi.Route{
-				Pattern: e.Pattern, Role: e.Role, Auditors: e.Auditors, Scope: e.Scope, Summary: e.Summary, Handler: e.Handler,
+				Pattern: e.Pattern, Role: e.Role, Public: e.Public, Auditors: e.Auditors, Scope: e.Scope, Summary: e.Summary, Handler: e.Handler,
 			})
 		}
 	}

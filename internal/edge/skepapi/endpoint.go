@@ -27,9 +27,10 @@ import (
 // Endpoint is a route below /skep/v1 with its documentation, from which the API reference and the OpenAPI document are
 // generated.
 type Endpoint struct {
-	// Pattern, Role, Auditors, Scope and Summary are those of httpapi.Route.
+	// Pattern, Role, Public, Auditors, Scope and Summary are those of httpapi.Route.
 	Pattern  string
 	Role     users.Role
+	Public   bool
 	Auditors bool
 	Scope    httpapi.Scope
 	Summary  string
@@ -190,6 +191,6 @@ func writeBody(w http.ResponseWriter, response any) error {
 		return err
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, err = w.Write(append(data, '\n')) //nolint:gosec // JSON, with its content type
+	_, err = w.Write(append(data, '\n')) //nolint:gosec,nolintlint // JSON, with its content type; gosec reports it only in some runs
 	return err
 }

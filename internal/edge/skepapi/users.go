@@ -52,19 +52,19 @@ func (a *API) userEndpoints() []Endpoint {
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/users", Role: users.Admin, MaxBody: mediumBody,
 			Summary: "added user",
-			Doc:     "Adds a user, with a certificate for the key in the request or with a web UI link.",
+			Doc:     "Adds a user, with a certificate for the key in the request, with a web UI link or with single sign-on.",
 		}, a.addUser),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/users/{name}", Role: users.Admin, MaxBody: mediumBody,
 			Summary: "changed user",
-			Doc:     "Changes the role or scope of a user.",
+			Doc:     "Changes the role, the scope or the sign-in rule of a user.",
 		}, skepv1.NewPeopleClient, skepv1.PeopleClient.ChangeUser, func(r *http.Request, req *skepv1.ChangeUserRequest) {
 			req.Name = r.PathValue("name")
 		}),
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/users/{name}/renew", Role: users.Admin, MaxBody: mediumBody,
 			Summary: "renewed the certificate of user",
-			Doc:     "Issues a new certificate to a user.",
+			Doc:     "Issues a new certificate to a user. With single sign-on, it returns the content of a login file instead.",
 		}, a.renewUser),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/users/{name}", Role: users.Admin,
@@ -86,6 +86,7 @@ func whoami(r *http.Request, _ *noBody) (*skepv1.WhoAmI, error) {
 	me := &skepv1.WhoAmI{Who: c.Who, Role: c.Role.String(), Stacks: c.Scope.Stacks()}
 	if c.User != "" && c.Task == "" {
 		me.User, me.Teams, me.Ends = c.User, c.Teams, timestamppb.New(c.Expires)
+		me.Identity = c.Identity
 	}
 	return me, nil
 }
@@ -132,6 +133,11 @@ func (a *API) certify(
 	wait, cancel := context.WithTimeout(ctx, servingWait)
 	defer cancel()
 	trust, err := a.Users.Serving(wait, resp.GetInfo().GetPort())
+	if resp.GetProvider() != nil && len(trust) > 0 { // a login file trusts only the CA that its audience derives from
+		return nil, model.Errorf(model.Precondition, "user %s is stored, but cannot sign in at port %d, which the daemon serves with its own "+
+			"certificates (--host): write the login file with `skep user renew %[1]s --port PORT`",
+			resp.GetUser().GetName(), resp.GetInfo().GetPort())
+	}
 	resp.Authority = append(resp.GetAuthority(), trust...)
 	if err != nil {
 		resp.Warnings = append(resp.GetWarnings(), "users cannot reach this manager yet: "+err.Error()+"; it keeps retrying")

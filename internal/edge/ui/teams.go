@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/limits"
 	admissionrules "github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -125,7 +126,11 @@ func (v *view) usersCard(list []*skepv1.User) section {
 		if len(scope) == 0 {
 			scope = []span{text("Whole swarm")}
 		}
-		t.add(u.GetName(), cell{text(u.GetName())}, cell{text(u.GetRole())}, joined(", ", scope))
+		name := cell{text(u.GetName())}
+		if u.GetSso() != nil {
+			name = append(name, detail(text("Signs in with "+signin.DescribeRule(u.GetSso()))))
+		}
+		t.add(u.GetName(), name, cell{text(u.GetRole())}, joined(", ", scope))
 	}
 	return card("users-card", "Users", t.block("users"))
 }
