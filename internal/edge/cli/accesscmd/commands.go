@@ -1,5 +1,5 @@
-// Package accesscmd implements the commands for access to the swarm and to registries: user, whoami, ui, audit and
-// registry. Private keys are generated here and never sent; authorization is left to the daemon.
+// Package accesscmd implements the commands for access to the swarm and to registries: user, sso, login, whoami, ui,
+// audit and registry. Private keys are generated here and never sent; authorization is left to the daemon.
 package accesscmd
 
 import (
@@ -12,7 +12,9 @@ import (
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		auditCommand(a),
+		loginCommand(a),
 		registryCommand(a),
+		ssoCommand(a),
 		uiCommand(a),
 		userCommand(a),
 		whoamiCommand(a),

@@ -98,6 +98,7 @@ func userAddCommand(a *cmdutil.App) *cobra.Command {
 		role            string
 		stacks, inTeams []string
 		dry, selfRenew  bool
+		sso             ruleFlags
 	)
 	c := &cobra.Command{
 		Use:   "add NAME",
@@ -107,8 +108,14 @@ and docker imports it as a context. Roles:
 ` + rolesHelp + `
 
 The file contains one manager address. For failover, pass --manager a DNS name that resolves to all
-managers: docker tries them in turn.`,
+managers: docker tries them in turn.
+
+With --sso, the user has no permanent key. The file is then a login file without secrets, and everyone
+whose token has all the claims can sign in with skep login. See skep sso --help.`,
 		Example: `  skep user add alice --role operator --stack shop
+
+  # Everyone in a group of the identity provider corp
+  skep user add devs --role operator --stack shop --sso corp --claim groups=shop
 
   # Preview the user's access
   skep user add alice --role operator --stack shop --dry-run
@@ -117,6 +124,10 @@ managers: docker tries them in turn.`,
   skep user add ci --role operator --stack shop -o - | ssh ci 'docker context import swarm -'`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if rule := sso.rule(c); rule != nil {
+				req := &skepv1.AddUserRequest{Name: given[0], Role: role, Stacks: stacks, Teams: inTeams, SelfRenew: selfRenew, Sso: rule}
+				return addSSOUser(c, a, &file, req, dry)
+			}
 			if dry {
 				return userPreview(c.Context(), a, &skepv1.User{Name: given[0], Role: role, Stacks: stacks, Teams: inTeams})
 			}
@@ -131,6 +142,7 @@ managers: docker tries them in turn.`,
 	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().BoolVar(&selfRenew, "self-renew", false, selfRenewHelp)
 	c.Flags().BoolVar(&dry, "dry-run", false, "show which services the user would see, without adding the user")
+	sso.add(c)
 	file.flags(c)
 	return c
 }
@@ -199,7 +211,7 @@ func userLsCommand(a *cmdutil.App) *cobra.Command {
 				for _, info := range answer.GetUsers() {
 					u := info.GetUser()
 					rows = append(rows, []string{
-						u.GetName(), u.GetRole(), scopeOf(u), describeExpiry(u, time.Now()),
+						u.GetName(), u.GetRole(), scopeOf(u), describeExpiry(info, time.Now()),
 						info.GetCreated().AsTime().Local().Format(time.DateOnly), model.CallerName(u.GetMadeBy()),
 					})
 				}
@@ -210,10 +222,14 @@ func userLsCommand(a *cmdutil.App) *cobra.Command {
 }
 
 // describeExpiry formats a user's expiry, with advice if it is near.
-func describeExpiry(u *skepv1.User, now time.Time) string {
+func describeExpiry(info *skepv1.UserInfo, now time.Time) string {
+	u := info.GetUser()
+	if u.GetSso() != nil {
+		return describeSignIn(info)
+	}
 	ends := users.Ends(u)
 	if users.LinkOf(u) != nil {
-		return ends.Local().Format("2006-01-02 15:04") + " (a link: skep ui link ls)"
+		return ends.Local().Format(dateAndMinute) + " (a link: skep ui link ls)"
 	}
 	text := ends.Local().Format(time.DateOnly)
 	switch {
@@ -234,30 +250,40 @@ func userSetCommand(a *cmdutil.App) *cobra.Command {
 		role             string
 		stacks, inTeams  []string
 		whole, selfRenew bool
+		sso              ruleFlags
 	)
 	c := &cobra.Command{
 		Use:   "set USER",
-		Short: "Change the role or the stacks of a user",
+		Short: "Change the role, the stacks or the claims of a user",
 		Long: `Change a user's permissions. The change takes effect on all managers within seconds. The user's file
 stays valid, but open connections are closed. --team and --stack replace the whole previous scope. Roles:
-` + rolesHelp,
+` + rolesHelp + `
+
+--claim replaces all claims of a user with single sign-on, and --sso with --claim switches a user to it.
+Both revoke all of the user's certificates.`,
 		Example: `  skep user set alice --role viewer
-  skep user set alice --stack shop --stack blog`,
+  skep user set alice --stack shop --stack blog
+  skep user set devs --claim groups=platform`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			changed := c.Flags().Changed("stack") || c.Flags().Changed("team")
 			if changed && whole {
 				return errors.New("--whole-swarm and a scope (--stack, --team) exclude each other")
 			}
-			if role == "" && !changed && !whole && !c.Flags().Changed("self-renew") {
-				return errors.New("nothing to change: use --role, --team, --stack, --whole-swarm or --self-renew")
+			changesAccess := role != "" || changed || whole
+			if !changesAccess && !c.Flags().Changed("self-renew") && sso.rule(c) == nil {
+				return errors.New("nothing to change: use --role, --team, --stack, --whole-swarm, --claim or --self-renew")
 			}
 			req := &skepv1.ChangeUserRequest{Name: given[0], Role: role, SetStacks: changed || whole, Stacks: stacks, Teams: inTeams}
+			req.Sso = sso.rule(c)
 			if c.Flags().Changed("self-renew") {
 				req.SelfRenew = &selfRenew
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ChangeUser, req), func(answer *skepv1.ChangeUserResponse) error {
 				a.Infof("User %s is %s.", answer.GetUser().GetName(), describeAccess(answer.GetUser()))
+				if req.GetSso() != nil {
+					printRule(a, answer.GetUser())
+				}
 				if answer.GetUser().GetSelfRenew() {
 					a.Infof("The user may renew a valid certificate with `skep user renew`.")
 				}
@@ -270,6 +296,7 @@ stays valid, but open connections are closed. --team and --stack replace the who
 	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().BoolVar(&selfRenew, "self-renew", false, selfRenewHelp+"; --self-renew=false ends that")
 	c.Flags().BoolVar(&whole, "whole-swarm", false, "let the user see and change all stacks")
+	sso.add(c)
 	return c
 }
 
@@ -284,6 +311,9 @@ func userRenewCommand(a *cmdutil.App) *cobra.Command {
 		Long: `With a name, write a new file for that user, who imports it under a new name or after docker context rm.
 Earlier files stay valid until they expire. If one was lost or stolen, --revoke revokes them all
 immediately, with the certificates that the user has renewed.
+
+For a user with single sign-on, write a new login file. --revoke signs everyone out, and by itself writes
+no file.
 
 Without a name, renew your own certificate, in the file or docker context that you connect with. It must
 still be valid, and users other than admins need skep user set USER --self-renew first. The new
@@ -302,6 +332,9 @@ certificate is valid for as long as the old one was.`,
 					return errors.New("your own certificate is renewed as it is: remove the flags, or name a user")
 				}
 				return renewOwn(c.Context(), a)
+			}
+			if hasSSO(c.Context(), a, given[0]) {
+				return renewSSOUser(c, a, &file, given[0], revoke)
 			}
 			err := file.write(c.Context(), a, given[0], func(cert *skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertificateResponse] {
 				return cmdutil.With((*skepclient.Client).RenewUser, &skepv1.RenewUserRequest{Name: given[0], Revoke: revoke, Certificate: cert})
@@ -352,7 +385,9 @@ users select their docker context with DOCKER_CONTEXT or docker context use.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return cmdutil.ShowFromNode(c.Context(), a, (*skepclient.Client).WhoAmI, func(me *skepv1.WhoAmI) error {
 				a.Infof("You are %s, %s.", me.GetWho(), describeAccess(&skepv1.User{Role: me.GetRole(), Stacks: me.GetStacks(), Teams: me.GetTeams()}))
-				if me.GetUser() != "" {
+				if me.GetIdentity() != "" {
+					a.Infof("You are signed in until %s.", me.GetEnds().AsTime().Local().Format(dateAndMinute))
+				} else if me.GetUser() != "" {
 					a.Infof("Your certificate is valid until %s.", me.GetEnds().AsTime().Local().Format(time.DateOnly))
 				}
 				return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+	"github.com/skep-dev/skep/internal/edge/cli/loginfile"
 )
 
 // userFile holds the options for writing a user's file, for a new user or a renewal.
@@ -29,7 +30,8 @@ type userFile struct {
 }
 
 func (f *userFile) flags(c *cobra.Command) {
-	c.Flags().StringVarP(&f.out, "output", "o", "", "file to write, which must not exist; - is standard output (default NAME.dockercontext)")
+	c.Flags().StringVarP(&f.out, "output", "o", "",
+		"file to write, which must not exist; - is standard output (default NAME.dockercontext, or NAME.login)")
 	c.Flags().StringVar(&f.manager, "manager", "",
 		"name or address at which the user reaches managers (default the address of the connected manager)")
 	c.Flags().Uint16Var(&f.port, "port", 0, "port at which managers serve the user (default that of the other users, or 2376)")
@@ -37,8 +39,8 @@ func (f *userFile) flags(c *cobra.Command) {
 }
 
 // path returns the file's destination, and rejects an existing one before anything is changed.
-func (f *userFile) path(a *cmdutil.App, name string) (string, error) {
-	out := cmp.Or(f.out, name+".dockercontext")
+func (f *userFile) path(a *cmdutil.App, name, extension string) (string, error) {
+	out := cmp.Or(f.out, name+extension)
 	switch {
 	case !localfile.IsStdout(out):
 		if _, err := os.Lstat(out); err == nil {
@@ -46,10 +48,29 @@ func (f *userFile) path(a *cmdutil.App, name string) (string, error) {
 		}
 	case a.JSON:
 		return "", errors.New("standard output cannot have both the file and JSON: name a file with -o")
-	case cmdutil.TerminalWidth(a.Out) > 0:
+	case extension != loginfile.Extension && cmdutil.TerminalWidth(a.Out) > 0:
 		return "", errors.New("the file is not text and would garble the terminal: name a file with -o, or redirect the output")
 	}
 	return out, nil
+}
+
+// newKey generates a private key and its certificate request, both in PEM.
+func newKey() (keyPEM, csr []byte, err error) {
+	key, err := pki.NewKey(rand.Reader)
+	if err != nil {
+		return nil, nil, err
+	}
+	if csr, err = pki.NewCSR(rand.Reader, key); err != nil {
+		return nil, nil, err
+	}
+	keyPEM, err = pki.EncodeKey(key)
+	return keyPEM, csr, err
+}
+
+func printWarnings(a *cmdutil.App, warnings []string) {
+	for _, w := range warnings {
+		_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
+	}
 }
 
 // certify returns the request that has the swarm issue a user's certificate.
@@ -58,19 +79,11 @@ type certify func(*skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertif
 // write generates a key, has the swarm certify it for a user, and writes both to the user's file. The key is stored
 // nowhere else.
 func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue certify) error {
-	out, err := f.path(a, name)
+	out, err := f.path(a, name, ".dockercontext")
 	if err != nil {
 		return err
 	}
-	key, err := pki.NewKey(rand.Reader)
-	if err != nil {
-		return err
-	}
-	csr, err := pki.NewCSR(rand.Reader, key)
-	if err != nil {
-		return err
-	}
-	keyPEM, err := pki.EncodeKey(key)
+	keyPEM, csr, err := newKey()
 	if err != nil {
 		return err
 	}
@@ -88,9 +101,7 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	if err != nil {
 		return err
 	}
-	for _, w := range answer.GetWarnings() {
-		_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
-	}
+	printWarnings(a, answer.GetWarnings())
 	if localfile.IsStdout(out) {
 		if _, err := a.Out.Write(data); err != nil {
 			return fmt.Errorf("write the file of user %s: %w: `skep user renew %s` makes another", name, err, name)

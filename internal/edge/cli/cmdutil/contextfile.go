@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
@@ -94,6 +95,9 @@ func fileEndpoint(path string) (Endpoint, error) {
 	}
 	defer in.Close() //nolint:errcheck // only read
 	f, err := decodeContextFile(in)
+	if err != nil && filepath.Ext(path) == ".login" {
+		return Endpoint{}, fmt.Errorf("%s is a login file, which has no certificate: get one with `skep login %[1]s`", path)
+	}
 	if err != nil {
 		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add`, or was damaged by a copy as text: %w", path, err)
 	}
