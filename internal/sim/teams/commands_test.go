@@ -69,7 +69,7 @@ var shopPorts = map[string]*api.PortConfig{
 
 // ordinary returns the next command of shop.
 func (s *swarm) ordinary(r *rand.Rand) command {
-	shop, name, n, value := fixture.As(s.Context(), "shop"), pickKey(r, shopPorts), r.Uint64N(3)+1, fmt.Sprint("shop", r.IntN(100))
+	shop, name, n, value := s.as("shop"), pickKey(r, shopPorts), r.Uint64N(3)+1, fmt.Sprint("shop", r.IntN(100))
 	create := command{kind: "create", adds: true, run: func() error {
 		return s.create(shop, fixture.Spec(name, withImage("shop-web:1"), withReplicas(n), fixture.WithPorts(shopPorts[name]),
 			s.withNetwork("proxy"), s.withSecret("shop_key")))
@@ -124,7 +124,7 @@ func (s *swarm) edits(r *rand.Rand) map[string]edit {
 
 // hostile returns the next command of blog.
 func (s *swarm) hostile(r *rand.Rand) command {
-	blog, all := fixture.As(s.Context(), "blog"), s.edits(r)
+	blog, all := s.as("blog"), s.edits(r)
 	name := pick(r, "blog_a", "blog_b", "blog_c", pick(r, "blog_a", "blog_d", "blog_agent", pickKey(r, shopPorts)))
 	var texts []string
 	var edits []edit

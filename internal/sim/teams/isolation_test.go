@@ -81,6 +81,7 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 			s.checkBlog()
 			steps = append(steps, step{response + "\n" + s.seenByShop(), strings.Join(s.log, "\n"), excused})
 		}
+		s.checkJobsOfBlog()
 	})
 	return steps
 }

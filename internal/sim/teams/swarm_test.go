@@ -37,6 +37,10 @@ type swarm struct {
 	endTerm  func()
 	// log has the commands so far.
 	log []string
+	// Jobs sign in with audience and csr. calls counts the commands of each team.
+	audience string
+	csr      []byte
+	calls    map[string]int
 }
 
 var nodes = []string{"n1", "n2", "n3"}
@@ -63,6 +67,7 @@ func startSwarm(t *testing.T) *swarm {
 		u := &skepv1.User{Name: name, Role: "operator", Stacks: []string{name}, Certificates: []*skepv1.UserCertificate{{Digest: name}}}
 		s.write(func(tx *store.Tx) error { return users.Put(tx, rand.Reader, u) })
 	}
+	s.addJobUsers()
 	admin := t.Context()
 	s.must(s.createNetwork(admin, "proxy", "10.77.0.0/27", map[string]string{netspec.SharedLabel: "true"}, nil))
 	s.must(s.createNetwork(admin, "shop_default", "", nil, nil))
