@@ -162,7 +162,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
-	full-git full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-git full-sso full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -193,6 +193,9 @@ full-hosts: deps-full-hosts e2e-programs ## the guide's installation on imitatio
 
 full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, and the cost of idle repositories (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/git
+
+full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on with a real provider and Chromium, through failures (root)
+	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security
 
 full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/sim/fakeidp"
 )
 
 // TestUsers grants two users access with the stock docker client, and revokes it.
@@ -176,6 +177,24 @@ func TestUsers(t *testing.T) {
 	}
 	out, err = as("own", "service", "rm", "app")
 	want("user vic has the role viewer", out, err)
+
+	// That host requires a client certificate, so single sign-on needs another port.
+	provider, providerCA, login := fakeidp.New(t), filepath.Join(dir, "provider.pem"), filepath.Join(dir, "ci.login")
+	if err := os.WriteFile(providerCA, provider.CA, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err = skep("sso", "add", "ci", "--issuer", provider.Issuer, "--ca-file", providerCA)
+	want("", out, err)
+	out, err = skep("user", "add", "ci", "--sso", "ci", "--claim", "project_id=4711", "-o", login)
+	want("`skep user renew ci --port PORT`", out, err)
+	_, otherPort, _ := net.SplitHostPort(harness.FreePort(t))
+	out, err = skep("user", "renew", "ci", "--port", otherPort, "-o", login)
+	want("", out, err)
+	token := provider.Sign(fakeidp.GitLab(audienceIn(out)))
+	out, err = harness.Try(t, time.Minute, "env", "SKEP_ID_TOKEN="+token, "DOCKER_CONFIG="+dir, harness.SkepBinary(t), "login", login)
+	want("", out, err)
+	out, err = as("ci", "service", "inspect", "app")
+	want("", out, err)
 
 	files, err := filepath.Glob(filepath.Join(d.DataRoot(), "audit", "*.log"))
 	if err != nil || len(files) != 1 {

@@ -15,8 +15,10 @@ const level15Commit = "a6cec995"
 
 // TestUpgradeToProjects upgrades a swarm in which the old program has deployed relative bind mounts that the nodes have.
 // At each step, deploying the unchanged file changes nothing. Directories are created only once all nodes are upgraded.
+// Single sign-on needs only the managers.
 func TestUpgradeToProjects(t *testing.T) {
 	harness.SkipUnlessFull(t)
+	t.Setenv("NO_PROXY", "*") // the managers contact an identity provider
 	old := programAt(t, level15Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
@@ -55,12 +57,15 @@ volumes: {rows: {}}
 		p.WantFiles(t, "db", "site file row\n", "/site.conf", "/data/file", "/rows/file")
 	}
 	wantUnchanged()
+	signIn := newSignInUpgrade(t, u, old)
 	u.upgradeNode("m1")
 	u.lead("m2")
+	signIn.wantRefused()
 	wantUnchanged()
 	u.upgradeNode("m2")
 	u.upgradeNode("m3")
 	wantUnchanged()
+	signIn.wantWorking(t)
 
 	fresh := u.NewProject(t, "new", "services: {app: {image: IMAGE, volumes: ['"+dir+":/data'], deploy: {update_config: {monitor: 500ms}}}}")
 	wantOutput := func(command, text string) {
