@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -86,6 +87,25 @@ type conn struct {
 	// proxiedPort is the destination port in the PROXY header, or zero.
 	proxiedPort uint16
 	client      *client
+	// extraPause is the time by which a route has extended progressTimeout for an HTTP/2 connection.
+	extraPause atomic.Int64
+}
+
+// allowPause lets the client of an HTTP/2 connection stop reading for a time. Some clients pause a download that way,
+// and the server has only one WriteByteTimeout for all connections.
+func (c *conn) allowPause(pause time.Duration) {
+	extra := int64(pause - progressTimeout)
+	for old := c.extraPause.Load(); old < extra; old = c.extraPause.Load() {
+		c.extraPause.CompareAndSwap(old, extra)
+	}
+}
+
+// SetWriteDeadline applies allowPause, except to the short deadline with which TLS closes a connection.
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	if extra := c.extraPause.Load(); extra > 0 && time.Until(t) > progressTimeout/2 {
+		t = t.Add(time.Duration(extra))
+	}
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // Close closes the connection and releases its share of the limits.

@@ -27,6 +27,11 @@ type client struct {
 	checking  chan struct{} // holds a value while one of its passwords is checked
 }
 
+// clientRange returns the addresses that count as one client with addr.
+func clientRange(addr netip.Addr) netip.Prefix {
+	return netip.PrefixFrom(addr, min(addr.BitLen(), 64)).Masked()
+}
+
 func newClients(limits Limits) *clients {
 	return &clients{limits: limits, conns: map[*conn]struct{}{}, byRange: map[netip.Prefix]*client{}}
 }
@@ -45,7 +50,7 @@ func (s *clients) add(c *conn) bool {
 
 // identify assigns a registered connection to the client at its peer address, unless that client has too many.
 func (s *clients) identify(c *conn, unlimited bool) bool {
-	addresses := netip.PrefixFrom(c.peer, min(c.peer.BitLen(), 64)).Masked()
+	addresses := clientRange(c.peer)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	owner := s.byRange[addresses]

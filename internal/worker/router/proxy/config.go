@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"net/netip"
+	"strconv"
 	"time"
 )
 
@@ -49,6 +50,14 @@ type Settings struct {
 
 func (s *Settings) publicPort() uint16 { return cmp.Or(s.PublicPort, s.HTTPSPort) }
 
+// publicHost returns a host as it appears in the URLs of clients.
+func (s *Settings) publicHost(host string) string {
+	if port := s.publicPort(); port != 443 {
+		return host + ":" + strconv.Itoa(int(port))
+	}
+	return host
+}
+
 // Protocol is the protocol between the router and the tasks of a service.
 type Protocol string
 
@@ -82,6 +91,37 @@ type Service struct {
 	Tasks   []Task        `json:",omitempty"`
 	// OnDemand is set if the service may be scaled to zero: its held requests are reported, and wait longer.
 	OnDemand bool `json:",omitempty"`
+
+	// Auth replaces Authenticate, which is then set without Users, so that a router before 0.29.0 refuses every request.
+	Auth *ForwardAuth `json:",omitempty"`
+	// AuthServer makes the service answer the checks of services with the same Tenant, or of all if it has none.
+	AuthServer bool   `json:",omitempty"`
+	Tenant     string `json:",omitempty"`
+	// Headers are set in responses. An empty value removes the header.
+	Headers map[string]string `json:",omitempty"`
+	// Compress compresses text responses. Sticky keeps each client on one task.
+	Compress, Sticky bool       `json:",omitempty"`
+	RateLimit        *RateLimit `json:",omitempty"`
+	// DownloadPause is how long a client may pause a download; zero for a minute.
+	DownloadPause time.Duration `json:",omitempty"`
+}
+
+// ForwardAuth lets another route decide whether a request is admitted.
+type ForwardAuth struct {
+	// Host, Path and Query are the address of the check. Path is not escaped, and Query is.
+	Host, Path, Query string
+	// Headers are the request headers that only the response to the check can set.
+	Headers []string `json:",omitempty"`
+	// Paths limits the check to some paths, unless it is empty.
+	Paths []string `json:",omitempty"`
+}
+
+// RateLimit allows each client a number of requests at once, and as many again in each period.
+type RateLimit struct {
+	Requests int
+	Period   time.Duration
+	// Paths are those whose requests count; empty for all.
+	Paths []string `json:",omitempty"`
 }
 
 // Route selects requests by host and path.

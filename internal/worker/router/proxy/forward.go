@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"maps"
@@ -18,8 +19,8 @@ import (
 func (x *exchange) forward(rest string) {
 	pool := x.route.pool
 	defer pool.requests.add(-1)
-	if pool.requests.add(1).InFlight-pool.upgraded.Load() > int64(x.proxy.opts.Limits.ServiceRequests) {
-		x.refuse(http.StatusServiceUnavailable, "the service has too many requests in flight")
+	if err := pool.enter(); err != nil {
+		x.refuse(http.StatusServiceUnavailable, err.Error())
 		return
 	}
 	upgrade := requestedUpgrade(x.r)
@@ -40,13 +41,18 @@ func (x *exchange) forward(rest string) {
 // outgoing returns the request for a task. It shares the headers of the client's request, which it rewrites.
 func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	r, s := x.r, x.route.service
-	x.rewriteHeaders()
+	if x.checked == nil {
+		x.rewriteHeaders()
+	}
 	if upgrade != "" {
 		r.Header["Connection"], r.Header["Upgrade"] = []string{"Upgrade"}, []string{upgrade}
 	}
 	out := &x.out
 	*out, x.url = *r, url.URL{Scheme: "http", Host: x.route.authority, RawQuery: x.query(), ForceQuery: r.URL.ForceQuery}
 	out.RequestURI, out.Close, out.Body, out.URL = "", false, nil, &x.url
+	if x.route.auth != nil {
+		x.route.auth.setIdentity(out, x.granted)
+	}
 	if s.Protocol == HTTPS {
 		out.URL.Scheme = "https"
 	}
@@ -99,6 +105,10 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 		x.upload.finish() // the HTTP/2 transport would wait for it
 		_ = response.Body.Close()
 	}()
+	if x.checked != nil {
+		x.status = response.StatusCode
+		return x.checked.decide(response)
+	}
 	// Like a websocket, a subscription to events must not delay the task's stop. An event stream in response to another
 	// method is the result of a request, and ends.
 	if endless = out.Method == http.MethodGet && strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream"); endless {
@@ -114,11 +124,13 @@ func (x *exchange) statusOf(err error) int {
 	switch {
 	case x.upload != nil && x.upload.stalled.Load():
 		return http.StatusRequestTimeout
+	case errors.Is(context.Cause(x.r.Context()), errCheckTimeout):
+		return http.StatusGatewayTimeout
 	case x.r.Context().Err() != nil:
 		return statusClientGone
 	case x.upload != nil && x.upload.broken.Load():
 		return http.StatusBadRequest
-	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld):
+	case errors.Is(err, errNoTask) || errors.Is(err, errTooManyHeld) || errors.Is(err, errTooManyRequests):
 		return http.StatusServiceUnavailable
 	case !unsent && isNetError && netError.Timeout():
 		return http.StatusGatewayTimeout
@@ -142,8 +154,12 @@ func (x *exchange) relay(response *http.Response) error {
 		delete(h, "Content-Length") // HTTP/1.1 has trailers only in the chunked encoding
 	}
 	announced := h["Trailer"]
+	x.editResponse(h)
+	x.stick(h)
+	encoder := x.startCompression(h, response)
+	defer x.proxy.encoders.release(encoder)
 	x.writeHeader(response.StatusCode)
-	if err := x.relayBody(response); err != nil {
+	if err := x.relayBody(response, encoder); err != nil {
 		x.failure = "the response was cut off: " + err.Error()
 		panic(http.ErrAbortHandler)
 	}
@@ -156,8 +172,8 @@ func (x *exchange) relay(response *http.Response) error {
 	return nil
 }
 
-// relayBody copies a response's body, and flushes whenever it has to wait for more.
-func (x *exchange) relayBody(response *http.Response) error {
+// relayBody copies a response's body, and flushes whenever it has to wait for more. encoder may be nil.
+func (x *exchange) relayBody(response *http.Response, encoder *encoder) error {
 	if response.Body == http.NoBody || response.ContentLength == 0 {
 		x.expectProgress()
 		return nil
@@ -172,11 +188,15 @@ func (x *exchange) relayBody(response *http.Response) error {
 	defer x.proxy.buffers.Put(buf)
 	for {
 		n, readErr := response.Body.Read(buf[:])
+		part := buf[:n]
+		if encoder != nil {
+			part = encoder.encode(part, errors.Is(readErr, io.EOF))
+		}
 		x.expectProgress()
-		written, err := x.w.Write(buf[:n])
+		written, err := x.w.Write(part)
 		x.sent += int64(written)
 		switch {
-		case err != nil && n > 0:
+		case err != nil && len(part) > 0:
 			return err
 		case errors.Is(readErr, io.EOF):
 			return nil

@@ -16,6 +16,10 @@ func (x *exchange) admit(clientRequests int64, rest string) bool {
 	case len(s.Allow) > 0 && !contains(s.Allow, x.client) && x.below(x.route.allowPaths, rest):
 		x.refuse(http.StatusForbidden, "the client's address is not allowed")
 		return false
+	case x.route.buckets != nil && x.below(x.route.ratePaths, rest) && !x.withinRate():
+		return false
+	case x.route.auth != nil:
+		return !x.below(x.route.auth.paths, rest) || x.checkAuth()
 	case !s.Authenticate:
 		return true
 	case x.below(x.route.usersPaths, rest) && (!s.PassPreflight || !isPreflight(x.r)) && !x.authenticate():
@@ -32,8 +36,8 @@ func (x *exchange) admit(clientRequests int64, rest string) bool {
 // path, or the one that the task gets, as one of them.
 func (x *exchange) below(paths [][]string, rest string) bool {
 	matches := func(path string) bool {
-		loose := looseSegments(path)
-		return slices.ContainsFunc(paths, func(prefix []string) bool { return hasSegments(loose, prefix) })
+		loose := looseReadings(path)
+		return slices.ContainsFunc(paths, loose.below)
 	}
 	return len(paths) == 0 || matches(x.path) || x.route.service.Strip && matches(rest)
 }

@@ -22,6 +22,8 @@ const (
 	pooledTimeout = time.Second
 	// holdTimeout is how long a request waits for a ready task, or for its password check.
 	holdTimeout = 10 * time.Second
+	// checkTimeout is how long a request waits for the decision of an authentication server.
+	checkTimeout = 5 * time.Second
 	// wakeTimeout replaces holdTimeout for an on-demand service, whose task may have to pull its image first.
 	wakeTimeout = time.Minute
 )
@@ -41,6 +43,14 @@ const (
 	maxAttempts = 3
 	// maxPooled is the number of unused connections to one task.
 	maxPooled = 256
+	// maxCheckBody is how much of an admitting response is read so that its connection can be used again.
+	maxCheckBody = 64 << 10
+	// minCompressed is the size from which a response is compressed.
+	minCompressed = 1024
+	// maxEncoders is the number of responses that are compressed at once. Further ones are sent as they are.
+	maxEncoders = 64
+	// maxBuckets is the number of clients that the rate limit of one service tracks. A further one replaces another.
+	maxBuckets = 10_000
 	// maxLogBytes is the size of one service's access log entries that wait for the daemon. Further ones are dropped.
 	maxLogBytes = 4 << 20
 )

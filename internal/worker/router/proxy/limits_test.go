@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"io"
 	"net"
 	"net/http"
@@ -121,5 +122,51 @@ func TestOneClientOrServiceLeavesRoomForOthers(t *testing.T) {
 		if refused := r.Report().Refused; refused != 2 {
 			t.Errorf("%d connections are reported as refused", refused)
 		}
+	})
+}
+
+func TestDownloadPause(t *testing.T) {
+	const size = 2 << 20
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		c.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: pipeBytes}
+		task := r.task("web", 1, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, size)) })
+		r.route("web", Service{DownloadPause: 30 * time.Minute, Tasks: []Task{task}}, "shop.test")
+		for pause, completes := range map[time.Duration]bool{29 * time.Minute: true, 31 * time.Minute: false} {
+			response, err := c.Get("https://shop.test/")
+			time.Sleep(pause)
+			if got := read(response, err); (len(got.Body) == size) != completes {
+				t.Errorf("after %s: %d bytes, %v", pause, len(got.Body), got.Err)
+			}
+		}
+	})
+}
+
+// pausingConn stops reading once, after its first 100 kB.
+type pausingConn struct {
+	net.Conn
+
+	received int
+	pause    time.Duration
+}
+
+func (c *pausingConn) Read(p []byte) (int, error) {
+	if c.received > 100_000 {
+		time.Sleep(c.pause)
+		c.pause = 0
+	}
+	n, err := c.Conn.Read(p)
+	c.received += n
+	return n, err
+}
+
+func TestDownloadPauseWithoutFlowControl(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		task := r.task("web", 1, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 2<<20)) })
+		r.route("web", Service{DownloadPause: 30 * time.Minute, Tasks: []Task{task}}, "shop.test")
+		c := r.client(visitor, 2)
+		c.Transport.(*http.Transport).DialContext = func(context.Context, string, string) (net.Conn, error) {
+			return &pausingConn{Conn: r.connect(visitor, 443), pause: 29 * time.Minute}, nil
+		}
+		wantStatus(t, "the download", get(c, "https://shop.test/"), http.StatusOK)
 	})
 }

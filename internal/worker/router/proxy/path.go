@@ -21,19 +21,39 @@ func (s *site) match(path string) (found *route, rest string, ok bool) {
 	if found == nil {
 		return nil, "", true
 	}
-	var loose []string
+	var loose readings
 	for _, r := range s.routes {
 		if r.pool == found.pool || !r.guarded() || len(r.segments) < len(found.segments) {
 			continue
 		}
 		if loose == nil {
-			loose = looseSegments(path)
+			loose = looseReadings(path)
 		}
-		if hasSegments(loose, r.loose) {
+		if loose.below(r.loose) {
 			return nil, "", false
 		}
 	}
 	return found, rest, true
+}
+
+// readings are the lists of segments that servers could take one path for.
+type readings [][]string
+
+// looseReadings returns the readings of an escaped path. Servlet containers remove parameters before they decode, and
+// so take /;a%2Fb/admin for /admin.
+func looseReadings(path string) readings {
+	if !strings.Contains(path, ";") {
+		return readings{looseSegments(path)}
+	}
+	bare := strings.Split(path, "/")
+	for i, segment := range bare {
+		bare[i], _, _ = strings.Cut(segment, ";")
+	}
+	return readings{looseSegments(path), looseSegments(strings.Join(bare, "/"))}
+}
+
+func (r readings) below(prefix []string) bool {
+	return slices.ContainsFunc(r, func(path []string) bool { return hasSegments(path, prefix) })
 }
 
 func hasSegments(path, prefix []string) bool {

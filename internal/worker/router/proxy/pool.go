@@ -10,9 +10,10 @@ import (
 )
 
 var (
-	errNoTask      = errors.New("the service has no ready task")
-	errAllTried    = errors.New("all tasks were tried")
-	errTooManyHeld = errors.New("the service has no ready task, and too many requests are waiting for one")
+	errNoTask          = errors.New("the service has no ready task")
+	errAllTried        = errors.New("all tasks were tried")
+	errTooManyHeld     = errors.New("the service has no ready task, and too many requests are waiting for one")
+	errTooManyRequests = errors.New("the service has too many requests in flight")
 )
 
 // pool is the state of one service that outlives changes of the table.
@@ -29,12 +30,14 @@ type pool struct {
 	// The last arguments of configure, guarded by the mutex of the Proxy.
 	service  *Service
 	networks []string
+	buckets  *buckets // for the service's rate limit, or nil
 }
 
 // members is an immutable list of ready tasks.
 type members struct {
 	tasks    []*task
-	shares   []share // nil if all tasks have the same weight
+	shares   []share          // nil if all tasks have the same weight
+	sessions map[string]*task // by task.session; nil without sticky sessions
 	onDemand bool
 	replaced chan struct{} // closed when the pool has another list
 }
@@ -74,6 +77,10 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 			next.tasks, byWeight[weight] = append(next.tasks, t), append(byWeight[weight], t)
 		}
 		next.shares, next.onDemand = newShares(byWeight), s.OnDemand
+		if s.Sticky {
+			next.sessions = bySession(next.tasks)
+		}
+		p.buckets = bucketsFor(s.RateLimit, p.buckets)
 	}
 	p.members.Store(next)
 	close(old.replaced)
@@ -84,9 +91,17 @@ func (p *pool) configure(s *Service, networks []string) (removed []*task) {
 	return removed
 }
 
+// enter counts a request as in flight, also if it returns an error because the service has too many.
+func (p *pool) enter() error {
+	if p.requests.add(1).InFlight-p.upgraded.Load() > int64(p.proxy.opts.Limits.ServiceRequests) {
+		return errTooManyRequests
+	}
+	return nil
+}
+
 // acquire selects a task that was not tried yet, and counts a request as in flight to it. If the service has no ready
-// task at all, it waits for one.
-func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
+// task at all, it waits for one. It prefers the task of a sticky session.
+func (p *pool) acquire(ctx context.Context, session string, tried []*task) (*task, error) {
 	for {
 		m := p.members.Load()
 		if len(m.tasks) == 0 {
@@ -95,7 +110,10 @@ func (p *pool) acquire(ctx context.Context, tried []*task) (*task, error) {
 			}
 			continue
 		}
-		t := p.choose(m, tried)
+		t := m.sessions[session]
+		if t == nil || t.avoided() || slices.Contains(tried, t) {
+			t = p.choose(m, tried)
+		}
 		if t == nil {
 			return nil, errAllTried
 		}

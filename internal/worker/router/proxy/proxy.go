@@ -29,7 +29,8 @@ type Proxy struct {
 	table    atomic.Pointer[table]
 	clients  *clients
 	accepted *handoff
-	buffers  sync.Pool     // of *buffer
+	buffers  sync.Pool // of *buffer
+	encoders encoders
 	checks   chan struct{} // holds a value for each running password check
 	changed  chan struct{} // signaled when Report has news
 	retiring atomic.Bool

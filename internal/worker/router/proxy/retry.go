@@ -21,7 +21,7 @@ func (x *exchange) tryTasks(out *http.Request, upgrade bool) (failure error) {
 	var failed, silent []*task
 	timeout, limit := connectTimeout, min(cmp.Or(x.route.service.Timeout, progressTimeout), progressTimeout)
 	for silentSince := (time.Time{}); len(failed) < maxAttempts; {
-		t, err := x.route.pool.acquire(x.r.Context(), slices.Concat(failed, silent))
+		t, err := x.route.pool.acquire(x.r.Context(), x.session(), slices.Concat(failed, silent))
 		if errors.Is(err, errAllTried) && len(silent) > 0 {
 			silent, timeout = nil, min(2*timeout, maxConnectTimeout)
 			continue

@@ -314,3 +314,13 @@ func ranges(texts ...string) (out []netip.Prefix) {
 	}
 	return out
 }
+
+// wantHeaders compares headers with names and values in turn. Several values are joined by commas.
+func wantHeaders(t *testing.T, what string, h http.Header, want ...string) {
+	t.Helper()
+	for pair := range slices.Chunk(want, 2) {
+		if got := strings.Join(h.Values(pair[0]), ", "); got != pair[1] {
+			t.Errorf("%s: %s is %q, want %q", what, pair[0], got, pair[1])
+		}
+	}
+}

@@ -38,6 +38,10 @@ type exchange struct {
 	out    http.Request
 	url    url.URL
 	cancel context.CancelCauseFunc
+	// checked is set if this exchange is the check of another's request. It then has no w and no control.
+	checked *checkedRequest
+	// granted holds the response headers of the check that has admitted the request, if any.
+	granted http.Header
 
 	// For the access log.
 	status  int
@@ -110,6 +114,14 @@ func (x *exchange) selectRoute() (rest string, ok bool) {
 // query returns the request's query, as a task gets it.
 func (x *exchange) query() string { return escapeDelimiters(x.r.URL.RawQuery) }
 
+// uri returns the request's path and query.
+func (x *exchange) uri() string {
+	if x.r.URL.RawQuery != "" || x.r.URL.ForceQuery {
+		return x.path + "?" + x.query()
+	}
+	return x.path
+}
+
 // secure reports whether the client has used HTTPS, to the router or to a trusted proxy.
 func (x *exchange) secure() bool {
 	return x.r.TLS != nil || x.trusted && forwardedHTTPS(x.r.Header) ||
@@ -127,14 +139,7 @@ func (x *exchange) reportHealth() {
 
 // redirect sends the client to the same path and query on a host's HTTPS port.
 func (x *exchange) redirect(host string) {
-	if port := x.table.publicPort(); port != 443 {
-		host += ":" + strconv.Itoa(int(port))
-	}
-	target := x.path
-	if x.r.URL.RawQuery != "" || x.r.URL.ForceQuery {
-		target += "?" + x.query()
-	}
-	x.w.Header().Set("Location", "https://"+host+target)
+	x.w.Header().Set("Location", "https://"+x.table.publicHost(host)+x.uri())
 	x.refuse(http.StatusPermanentRedirect, "")
 }
 
@@ -148,6 +153,9 @@ func (x *exchange) respond(status int, text string) {
 	h := x.w.Header()
 	h.Set("Content-Type", "text/plain; charset=utf-8")
 	h.Set("X-Content-Type-Options", "nosniff")
+	if x.route != nil {
+		x.editResponse(h)
+	}
 	x.writeHeader(status)
 	x.expectProgress()
 	n, _ := io.WriteString(x.w, text) // fails only if the client is gone
@@ -165,5 +173,12 @@ func (x *exchange) writeHeader(status int) {
 
 // expectProgress limits the time that the client may take to accept what is written next.
 func (x *exchange) expectProgress() {
-	_ = x.control.SetWriteDeadline(time.Now().Add(progressTimeout)) // on a closed connection, the write fails as well
+	pause := progressTimeout
+	if x.route != nil && x.route.service.DownloadPause > 0 {
+		pause = x.route.service.DownloadPause
+		if x.r.ProtoMajor == 2 {
+			x.conn.allowPause(pause)
+		}
+	}
+	_ = x.control.SetWriteDeadline(time.Now().Add(pause)) // on a closed connection, the write fails as well
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,8 +39,13 @@ type route struct {
 	pool    *pool
 	// segments is the decoded path, and loose its form for looseSegments.
 	segments, loose []string
-	// allowPaths and usersPaths are those of the service, in that form too.
-	allowPaths, usersPaths [][]string
+	// allowPaths, usersPaths and ratePaths are those of the service, in that form too.
+	allowPaths, usersPaths, ratePaths [][]string
+	// These are zero unless the service has the option.
+	auth         *forwardAuth
+	buckets      *buckets
+	headers      http.Header
+	stickyCookie string
 	// address is the host with the path.
 	address string
 	// authority keys the pooled connections of a task. It holds the TLS server name and the route's port.
@@ -78,10 +84,16 @@ func newTable(c *Config, pools map[string]*pool, previous *table) *table {
 
 func (t *table) addService(s *Service, p *pool) {
 	allowPaths, usersPaths := loosePaths(s.AllowPaths), loosePaths(s.UsersPaths)
+	auth, headers, cookie := newForwardAuth(s.Auth), responseHeaders(s.Headers), stickyCookie(s)
+	var ratePaths [][]string
+	if s.RateLimit != nil {
+		ratePaths = loosePaths(s.RateLimit.Paths)
+	}
 	for i, spec := range s.Routes {
 		r := &route{
 			Route: spec, service: s, pool: p, segments: decodedSegments(spec.Path), loose: looseSegments(spec.Path),
 			allowPaths: allowPaths, usersPaths: usersPaths, address: spec.Host + spec.Path,
+			ratePaths: ratePaths, auth: auth, buckets: p.buckets, headers: headers, stickyCookie: cookie,
 			authority: net.JoinHostPort(strings.TrimPrefix(spec.Host, "*."), strconv.Itoa(int(spec.Port))),
 		}
 		at := t.addSite(spec.Host)
@@ -142,7 +154,9 @@ func splitHost(header string) (host, port string) {
 	return strings.ToLower(strings.TrimSuffix(host, ".")), port
 }
 
-func (r *route) guarded() bool { return r.service.Authenticate || len(r.service.Allow) > 0 }
+func (r *route) guarded() bool {
+	return r.auth != nil || r.service.Authenticate || len(r.service.Allow) > 0
+}
 
 // validHost reports whether a name and a port are safe to repeat in headers. A wildcard route matches any label.
 func validHost(host, port string) bool {

@@ -27,6 +27,7 @@ type task struct {
 	taskSpec
 
 	proxy      *Proxy
+	session    string // the value of the cookie of its sticky sessions
 	transport  *http.Transport
 	link       *link
 	removed    atomic.Bool
@@ -47,7 +48,7 @@ type TaskStats struct {
 }
 
 func newTask(p *pool, spec taskSpec) *task {
-	t := &task{taskSpec: spec, proxy: p.proxy}
+	t := &task{taskSpec: spec, proxy: p.proxy, session: shortDigest(spec.ID)}
 	t.link = &link{conns: map[*taskConn]struct{}{}, waiting: map[*context.CancelCauseFunc]struct{}{}, failOver: func() bool {
 		t.avoid()
 		return slices.ContainsFunc(p.members.Load().tasks, func(other *task) bool { return !other.avoided() })

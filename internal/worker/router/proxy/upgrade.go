@@ -63,6 +63,8 @@ func (x *exchange) upgrade(t *task, out *http.Request) error {
 		return err
 	}
 	removeHopHeaders(response.Header)
+	x.editResponse(response.Header)
+	x.stick(response.Header)
 	var head bytes.Buffer
 	head.WriteString("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n")
 	respellWebSocket(response.Header)

@@ -1,0 +1,34 @@
+package proxy
+
+import (
+	"net/http"
+	"slices"
+)
+
+// responseHeaders converts Service.Headers. A header to remove has no values, which also keeps net/http from adding it.
+func responseHeaders(values map[string]string) http.Header {
+	if len(values) == 0 {
+		return nil
+	}
+	h := http.Header{}
+	for name, value := range values {
+		if value == "" {
+			h[http.CanonicalHeaderKey(name)] = nil
+		} else {
+			h.Set(name, value)
+		}
+	}
+	return h
+}
+
+// editResponse applies the route's headers to a response, and adds the cookies of its authentication server.
+func (x *exchange) editResponse(h http.Header) {
+	for name, values := range x.route.headers {
+		if name != "Strict-Transport-Security" || x.secure() { // RFC 6797, section 7.2
+			h[name] = slices.Clip(values) // all requests share them
+		}
+	}
+	if cookies := x.granted["Set-Cookie"]; cookies != nil {
+		h["Set-Cookie"] = slices.Concat(cookies, h["Set-Cookie"])
+	}
+}
