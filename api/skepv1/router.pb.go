@@ -375,6 +375,21 @@ type RoutedService struct {
 	HidePassword bool `protobuf:"varint,15,opt,name=hide_password,json=hidePassword,proto3" json:"hide_password,omitempty"`
 	// If true, CORS preflight requests need no password.
 	PassPreflight bool `protobuf:"varint,16,opt,name=pass_preflight,json=passPreflight,proto3" json:"pass_preflight,omitempty"`
+	// If set, it replaces authenticate, which is then true without users, so that an older router refuses every request.
+	Auth *ForwardAuth `protobuf:"bytes,17,opt,name=auth,proto3" json:"auth,omitempty"`
+	// If true, the service answers the checks of auth: for the services of its tenant, or for all if it has none.
+	AuthServer bool `protobuf:"varint,18,opt,name=auth_server,json=authServer,proto3" json:"auth_server,omitempty"`
+	// The team or stack that owns the service, if any. It is set only with auth or auth_server.
+	Tenant string `protobuf:"bytes,19,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The headers to set in responses, by name. An empty value removes the header.
+	Headers map[string]string `protobuf:"bytes,20,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// If true, text responses are compressed.
+	Compress bool `protobuf:"varint,21,opt,name=compress,proto3" json:"compress,omitempty"`
+	// If true, a cookie keeps each client on one task.
+	Sticky    bool       `protobuf:"varint,22,opt,name=sticky,proto3" json:"sticky,omitempty"`
+	RateLimit *RateLimit `protobuf:"bytes,23,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`
+	// How long a client may pause a download; unset for the default.
+	DownloadPause *durationpb.Duration `protobuf:"bytes,24,opt,name=download_pause,json=downloadPause,proto3" json:"download_pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +536,204 @@ func (x *RoutedService) GetPassPreflight() bool {
 	return false
 }
 
+func (x *RoutedService) GetAuth() *ForwardAuth {
+	if x != nil {
+		return x.Auth
+	}
+	return nil
+}
+
+func (x *RoutedService) GetAuthServer() bool {
+	if x != nil {
+		return x.AuthServer
+	}
+	return false
+}
+
+func (x *RoutedService) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *RoutedService) GetHeaders() map[string]string {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *RoutedService) GetCompress() bool {
+	if x != nil {
+		return x.Compress
+	}
+	return false
+}
+
+func (x *RoutedService) GetSticky() bool {
+	if x != nil {
+		return x.Sticky
+	}
+	return false
+}
+
+func (x *RoutedService) GetRateLimit() *RateLimit {
+	if x != nil {
+		return x.RateLimit
+	}
+	return nil
+}
+
+func (x *RoutedService) GetDownloadPause() *durationpb.Duration {
+	if x != nil {
+		return x.DownloadPause
+	}
+	return nil
+}
+
+// ForwardAuth lets another route decide whether a request is admitted.
+type ForwardAuth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The address of the check. The path is not escaped, and the query is.
+	Host  string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Path  string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Query string `protobuf:"bytes,3,opt,name=query,proto3" json:"query,omitempty"`
+	// The request headers that only the response to the check can set.
+	Headers []string `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
+	// The paths that are checked; empty for all.
+	Paths         []string `protobuf:"bytes,5,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardAuth) Reset() {
+	*x = ForwardAuth{}
+	mi := &file_skep_v1_router_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardAuth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardAuth) ProtoMessage() {}
+
+func (x *ForwardAuth) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardAuth.ProtoReflect.Descriptor instead.
+func (*ForwardAuth) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ForwardAuth) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *ForwardAuth) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ForwardAuth) GetQuery() string {
+	if x != nil {
+		return x.Query
+	}
+	return ""
+}
+
+func (x *ForwardAuth) GetHeaders() []string {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+func (x *ForwardAuth) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
+// RateLimit limits the requests of each client at one router.
+type RateLimit struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Requests uint32                 `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	Period   *durationpb.Duration   `protobuf:"bytes,2,opt,name=period,proto3" json:"period,omitempty"`
+	// The paths whose requests count; empty for all.
+	Paths         []string `protobuf:"bytes,3,rep,name=paths,proto3" json:"paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RateLimit) Reset() {
+	*x = RateLimit{}
+	mi := &file_skep_v1_router_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateLimit) ProtoMessage() {}
+
+func (x *RateLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_router_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateLimit.ProtoReflect.Descriptor instead.
+func (*RateLimit) Descriptor() ([]byte, []int) {
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RateLimit) GetRequests() uint32 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *RateLimit) GetPeriod() *durationpb.Duration {
+	if x != nil {
+		return x.Period
+	}
+	return nil
+}
+
+func (x *RateLimit) GetPaths() []string {
+	if x != nil {
+		return x.Paths
+	}
+	return nil
+}
+
 // Route selects requests by host and path.
 type Route struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -536,7 +749,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_skep_v1_router_proto_msgTypes[4]
+	mi := &file_skep_v1_router_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +761,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_router_proto_msgTypes[4]
+	mi := &file_skep_v1_router_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +774,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_skep_v1_router_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Route) GetHost() string {
@@ -606,7 +819,7 @@ type RoutedTask struct {
 
 func (x *RoutedTask) Reset() {
 	*x = RoutedTask{}
-	mi := &file_skep_v1_router_proto_msgTypes[5]
+	mi := &file_skep_v1_router_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +831,7 @@ func (x *RoutedTask) String() string {
 func (*RoutedTask) ProtoMessage() {}
 
 func (x *RoutedTask) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_router_proto_msgTypes[5]
+	mi := &file_skep_v1_router_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +844,7 @@ func (x *RoutedTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedTask.ProtoReflect.Descriptor instead.
 func (*RoutedTask) Descriptor() ([]byte, []int) {
-	return file_skep_v1_router_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RoutedTask) GetId() string {
@@ -699,7 +912,7 @@ type RouterCertificate struct {
 
 func (x *RouterCertificate) Reset() {
 	*x = RouterCertificate{}
-	mi := &file_skep_v1_router_proto_msgTypes[6]
+	mi := &file_skep_v1_router_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +924,7 @@ func (x *RouterCertificate) String() string {
 func (*RouterCertificate) ProtoMessage() {}
 
 func (x *RouterCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_router_proto_msgTypes[6]
+	mi := &file_skep_v1_router_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +937,7 @@ func (x *RouterCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterCertificate.ProtoReflect.Descriptor instead.
 func (*RouterCertificate) Descriptor() ([]byte, []int) {
-	return file_skep_v1_router_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RouterCertificate) GetName() string {
@@ -759,7 +972,7 @@ type RoutedPorts struct {
 
 func (x *RoutedPorts) Reset() {
 	*x = RoutedPorts{}
-	mi := &file_skep_v1_router_proto_msgTypes[7]
+	mi := &file_skep_v1_router_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -771,7 +984,7 @@ func (x *RoutedPorts) String() string {
 func (*RoutedPorts) ProtoMessage() {}
 
 func (x *RoutedPorts) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_router_proto_msgTypes[7]
+	mi := &file_skep_v1_router_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -784,7 +997,7 @@ func (x *RoutedPorts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedPorts.ProtoReflect.Descriptor instead.
 func (*RoutedPorts) Descriptor() ([]byte, []int) {
-	return file_skep_v1_router_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RoutedPorts) GetTasks() map[string]*TaskPorts {
@@ -806,7 +1019,7 @@ type TaskPorts struct {
 
 func (x *TaskPorts) Reset() {
 	*x = TaskPorts{}
-	mi := &file_skep_v1_router_proto_msgTypes[8]
+	mi := &file_skep_v1_router_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1031,7 @@ func (x *TaskPorts) String() string {
 func (*TaskPorts) ProtoMessage() {}
 
 func (x *TaskPorts) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_router_proto_msgTypes[8]
+	mi := &file_skep_v1_router_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1044,7 @@ func (x *TaskPorts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskPorts.ProtoReflect.Descriptor instead.
 func (*TaskPorts) Descriptor() ([]byte, []int) {
-	return file_skep_v1_router_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_router_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TaskPorts) GetPorts() []uint32 {
@@ -882,7 +1095,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xc2\x05\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xc9\b\n" +
 	"\rRoutedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -902,15 +1115,38 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\vusers_paths\x18\x0e \x03(\tR\n" +
 	"usersPaths\x12#\n" +
 	"\rhide_password\x18\x0f \x01(\bR\fhidePassword\x12%\n" +
-	"\x0epass_preflight\x18\x10 \x01(\bR\rpassPreflight\x1a8\n" +
+	"\x0epass_preflight\x18\x10 \x01(\bR\rpassPreflight\x12(\n" +
+	"\x04auth\x18\x11 \x01(\v2\x14.skep.v1.ForwardAuthR\x04auth\x12\x1f\n" +
+	"\vauth_server\x18\x12 \x01(\bR\n" +
+	"authServer\x12\x16\n" +
+	"\x06tenant\x18\x13 \x01(\tR\x06tenant\x12=\n" +
+	"\aheaders\x18\x14 \x03(\v2#.skep.v1.RoutedService.HeadersEntryR\aheaders\x12\x1a\n" +
+	"\bcompress\x18\x15 \x01(\bR\bcompress\x12\x16\n" +
+	"\x06sticky\x18\x16 \x01(\bR\x06sticky\x121\n" +
+	"\n" +
+	"rate_limit\x18\x17 \x01(\v2\x12.skep.v1.RateLimitR\trateLimit\x12@\n" +
+	"\x0edownload_pause\x18\x18 \x01(\v2\x19.google.protobuf.DurationR\rdownloadPause\x1a8\n" +
 	"\n" +
 	"UsersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
 	"\aBackend\x12\x10\n" +
 	"\fBACKEND_HTTP\x10\x00\x12\x0f\n" +
 	"\vBACKEND_H2C\x10\x01\x12\x11\n" +
-	"\rBACKEND_HTTPS\x10\x02\"C\n" +
+	"\rBACKEND_HTTPS\x10\x02\"{\n" +
+	"\vForwardAuth\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
+	"\x05query\x18\x03 \x01(\tR\x05query\x12\x18\n" +
+	"\aheaders\x18\x04 \x03(\tR\aheaders\x12\x14\n" +
+	"\x05paths\x18\x05 \x03(\tR\x05paths\"p\n" +
+	"\tRateLimit\x12\x1a\n" +
+	"\brequests\x18\x01 \x01(\rR\brequests\x121\n" +
+	"\x06period\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x06period\x12\x14\n" +
+	"\x05paths\x18\x03 \x03(\tR\x05paths\"C\n" +
 	"\x05Route\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
@@ -953,41 +1189,49 @@ func file_skep_v1_router_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_router_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_skep_v1_router_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_skep_v1_router_proto_goTypes = []any{
 	(RoutedService_Backend)(0),  // 0: skep.v1.RoutedService.Backend
 	(*RouterUpdate)(nil),        // 1: skep.v1.RouterUpdate
 	(*RouterSettings)(nil),      // 2: skep.v1.RouterSettings
 	(*RouterLink)(nil),          // 3: skep.v1.RouterLink
 	(*RoutedService)(nil),       // 4: skep.v1.RoutedService
-	(*Route)(nil),               // 5: skep.v1.Route
-	(*RoutedTask)(nil),          // 6: skep.v1.RoutedTask
-	(*RouterCertificate)(nil),   // 7: skep.v1.RouterCertificate
-	(*RoutedPorts)(nil),         // 8: skep.v1.RoutedPorts
-	(*TaskPorts)(nil),           // 9: skep.v1.TaskPorts
-	nil,                         // 10: skep.v1.RouterSettings.ChallengesEntry
-	nil,                         // 11: skep.v1.RoutedService.UsersEntry
-	nil,                         // 12: skep.v1.RoutedPorts.TasksEntry
-	(*durationpb.Duration)(nil), // 13: google.protobuf.Duration
+	(*ForwardAuth)(nil),         // 5: skep.v1.ForwardAuth
+	(*RateLimit)(nil),           // 6: skep.v1.RateLimit
+	(*Route)(nil),               // 7: skep.v1.Route
+	(*RoutedTask)(nil),          // 8: skep.v1.RoutedTask
+	(*RouterCertificate)(nil),   // 9: skep.v1.RouterCertificate
+	(*RoutedPorts)(nil),         // 10: skep.v1.RoutedPorts
+	(*TaskPorts)(nil),           // 11: skep.v1.TaskPorts
+	nil,                         // 12: skep.v1.RouterSettings.ChallengesEntry
+	nil,                         // 13: skep.v1.RoutedService.UsersEntry
+	nil,                         // 14: skep.v1.RoutedService.HeadersEntry
+	nil,                         // 15: skep.v1.RoutedPorts.TasksEntry
+	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
 }
 var file_skep_v1_router_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.RouterUpdate.settings:type_name -> skep.v1.RouterSettings
 	4,  // 1: skep.v1.RouterUpdate.services:type_name -> skep.v1.RoutedService
-	7,  // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
+	9,  // 2: skep.v1.RouterUpdate.certificates:type_name -> skep.v1.RouterCertificate
 	3,  // 3: skep.v1.RouterSettings.links:type_name -> skep.v1.RouterLink
-	10, // 4: skep.v1.RouterSettings.challenges:type_name -> skep.v1.RouterSettings.ChallengesEntry
-	5,  // 5: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
+	12, // 4: skep.v1.RouterSettings.challenges:type_name -> skep.v1.RouterSettings.ChallengesEntry
+	7,  // 5: skep.v1.RoutedService.routes:type_name -> skep.v1.Route
 	0,  // 6: skep.v1.RoutedService.backend:type_name -> skep.v1.RoutedService.Backend
-	11, // 7: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
-	13, // 8: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
-	6,  // 9: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
-	12, // 10: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
-	9,  // 11: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 7: skep.v1.RoutedService.users:type_name -> skep.v1.RoutedService.UsersEntry
+	16, // 8: skep.v1.RoutedService.timeout:type_name -> google.protobuf.Duration
+	8,  // 9: skep.v1.RoutedService.tasks:type_name -> skep.v1.RoutedTask
+	5,  // 10: skep.v1.RoutedService.auth:type_name -> skep.v1.ForwardAuth
+	14, // 11: skep.v1.RoutedService.headers:type_name -> skep.v1.RoutedService.HeadersEntry
+	6,  // 12: skep.v1.RoutedService.rate_limit:type_name -> skep.v1.RateLimit
+	16, // 13: skep.v1.RoutedService.download_pause:type_name -> google.protobuf.Duration
+	16, // 14: skep.v1.RateLimit.period:type_name -> google.protobuf.Duration
+	15, // 15: skep.v1.RoutedPorts.tasks:type_name -> skep.v1.RoutedPorts.TasksEntry
+	11, // 16: skep.v1.RoutedPorts.TasksEntry.value:type_name -> skep.v1.TaskPorts
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_router_proto_init() }
@@ -1001,7 +1245,7 @@ func file_skep_v1_router_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_router_proto_rawDesc), len(file_skep_v1_router_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

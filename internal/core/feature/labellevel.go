@@ -14,6 +14,11 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
+	case slices.ContainsFunc([]string{
+		"skep.https.auth", "skep.https.auth-server", "skep.https.header", "skep.https.compress", "skep.https.sticky",
+		"skep.https.rate-limit", "skep.https.download-pause",
+	}, matches):
+		return LevelSignIn
 	case key == model.HostDirsLabel:
 		return LevelProjects
 	case slices.Contains([]string{containeropt.OptionLabel(containeropt.ReadyHostOption), "skep.https.on-errors"}, key),

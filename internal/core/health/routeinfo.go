@@ -39,6 +39,9 @@ func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRou
 		if !settings.GetEnabled() {
 			continue
 		}
+		if f := e.authFault(site); f.missing {
+			resp.Faults = append(resp.Faults, "service "+site.Name()+": "+f.text)
+		}
 		for _, r := range site.Routes {
 			resp.Routes = append(resp.Routes, e.routeInfo(site, r, claims))
 		}
@@ -100,6 +103,9 @@ func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRou
 		resp.Route = e.redirectInfo(site, host, claims)
 	} else {
 		resp.Route, failing = e.routeInfo(site, r, claims), e.failingNotes(site.Service, routes.Address(r))
+		if f := e.authFault(site); f.text != "" {
+			failing = append(failing, f.text)
+		}
 		resp.Notes = slices.Concat(faultTexts(settings, site), failing, e.backendNotes(site, resp.GetRoute()))
 	}
 	e.explainRouters(resp, settings, site)
@@ -208,6 +214,7 @@ func (e *evaluation) settingNotes(site routes.Site, r *skepv1.Route) []string {
 		notes = append(notes, fmt.Sprintf("clients need a password%s: secret %s lists %s",
 			forPaths(" for ", site.UsersPaths), site.Users, count(len(site.Passwords), "user")))
 	}
+	notes = append(notes, optionNotes(site)...)
 	if site.Strip && r.GetPath() != "" {
 		notes = append(notes, "tasks get requests without the prefix "+r.GetPath())
 	}

@@ -20,7 +20,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 	if settings == nil {
 		return nil
 	}
-	var refused, empty, deaf, failing Groups
+	var refused, empty, deaf, failing, noServer, badServer Groups
 	sites, commands, lostNode := routes.Sites(e.State), map[string]string{}, map[string]string{}
 	for _, site := range sites {
 		name, changed := site.Name(), timeOf(site.Service.GetMeta().GetUpdatedAt())
@@ -36,6 +36,13 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		if since := cmp.Or(timeOf(v.GetShortSince()), changed); v.GetRunning() == 0 && !autoscale.Asleep(site.Service) && e.lasted(since, Grace) {
 			empty.Add(routeURL(settings, site.Routes[0])+" has no ready task and responds with 503: "+noTaskText(v), name, since)
 			lostNode[name] = v.down.GetId()
+		}
+		switch f := e.authFault(site); {
+		case f.text == "" || !e.lasted(f.since, Grace):
+		case f.missing:
+			noServer.Add(f.text, name, f.since)
+		default:
+			badServer.Add(f.text, name, f.since)
 		}
 		for _, f := range e.failingRoutes(site.Service) {
 			failing.Add(e.failingText(f), name, timeOf(f.GetSince()))
@@ -57,6 +64,8 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 			e.needs[p] = lostNode[names[0]]
 			return p
 		}),
+		noServer.Problems(Type{"route-auth-missing", Outage, OfServices}, describe),
+		badServer.Problems(Type{"route-auth-failing", Outage, OfServices}, describe),
 		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
 		failing.Problems(Type{"route-failing", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep logs --https " + names[0]}
@@ -167,5 +176,5 @@ func (e *evaluation) routerFault(n *api.Node, sites []routes.Site) (text string,
 				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(site.Service.GetMeta().GetUpdatedAt()))
 		}
 	}
-	return "", time.Time{}
+	return outdatedRouter(n, sites)
 }

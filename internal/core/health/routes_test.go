@@ -105,3 +105,36 @@ func TestRouteOfLostNodeIsAConsequence(t *testing.T) {
 	w.node(100, "n1", inState(api.NodeStatus_DOWN))
 	w.want(200, health.Down, "node-down: https://shop.test/api has no ready task")
 }
+
+func TestAuthServerProblems(t *testing.T) {
+	w, taskID := newRouteWorld(t)
+	protected := model.Clone(w.state.Service(w.state.Task(taskID).GetServiceId()))
+	protected.Spec.Annotations.Labels[routes.AuthLabel] = "login.test/check"
+	w.put(20, protected)
+	w.wantRoute(31, "route-auth-missing: at login.test/check is missing: deploy a service", "is missing")
+
+	server := &api.Service{Id: "login", Spec: model.Clone(protected).GetSpec()}
+	server.Spec.Annotations = &api.Annotations{Name: "login", Labels: map[string]string{routes.Label: "login.test=80"}}
+	w.put(40, server)
+	w.wantRoute(41, "route-auth-missing: service login, which lacks the label skep.https.auth-server", "is missing")
+	server = model.Clone(w.state.Service("login"))
+	server.Spec.Annotations.Labels[routes.AuthServerLabel] = "true"
+	w.put(50, server)
+	w.wantRoute(70, "route: route-auth-failing", "login.test/check has no ready task: see `skep explain https://login.test`")
+}
+
+func TestRouterTooOldForOptions(t *testing.T) {
+	w, taskID := newRouteWorld(t)
+	w.node(0, "n1", func(n *api.Node) { n.Description.Engine.Labels[feature.LevelLabel] = "19" })
+	w.node(0, "n2", func(n *api.Node) { n.Description.Engine.Labels[feature.LevelLabel] = "18" })
+	w.wantRoute(20, "", "")
+	label := func(key, value string) {
+		service := model.Clone(w.state.Service(w.state.Task(taskID).GetServiceId()))
+		service.Spec.Annotations.Labels[key] = value
+		w.put(20, service)
+	}
+	label(routes.RateLimitLabel, "5/m")
+	w.wantRoute(31, "router-error: n2 is too old for the label skep.https.rate-limit", "upgrade to Skep 0.29.0")
+	label(routes.AuthLabel, "login.test")
+	w.wantRoute(31, "route: n2 is too old for forward authentication", "refuses all requests")
+}

@@ -135,12 +135,13 @@ func labelClasses() classes {
 			schedule schedule.zone schedule.overlap schedule.late schedule.timeout
 			https.backend https.strip https.allow https.allow.paths https.users.paths https.users.forward https.users.preflight
 			https.on-errors https.timeout
+			https: auth.headers auth.paths header. compress sticky rate-limit rate-limit.paths download-pause
 			blkio-weight blkio-weight-device cpu-shares cpuset-cpus cpuset-mems device-read-bps device-read-iops device-write-bps
 			device-write-iops domainname group-add ready ready.host shm-size storage-opt umask csi.driver
 			backup.before backup.after secret.no-restart secret.version config.version files files.source`,
 		Own: `
 			with apart api api.stacks run mac-address publish.address egress outward no-default
-			https https.redirect https.users https.certificate secret.former config.former removed`,
+			https https.redirect https.users https.certificate https.auth https.auth-server secret.former config.former removed`,
 		Counted: `scale cpu-period cpu-quota`,
 		AdminOnly: `
 			shared privileged post-start pre-stop device device-cgroup-rule gpus pid ipc uts cgroupns cgroup-parent csi userns

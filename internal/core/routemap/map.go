@@ -217,6 +217,7 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 	if site.Timeout > 0 {
 		r.Timeout = durationpb.New(site.Timeout)
 	}
+	addOptions(r, site)
 	weight := weights(site.Service, backends)
 	for _, b := range backends {
 		if b.Ready {
@@ -227,6 +228,26 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 		}
 	}
 	return r
+}
+
+// addOptions sets the fields that routers before 0.29.0 ignore.
+func addOptions(r *skepv1.RoutedService, site routes.Site) {
+	r.Headers, r.Compress, r.Sticky = site.Headers, site.Compress, site.Sticky
+	if a := site.Auth; a.Enabled() {
+		r.Auth = &skepv1.ForwardAuth{Host: a.Host, Path: a.Path, Query: a.Query, Headers: a.Headers, Paths: a.Paths}
+		r.Tenant = site.Tenant
+		// An older router then refuses all paths: on unguarded ones, it would pass on forged identity headers.
+		r.Authenticate = true
+	}
+	if site.AuthServer {
+		r.AuthServer, r.Tenant = true, site.Tenant
+	}
+	if limit := site.RateLimit; limit.Requests > 0 {
+		r.RateLimit = &skepv1.RateLimit{Requests: limit.Requests, Period: durationpb.New(limit.Period), Paths: limit.Paths}
+	}
+	if site.DownloadPause > 0 {
+		r.DownloadPause = durationpb.New(site.DownloadPause)
+	}
 }
 
 // weights returns the weights of canaries (true) and of the other tasks that give the canaries their share of the

@@ -279,3 +279,24 @@ func TestCostOfAChangeIsFlat(t *testing.T) {
 		t.Errorf("a change costs %.0f allocations among 20 services, and %.0f among 2,000", few, many)
 	}
 }
+
+// A router that does not know forward authentication must require a password that no user has, on all paths.
+func TestOlderRouterRefusesProtectedService(t *testing.T) {
+	s, _ := write(t, start(t), func(tx *store.Tx) error {
+		v := service("wiki", "wiki.test")
+		maps.Copy(v.GetSpec().GetAnnotations().GetLabels(), map[string]string{routes.AuthLabel: "Login.test/check/?a=b", routes.AuthPathsLabel: "/admin"})
+		engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+		return errors.Join(tx.Create(v), tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}),
+			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443}))
+	})
+	m, _ := routemap.New(s)
+	var node received
+	node.update(m, "n")
+	want := &skepv1.RoutedService{
+		Id: "wiki", Name: "wiki", Routes: []*skepv1.Route{{Host: "wiki.test"}}, Authenticate: true,
+		Auth: &skepv1.ForwardAuth{Host: "login.test", Path: "/check/", Query: "a=b", Paths: []string{"/admin"}},
+	}
+	if got := node.services["wiki"]; !equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -59,6 +59,9 @@ func CheckOwners(s *store.Snapshot, before teams.Owners) error {
 			return model.Errorf(model.Precondition, "service %s would no longer be served at %s: first remove that route, or grant the host "+
 				"to its stack (skep https grant '%[2]s' --stack %s)", name, host, cmp.Or(after.StackOf(service.GetSpec().GetAnnotations()), name))
 		}
+		if err := checkAuthOwners(s, name, spec.Auth, before, after); err != nil {
+			return err
+		}
 		for written := range strings.FieldsSeq(spec.Users + " " + spec.Certificate) {
 			had, _ := findSecret(s.Whole(), before, service.GetSpec().GetAnnotations(), "", written) // nil after an error
 			if has, _ := findSecret(s.Whole(), after, service.GetSpec().GetAnnotations(), "", written); had != nil && has == nil {

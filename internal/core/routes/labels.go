@@ -3,7 +3,6 @@ package routes
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -30,6 +29,18 @@ const (
 	ForwardLabel     = "skep.https.users.forward"
 	PreflightLabel   = "skep.https.users.preflight"
 	OnErrorsLabel    = "skep.https.on-errors"
+
+	AuthLabel           = "skep.https.auth"
+	AuthHeadersLabel    = "skep.https.auth.headers"
+	AuthPathsLabel      = "skep.https.auth.paths"
+	AuthServerLabel     = "skep.https.auth-server"
+	CompressLabel       = "skep.https.compress"
+	StickyLabel         = "skep.https.sticky"
+	RateLimitLabel      = "skep.https.rate-limit"
+	RateLimitPathsLabel = "skep.https.rate-limit.paths"
+	DownloadPauseLabel  = "skep.https.download-pause"
+	// HeaderLabelPrefix is followed by the name of a response header.
+	HeaderLabelPrefix = "skep.https.header."
 )
 
 // The values of OnErrorsLabel, which say what follows if a route mostly responds with 5xx.
@@ -63,6 +74,16 @@ type Spec struct {
 	HidePassword, PassPreflight bool
 	// Timeout limits the wait for the headers of a response; zero for no limit.
 	Timeout time.Duration
+
+	Auth Auth
+	// AuthServer lets other services name the routes in their Auth.
+	AuthServer bool
+	// Headers are set in responses, by name in lower case. An empty value removes the header.
+	Headers          map[string]string
+	Compress, Sticky bool
+	RateLimit        RateLimit
+	// DownloadPause is how long a client may pause a download; zero for the router's default.
+	DownloadPause time.Duration
 }
 
 // option is one label and the function that reads its value.
@@ -86,7 +107,21 @@ func options() []option {
 		{ForwardLabel, func(s *Spec, value string) error { return readBool(&s.HidePassword, value, "false") }},
 		{PreflightLabel, func(s *Spec, value string) error { return readBool(&s.PassPreflight, value, "true") }},
 		{OnErrorsLabel, func(_ *Spec, value string) error { return CheckOnErrors(value) }},
+		{AuthLabel, readAuth},
+		{AuthHeadersLabel, readAuthHeaders},
+		{AuthPathsLabel, func(s *Spec, value string) error { return readPaths(&s.Auth.Paths, value) }},
+		{AuthServerLabel, func(s *Spec, value string) error { return readBool(&s.AuthServer, value, "true") }},
+		{CompressLabel, func(s *Spec, value string) error { return readBool(&s.Compress, value, "true") }},
+		{StickyLabel, func(s *Spec, value string) error { return readBool(&s.Sticky, value, "true") }},
+		{RateLimitLabel, readRateLimit},
+		{RateLimitPathsLabel, func(s *Spec, value string) error { return readPaths(&s.RateLimit.Paths, value) }},
+		{DownloadPauseLabel, readDownloadPause},
 	}
+}
+
+// isOption reports whether a key is that of a label for the router.
+func isOption(key string) bool {
+	return strings.HasPrefix(key, HeaderLabelPrefix) || slices.ContainsFunc(options(), func(o option) bool { return o.key == key })
 }
 
 // CheckLabel returns an error if the value of one label is invalid, whatever the other labels say.
@@ -102,20 +137,23 @@ func Parse(labels map[string]string) (Spec, error) {
 	if err != nil {
 		return Spec{}, err
 	}
-	for _, key := range slices.Sorted(maps.Keys(labels)) { // it may be a misspelled guard
-		if strings.HasPrefix(key, Label+".") && !slices.ContainsFunc(options(), func(o option) bool { return o.key == key }) {
+	keys := keysWithPrefix(labels, Label+".")
+	for _, key := range keys {
+		if !isOption(key) { // it may be a misspelled guard
 			return Spec{}, fmt.Errorf("label %.80s is unknown: the options are %s; the port belongs in the label %s, as in HOST=8080",
 				key, optionNames(), Label)
 		}
 	}
-	for _, o := range options() {
-		switch _, set := labels[o.key]; {
-		case !set || o.key == Label:
+	for _, key := range keys {
+		switch {
 		case len(s.Routes) == 0:
-			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add %[2]s=HOST, or remove it", o.key, Label)
-		case labels[parent(o.key)] == "":
-			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add that, or remove it", o.key, parent(o.key))
+			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add %[2]s=HOST, or remove it", key, Label)
+		case labels[parent(key)] == "":
+			return Spec{}, fmt.Errorf("label %s has no effect without the label %s: add that, or remove it", key, parent(key))
 		}
+	}
+	if err := s.checkAuth(); err != nil {
+		return Spec{}, err
 	}
 	for _, host := range s.Redirects {
 		switch {
@@ -130,10 +168,25 @@ func Parse(labels map[string]string) (Spec, error) {
 }
 
 // parent returns the label of which another is an option.
-func parent(key string) string { return key[:strings.LastIndexByte(key, '.')] }
+func parent(key string) string {
+	if strings.HasPrefix(key, HeaderLabelPrefix) {
+		return Label
+	}
+	return key[:strings.LastIndexByte(key, '.')]
+}
+
+// keysWithPrefix returns the keys that begin with a prefix, sorted.
+func keysWithPrefix(labels map[string]string, prefix string) (keys []string) {
+	for key := range labels {
+		if strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
+		}
+	}
+	return sorted(keys)
+}
 
 func optionNames() string {
-	var names []string
+	names := []string{"header.NAME"}
 	for _, o := range options()[1:] {
 		names = append(names, strings.TrimPrefix(o.key, Label+"."))
 	}
@@ -148,6 +201,11 @@ func read(labels map[string]string) (Spec, error) {
 			if err := o.read(&s, strings.TrimSpace(value)); err != nil {
 				return Spec{}, fmt.Errorf("label %s: %w", o.key, err)
 			}
+		}
+	}
+	for _, key := range keysWithPrefix(labels, HeaderLabelPrefix) {
+		if err := readHeader(&s, strings.TrimPrefix(key, HeaderLabelPrefix), strings.TrimSpace(labels[key])); err != nil {
+			return Spec{}, fmt.Errorf("label %.100s: %w", key, err)
 		}
 	}
 	return s, nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skep-dev/skep/internal/core/routes"
 )
@@ -69,6 +70,25 @@ func TestBadLabels(t *testing.T) {
 		{routes.OnErrorsLabel, "rollback", "fail, report or ignore"},
 		{"skep.https.alow", "192.0.2.1", "is unknown"},
 		{routes.TimeoutLabel, "300", "such as 30s"},
+		{routes.AuthLabel, "", "must name one route"},
+		{routes.AuthLabel, "http://login:4180/auth", "without a scheme, port or wildcard"},
+		{routes.AuthLabel, "*.login.test", "without a scheme, port or wildcard"},
+		{routes.AuthLabel, "login", "needs a domain"},
+		{routes.AuthLabel, "login.test/a/../b", "dot segments"},
+		{routes.AuthLabel, "login.test?a=b c", "percent-encoded"},
+		{routes.AuthHeadersLabel, "Remote-User", "no effect without the label skep.https.auth"},
+		{routes.AuthHeadersLabel, "Remote-*", "is not a header name"},
+		{routes.AuthHeadersLabel, "Host", "cannot be changed"},
+		{routes.HeaderLabelPrefix, "x", "is not a header name"},
+		{routes.HeaderLabelPrefix + "content-LENGTH", "1", "cannot be changed"},
+		{routes.HeaderLabelPrefix + "A", "b\r\nC: d", "one line"},
+		{routes.HeaderLabelPrefix + "A", strings.Repeat("b", 16<<10), "in total"},
+		{"skep.https.headers.A", "b", "header.NAME"},
+		{routes.CompressLabel, "gzip", "true or false"},
+		{routes.RateLimitLabel, "100", "such as 20/s"},
+		{routes.RateLimitLabel, "0/s", "such as 20/s"},
+		{routes.RateLimitLabel, "1/0s", "such as 20/s"},
+		{routes.DownloadPauseLabel, "25h", "from 1s to 24h"},
 	} {
 		labels := map[string]string{routes.Label: "shop.test"}
 		labels[c.key] = c.value
@@ -80,6 +100,50 @@ func TestBadLabels(t *testing.T) {
 	if _, err := routes.Parse(map[string]string{routes.AllowLabel: "10.0.0.1"}); err == nil {
 		t.Error("a guard without a route is accepted")
 	}
+}
+
+func TestConflictingLabels(t *testing.T) {
+	for _, c := range []struct{ labels, want string }{
+		{"auth=login.test users=staff", "cannot be combined"},
+		{"auth-server=true auth=login.test", "cannot have guards"},
+		{"auth-server=true users=staff", "cannot have guards"},
+		{"auth-server=true allow=10.0.0.1", "cannot have guards"},
+		{"header.Server=a header.server=b", "the same header"},
+	} {
+		labels := map[string]string{routes.Label: "shop.test"}
+		for label := range strings.FieldsSeq(c.labels) {
+			key, value, _ := strings.Cut(label, "=")
+			labels[routes.Label+"."+key] = value
+		}
+		if _, err := routes.Parse(labels); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want %q", c.labels, err, c.want)
+		}
+	}
+}
+
+func TestRatePeriods(t *testing.T) {
+	for value, want := range map[string]time.Duration{"20/s": time.Second, "100/m": time.Minute, "5/10m": 10 * time.Minute} {
+		s, err := routes.Parse(map[string]string{routes.Label: "shop.test", routes.RateLimitLabel: value})
+		if err != nil || s.RateLimit.Period != want {
+			t.Errorf("%s: %+v, %v", value, s.RateLimit, err)
+		}
+	}
+}
+
+// An accepted guard is in force, and no option can break the lines of a message.
+func FuzzOptions(f *testing.F) {
+	f.Add("https://Login.test/verify/?group=a", "X-Frame-Options", "DENY", "5/10m")
+	f.Fuzz(func(t *testing.T, auth, name, value, rate string) {
+		s, err := routes.Parse(map[string]string{
+			routes.Label: "shop.test", routes.AuthLabel: auth, routes.HeaderLabelPrefix + name: value, routes.RateLimitLabel: rate,
+		})
+		if err != nil {
+			return
+		}
+		if !s.Auth.Enabled() || s.RateLimit.Requests == 0 || strings.ContainsAny(fmt.Sprint(s.Auth, s.Headers), "\r\n\x00") {
+			t.Errorf("%+v", s)
+		}
+	})
 }
 
 // What Parse accepts is in normal form: written again, it means the same.

@@ -19,6 +19,8 @@ import (
 // Site is a service with labels for the router, and what the routers serve of it.
 type Site struct {
 	Service *api.Service
+	// Tenant owns the service, as teams.Owners.Tenant returns it.
+	Tenant string
 	// Spec has only the routes and redirects that are served.
 	Spec
 	// Passwords are the users of Spec.Users. They are nil if the secret is missing or invalid, which admits no client.
@@ -44,7 +46,7 @@ func (s Site) Name() string { return model.NameOf(s.Service) }
 // Labeled reports whether a service has any label for the router.
 func Labeled(service *api.Service) bool {
 	for key := range service.GetSpec().GetAnnotations().GetLabels() {
-		if strings.HasPrefix(key, Label) && slices.ContainsFunc(options(), func(o option) bool { return o.key == key }) {
+		if strings.HasPrefix(key, Label) && isOption(key) {
 			return true
 		}
 	}
@@ -178,7 +180,7 @@ func (e evaluation) site(service *api.Service) Site {
 	if err != nil {
 		return Site{Service: service, Faults: []Fault{{Err: err}}}
 	}
-	site := Site{Service: service, Spec: spec}
+	site := Site{Service: service, Tenant: e.owners.Tenant(a.GetName()), Spec: spec}
 	e.readSecrets(&site)
 	refused := func(host, path string, redirect bool) bool {
 		err := cmp.Or(checkGrant(e.owners, a.GetName(), host), e.conflict(&site, host, path, redirect))

@@ -31,6 +31,14 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 		Name: s.GetName(), Redirects: s.GetRedirects(), Strip: s.GetStrip(), Allow: prefixes(s.GetAllow()),
 		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(), OnDemand: s.GetOnDemand(),
 		AllowPaths: s.GetAllowPaths(), UsersPaths: s.GetUsersPaths(), HidePassword: s.GetHidePassword(), PassPreflight: s.GetPassPreflight(),
+		AuthServer: s.GetAuthServer(), Tenant: s.GetTenant(), Headers: s.GetHeaders(), Compress: s.GetCompress(), Sticky: s.GetSticky(),
+		DownloadPause: s.GetDownloadPause().AsDuration(),
+	}
+	if a := s.GetAuth(); a != nil {
+		out.Auth = &proxy.ForwardAuth{Host: a.GetHost(), Path: a.GetPath(), Query: a.GetQuery(), Headers: a.GetHeaders(), Paths: a.GetPaths()}
+	}
+	if l := s.GetRateLimit(); l != nil {
+		out.RateLimit = &proxy.RateLimit{Requests: int(l.GetRequests()), Period: l.GetPeriod().AsDuration(), Paths: l.GetPaths()}
 	}
 	switch s.GetBackend() {
 	case skepv1.RoutedService_BACKEND_H2C:

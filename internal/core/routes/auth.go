@@ -1,0 +1,127 @@
+package routes
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/hostname"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+const maxQueryBytes = 1024
+
+// Auth is the forward authentication of a service. The zero value means none.
+type Auth struct {
+	// Host, Path and Query are the address to which routers send the check of a request. Path begins with a slash.
+	Host, Path, Query string
+	// Headers are the request headers that only the authentication server can set.
+	Headers []string
+	// Paths limits the check to some paths, unless it is empty.
+	Paths []string
+}
+
+// Enabled reports whether requests are checked.
+func (a Auth) Enabled() bool { return a.Host != "" }
+
+// Address returns the host and the path of the check.
+func (a Auth) Address() string { return a.Host + strings.TrimSuffix(a.Path, "/") }
+
+// readAuth reads HOST[/PATH][?QUERY].
+func readAuth(s *Spec, value string) error {
+	address, query, _ := strings.Cut(strings.TrimPrefix(value, "https://"), "?")
+	name, path, _ := strings.Cut(address, "/")
+	if name == "" || strings.ContainsAny(name, ":=*,") {
+		return fmt.Errorf("%.80q must name one route of this swarm, without a scheme, port or wildcard, as in login.example.com/verify", address)
+	}
+	host, err := hostname.Parse(name)
+	if err != nil {
+		return err
+	}
+	if _, err := parsePath(path); err != nil {
+		return fmt.Errorf("%.80s: %w", address, err)
+	}
+	unescaped := strings.ContainsFunc(query, func(r rune) bool { return r <= ' ' || r > '~' || r == '#' })
+	if _, err := url.ParseQuery(query); err != nil || unescaped || len(query) > maxQueryBytes {
+		return fmt.Errorf("the query must be percent-encoded and have at most %d bytes, as in ?allowed_groups=staff", maxQueryBytes)
+	}
+	s.Auth.Host, s.Auth.Path, s.Auth.Query = host, "/"+path, query
+	return nil
+}
+
+func readAuthHeaders(s *Spec, value string) error {
+	names, err := entries(value, "Remote-User")
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := checkHeaderName(name); err != nil {
+			return err
+		}
+	}
+	s.Auth.Headers = names
+	return nil
+}
+
+// checkAuth rejects the labels that cannot be combined with forward authentication.
+func (s Spec) checkAuth() error {
+	guarded := s.Auth.Enabled() || s.Users != "" || len(s.Allow) > 0
+	switch {
+	case s.Auth.Enabled() && s.Users != "":
+		return fmt.Errorf("labels %s and %s cannot be combined: remove one of them", AuthLabel, UsersLabel)
+	case s.AuthServer && guarded:
+		return fmt.Errorf("label %s: an authentication server cannot have guards, because checks would bypass them: "+
+			"remove the labels %s, %s and %s", AuthServerLabel, AllowLabel, UsersLabel, AuthLabel)
+	}
+	return nil
+}
+
+// AuthServer returns the site and route that answer the checks of a site, as routers select them. They may be outside
+// the snapshot's scope. The error reveals nothing about the services of other tenants.
+//
+// The server must declare itself. Otherwise its removal would hand the checks to a shorter or wildcard route, whose
+// status 200 would admit every client.
+func AuthServer(s *store.Snapshot, site Site) (Site, *skepv1.Route, error) {
+	server, route := routeAt(s.Whole(), site.Auth)
+	switch {
+	case server.AuthServer && answers(server.Tenant, site.Tenant):
+		return server, route, nil
+	case route != nil && server.Tenant == site.Tenant && s.Sees(server.Service):
+		return Site{}, nil, fmt.Errorf("that address leads to service %s, which lacks the label %s=true: "+
+			"add it to the server, or correct the label %s", server.Name(), AuthServerLabel, AuthLabel)
+	}
+	return Site{}, nil, errors.New("deploy a service with that route and the label " + AuthServerLabel +
+		"=true, in the same team or in none, or correct the label " + AuthLabel)
+}
+
+// answers reports whether a server of one tenant answers the checks of another.
+func answers(server, client string) bool { return server == "" || server == client }
+
+// routeAt returns the site and route at the address of a check, or zero values.
+func routeAt(s *store.Snapshot, a Auth) (Site, *skepv1.Route) {
+	services := slices.AppendSeq(slices.Collect(s.ServicesAtHost(a.Host)), s.ServicesAtHost(WildcardFor(a.Host)))
+	site, route, _ := Match(SitesOf(s, services...), a.Host, a.Path)
+	if route == nil {
+		return Site{}, nil
+	}
+	return site, route
+}
+
+// checkAuthOwners rejects a change of owners that separates a service from its authentication server.
+func checkAuthOwners(s *store.Snapshot, service string, a Auth, before, after teams.Owners) error {
+	if !a.Enabled() {
+		return nil
+	}
+	server, _ := routeAt(s.Whole(), a)
+	usable := func(o teams.Owners) bool { return answers(o.Tenant(server.Name()), o.Tenant(service)) }
+	if server.AuthServer && usable(before) && !usable(after) {
+		return model.Errorf(model.Precondition, "service %s would refuse all clients, because its authentication server %s would belong to "+
+			"another team or stack: first name another server in its label %s", service, server.Name(), AuthLabel)
+	}
+	return nil
+}
