@@ -31,10 +31,14 @@ const (
 	upgradeHead = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
 )
 
-// runBackend responds with bodyBytes, and echoes after an upgrade.
+// runBackend responds with bodyBytes, admits every check, and echoes after an upgrade.
 func runBackend() error {
 	body := bytes.Repeat([]byte("x"), bodyBytes)
 	return http.ListenAndServe(fmt.Sprint("127.0.0.1:", backendPort), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == checkPath {
+			w.Header().Set("Remote-User", "bench")
+			return
+		}
 		if r.Header.Get("Upgrade") == "" {
 			w.Header().Set("Content-Type", "text/plain")
 			w.Write(body)

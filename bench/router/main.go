@@ -24,9 +24,11 @@ import (
 // bench is one run of the program.
 type bench struct {
 	bin, work string
-	only      []string
-	rounds    int
-	turn      time.Duration
+	// baseline is the directory of another skep-router, or empty.
+	baseline string
+	only     []string
+	rounds   int
+	turn     time.Duration
 	// websockets is the number to open; 0 skips the measurements of memory.
 	websockets int
 	peerLogs   bool
@@ -47,7 +49,9 @@ func main() {
 func run(ctx context.Context) error {
 	b := new(bench)
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built programs")
-	only := flag.String("only", "skep,traefik,caddy,nginx", "comma-separated proxies to measure")
+	only := flag.String("only", "skep,traefik,caddy,nginx", "comma-separated proxies to measure; skep-auth adds forward authentication")
+	flag.StringVar(&b.baseline, "baseline", "", "directory of another build of skep-router to compare with")
+	port := flag.Uint("port", skepPort, "for the program itself: the daemon's HTTPS port")
 	flag.IntVar(&b.rounds, "rounds", 9, "number of turns that each proxy gets for each figure")
 	flag.DurationVar(&b.turn, "turn", time.Second, "length of a turn")
 	flag.IntVar(&b.websockets, "websockets", 10_000, "number of websockets; 0 skips the measurements of memory")
@@ -60,6 +64,12 @@ func run(ctx context.Context) error {
 	if b.bin, err = filepath.Abs(b.bin); err != nil {
 		return err
 	}
+	if b.baseline != "" {
+		b.only = append(b.only, "baseline")
+		if b.baseline, err = filepath.Abs(b.baseline); err != nil {
+			return err
+		}
+	}
 	if err := b.divideCPUs(); err != nil {
 		return err
 	}
@@ -67,7 +77,7 @@ func run(ctx context.Context) error {
 	case "backend":
 		return runBackend()
 	case "daemon":
-		return b.runDaemon(ctx)
+		return b.runDaemon(ctx, uint32(*port))
 	case "clients":
 		return b.compare(ctx)
 	default:

@@ -27,9 +27,12 @@ import (
 )
 
 const (
-	host        = "bench.test"
-	backendPort = 8080
-	skepPort    = 8441
+	host         = "bench.test"
+	backendPort  = 8080
+	skepPort     = 8441
+	baselinePort = 8445
+	authPort     = 8446
+	checkPath    = "/check"
 )
 
 // The configurations are the defaults, except that each proxy keeps 256 unused connections to the backend, as Skep does.
@@ -105,13 +108,20 @@ type proxy struct {
 	working, resident []int
 }
 
+func (b *bench) skep(name, bin string, port int) *proxy {
+	args := []string{"-role=daemon", "-bin=" + bin, "-work=" + filepath.Join(b.work, name), fmt.Sprint("-port=", port)}
+	return &proxy{name: name, program: "/proc/self/exe", port: port, args: args}
+}
+
 func (b *bench) proxies() []*proxy {
 	caddyLog, nginxLog := "", "off"
 	if b.peerLogs {
 		caddyLog, nginxLog = "log", "access.log"
 	}
 	return []*proxy{
-		{name: "skep", program: "/proc/self/exe", port: skepPort, args: []string{"-role=daemon", "-bin=" + b.bin, "-work=" + b.work}},
+		b.skep("skep", b.bin, skepPort),
+		b.skep("baseline", b.baseline, baselinePort),
+		b.skep("skep-auth", b.bin, authPort),
 		{name: "traefik", program: "traefik", port: 8442, file: "traefik-routes.toml", config: traefikConfig, args: []string{
 			"--entrypoints.https.address=:8442", "--providers.file.filename=traefik-routes.toml", "--global.checknewversion=false",
 			"--serverstransport.maxidleconnsperhost=256", "--accesslog=" + strconv.FormatBool(b.peerLogs),
@@ -154,7 +164,7 @@ func (b *bench) startProxies(ctx context.Context) (started []*proxy, err error) 
 			}
 		}
 		p.working = family(p.cmd.Process.Pid)
-		if p.resident = p.working; p.port == skepPort {
+		if p.resident = p.working; p.program == "/proc/self/exe" {
 			p.resident = p.working[1:] // a node has its daemon with any proxy
 		}
 	}
@@ -178,7 +188,7 @@ func (b *bench) writeCertificate() error {
 }
 
 // runDaemon runs the daemon's side of the router, which starts skep-router and writes its access log and metrics.
-func (b *bench) runDaemon(ctx context.Context) error {
+func (b *bench) runDaemon(ctx context.Context, port uint32) error {
 	chain, chainErr := os.ReadFile("chain.pem")
 	key, keyErr := os.ReadFile("key.pem")
 	if err := errors.Join(chainErr, keyErr); err != nil {
@@ -188,13 +198,18 @@ func (b *bench) runDaemon(ctx context.Context) error {
 		Programs: programs.Finder{Dirs: []string{b.bin}}, ExecDir: filepath.Join(b.work, "run"), Dir: filepath.Join(b.work, "router"),
 		Network: loopback{}, Log: slog.Default(),
 	})
+	tasks := []*skepv1.RoutedTask{{Id: "1", Name: "bench.1", NetworkId: "lo", Address: "127.0.0.1", Port: backendPort}}
+	services := []*skepv1.RoutedService{{Id: "bench", Name: "bench", Routes: []*skepv1.Route{{Host: host}}, Tasks: tasks}}
+	if port == authPort {
+		services[0].Auth = &skepv1.ForwardAuth{Host: "login.test", Path: checkPath, Headers: []string{"Remote-User"}}
+		services = append(services, &skepv1.RoutedService{
+			Id: "login", Name: "login", Routes: []*skepv1.Route{{Host: "login.test"}}, Tasks: tasks, AuthServer: true,
+		})
+	}
 	go r.Apply(ctx, &skepv1.RouterUpdate{
-		Complete: true, Settings: &skepv1.RouterSettings{HttpPort: 80, HttpsPort: skepPort},
+		Complete: true, Settings: &skepv1.RouterSettings{HttpPort: port + 1000, HttpsPort: port},
 		Certificates: []*skepv1.RouterCertificate{{Name: host, Chain: chain, Key: key}},
-		Services: []*skepv1.RoutedService{{
-			Id: "bench", Name: "bench", Routes: []*skepv1.Route{{Host: host}},
-			Tasks: []*skepv1.RoutedTask{{Id: "1", Name: "bench.1", NetworkId: "lo", Address: "127.0.0.1", Port: backendPort}},
-		}},
+		Services:     services,
 	})
 	err := r.Run(ctx)
 	return errors.Join(err, r.End(context.WithoutCancel(ctx)))
