@@ -2,6 +2,7 @@ package https
 
 import (
 	"bufio"
+	"compress/gzip"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -25,7 +26,7 @@ import (
 
 // This file sends one request to the same task in three ways, and compares what the task and the client see.
 
-// backend is a port of the test program, with its route, its published port and the port of nginx in front of that.
+// backend is a port of the test program, with its route, its published port and the port of nginx or Traefik in front of that.
 type backend struct {
 	host               string
 	published, referee int
@@ -42,6 +43,7 @@ const (
 	throughPort way = iota
 	throughRouter
 	throughNginx
+	throughTraefik
 )
 
 // comparison is a swarm whose router and published ports on m1 lead to tasks on the workers.
@@ -90,7 +92,8 @@ type halfCloser interface {
 
 func (c *comparison) dial(w way, b backend) (conn halfCloser, err error) {
 	node := c.Nodes[0].Addr
-	address := [...]string{fmt.Sprint(node, ":", b.published), node + ":443", fmt.Sprint(c.lan.Addr, ":", b.referee)}[w]
+	referee := fmt.Sprint(c.lan.Addr, ":", b.referee)
+	address := [...]string{fmt.Sprint(node, ":", b.published), node + ":443", referee, referee}[w]
 	err = harness.InNetNS(c.lan.NetNS, func() error {
 		tcp, err := net.DialTimeout("tcp", address, 2*time.Minute)
 		conn, _ = tcp.(halfCloser)
@@ -101,6 +104,9 @@ func (c *comparison) dial(w way, b backend) (conn halfCloser, err error) {
 	}
 	if _ = conn.SetDeadline(time.Now().Add(3 * time.Minute)); w == throughRouter {
 		conn = tls.Client(conn, &tls.Config{ServerName: b.host, RootCAs: c.roots})
+	}
+	if w == throughTraefik {
+		conn = tls.Client(conn, &tls.Config{ServerName: b.host, InsecureSkipVerify: true})
 	}
 	return conn, nil
 }
@@ -116,6 +122,8 @@ type request struct {
 	drip, wait time.Duration
 	// halfClose closes the sending side after the request. After an upgrade, the client always does, once it has sent "ping".
 	halfClose bool
+	// decode decompresses the response.
+	decode bool
 }
 
 func (r request) head(host string) string {
@@ -192,8 +200,14 @@ func (c *comparison) observe(w way, b backend, r request) observation {
 		return o
 	}
 	defer response.Body.Close()
-	digest := sha256.New()
-	size, err := io.Copy(digest, response.Body)
+	digest, body := sha256.New(), io.Reader(response.Body)
+	if r.decode && response.Header.Get("Content-Encoding") == "gzip" {
+		if body, err = gzip.NewReader(body); err != nil {
+			o["response body"] = err.Error()
+			return o
+		}
+	}
+	size, err := io.Copy(digest, body)
 	if o["response body"], o["response trailers"] = fmt.Sprintf("%d %.4x", size, digest.Sum(nil)), fmt.Sprint(response.Trailer); err != nil {
 		o["response body"] = "cut off"
 	}

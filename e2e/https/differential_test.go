@@ -117,6 +117,7 @@ func TestRouterDifferential(t *testing.T) {
 	}
 	t.Run("cases", c.cases)
 	t.Run("random", c.random)
+	t.Run("options", c.options)
 	t.Run("early responses", c.earlyResponses)
 	t.Run("gRPC", c.grpc)
 	t.Run("burst", func(t *testing.T) { c.burst(t, narrow, 40) })

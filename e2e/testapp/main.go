@@ -3,6 +3,7 @@
 //	serve    responds to HTTP with its host name and the client's address, optionally after a startup delay
 //	site     serves HTTP/1.1 and h2c on port 80, with a gRPC echo, an echo after an upgrade, slow or costly
 //	         responses, and a readiness endpoint
+//	login    answers the checks of forward authentication on port 80
 //	alone    like serve, but records whether two instances ever run at once
 //	whois    replies to TCP and UDP with its host name and the client's address
 //	who      queries whois servers from a source port
@@ -58,6 +59,8 @@ func run(ctx context.Context, args []string) error {
 		return serve(ctx, arg(0, ":80"), arg(1, "0s"))
 	case "site":
 		return site(ctx)
+	case "login":
+		return login(ctx)
 	case "scripted":
 		return scripted(ctx)
 	case "api":

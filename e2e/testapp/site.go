@@ -34,6 +34,10 @@ func site(ctx context.Context) error {
 			}
 		case os.Getenv("BROKEN") != "":
 			w.WriteHeader(http.StatusInternalServerError)
+		case r.URL.Path == "/page": // long enough to be compressed
+			w.Header().Set("X-Powered-By", "testapp")
+			w.Header().Set("Content-Type", "text/plain")
+			fmt.Fprintf(w, "%s user=%s%2000s", host, r.Header.Get("Remote-User"), "\n")
 		case r.Header.Get("Upgrade") != "":
 			echoAfterUpgrade(w, r)
 		case r.Header.Get("Content-Type") == "application/grpc":
