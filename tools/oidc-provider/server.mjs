@@ -7,6 +7,7 @@ import Provider from 'oidc-provider';
 
 const [issuer, dir] = process.argv.slice(2);
 const read = (name) => readFileSync(`${dir}/${name}`, 'utf8');
+const callback = `http://127.0.0.1/callback/${new URL(issuer).hostname}`;
 const groups = { alice: ['staff', 'shop'], bob: ['staff'] };
 const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
 
@@ -14,7 +15,7 @@ const provider = new Provider(issuer, {
   jwks: { keys: [privateKey.export({ format: 'jwk' })] },
   cookies: { keys: [randomUUID()] },
   clients: [
-    { client_id: 'skep', application_type: 'native', token_endpoint_auth_method: 'none', redirect_uris: ['http://127.0.0.1/callback'] },
+    { client_id: 'skep', application_type: 'native', token_endpoint_auth_method: 'none', redirect_uris: [callback] },
     { client_id: 'runner', client_secret: 'test', grant_types: ['client_credentials'], response_types: [], redirect_uris: [] },
   ],
   pkce: { required: () => true },

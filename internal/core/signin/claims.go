@@ -11,11 +11,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// A pull request from a fork can start these events of GitHub, whose tokens then have the claims of the base repository.
-const (
-	pullRequestTarget = "pull_request_target"
-	workflowRun       = "workflow_run"
-)
+// pullRequestTarget is an event of GitHub that forks start, and whose tokens have the claims of the base repository.
+const pullRequestTarget = "pull_request_target"
+
+// isPublicEvent reports whether someone without access to a repository can cause an event of GitHub there.
+func isPublicEvent(event string) bool {
+	return slices.Contains([]string{"workflow_run", "issues", "issue_comment", "discussion", "discussion_comment", "fork", "watch"}, event)
+}
 
 // Claims are the members of a token's payload.
 type Claims map[string]any
@@ -94,8 +96,9 @@ func (c Claims) checkJob(u *skepv1.User) error {
 	switch event := c.text("event_name"); {
 	case event == pullRequestTarget:
 		return denyf("jobs of the event %s cannot sign in, because forks start them: deploy on another event, such as push", event)
-	case event == workflowRun && !requiresAny(u.GetSso(), "event_name"):
-		return denyf("forks can cause the event %s: deploy on another event, or give user %s the claim event_name=%[1]s", event, u.GetName())
+	case isPublicEvent(event) && !requiresAny(u.GetSso(), "event_name"):
+		return denyf("outsiders can cause the event %s: deploy on another event, or give user %s the claim event_name=%[1]s",
+			event, u.GetName())
 	}
 	if system, found := systemOf(c); found {
 		if err := system.checkPinned(u.GetName(), u.GetSso()); err != nil {

@@ -76,8 +76,10 @@ func checkPinned(user string, rule *skepv1.SignInRule, p *skepv1.IdentityProvide
 	return nil
 }
 
+// isID reports whether a claim identifies something that the jobs of other projects do not share.
 func isID(claim string) bool {
-	return claim == "sub" || strings.HasSuffix(claim, "_id") || strings.HasSuffix(claim, "-id")
+	of, hasSuffix := strings.CutSuffix(strings.ReplaceAll(claim, "-", "_"), "_id")
+	return claim == "sub" || hasSuffix && !slices.Contains([]string{"client", "runner", "agent"}, of)
 }
 
 // isAssigned reports whether a claim is neither part of the protocol nor of the profile that people edit themselves.
@@ -92,10 +94,12 @@ func isAssigned(claim string) bool {
 
 // Warnings returns what an admin should know about a valid rule.
 func Warnings(rule *skepv1.SignInRule) []string {
-	limitsBranches := requiresAny(rule, "ref", "ref_path", "ref_protected", "environment", "sub", "workflow_ref", "job_workflow_ref")
+	// GitLab's ref is a bare name, which a tag can have too.
+	hasFullRef := slices.ContainsFunc(rule.GetClaims(), func(claim string) bool { return strings.HasPrefix(claim, "ref=refs/") })
+	limitsBranches := hasFullRef || requiresAny(rule, "ref_path", "ref_protected", "environment", "sub", "workflow_ref", "job_workflow_ref")
 	for _, system := range ciSystems() {
 		if requiresAny(rule, system.pins...) && !limitsBranches {
-			return []string{"a job on any branch can sign in: to limit that, also require the claim ref, ref_protected or environment"}
+			return []string{"a job on any branch or tag may sign in: to limit that, also require the claim ref_protected or environment"}
 		}
 	}
 	return nil

@@ -58,7 +58,10 @@ func TestRules(t *testing.T) {
 }
 
 func TestWarningOfAnyBranch(t *testing.T) {
-	for claims, want := range map[string]int{"repository_id=1": 1, "project_id=1": 1, "project_id=1 ref=main": 0, "groups=shop": 0} {
+	for claims, want := range map[string]int{
+		"repository_id=1": 1, "repository_id=1 ref=refs/heads/main": 0, "groups=shop": 0,
+		"project_id=1": 1, "project_id=1 ref=main": 1, "project_id=1 ref_protected=true": 0,
+	} {
 		if got := signin.Warnings(&skepv1.SignInRule{Claims: strings.Fields(claims)}); len(got) != want {
 			t.Errorf("%s: %q", claims, got)
 		}

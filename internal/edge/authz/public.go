@@ -37,8 +37,8 @@ func newClientLimits() *clientLimits {
 func (l *clientLimits) allow(remoteAddr string, now time.Time) bool {
 	from, _ := netip.ParseAddrPort(remoteAddr) // zero for all clients of sockets
 	client := from.Addr().Unmap()
-	if client.Is6() { // a host can use all addresses of its /64
-		client = netip.PrefixFrom(client, 64).Masked().Addr()
+	if client.Is6() { // one site can use all addresses of its /48, which would reach every bucket
+		client = netip.PrefixFrom(client, 48).Masked().Addr()
 	}
 	return l.buckets[maphash.Comparable(l.seed, client)%publicBuckets].AllowN(now, 1)
 }
@@ -52,6 +52,9 @@ func (a *Authorizer) admitPublic(r *http.Request, route *httpapi.Route) (*http.R
 	c := &call{record: audit.Record{Who: "anonymous", Role: route.Role.String(), From: r.RemoteAddr, What: route.Pattern}}
 	return r.WithContext(context.WithValue(r.Context(), callKey{}, c)), func(status int, failed error) {
 		c.record.Status, c.record.Outcome = status, outcomeOf(status, failed)
+		if c.record.Outcome == audit.Failed { // the log limits the rate of refusals, and any client can send a bad request
+			c.record.Outcome = audit.Refused
+		}
 		if c.record.Outcome == audit.Refused && failed != nil {
 			c.record.Reason = httpapi.TextOf(failed)
 		}

@@ -168,7 +168,11 @@ func (rt *Router) serve(
 		r.SetPathValue(p.name, values[i])
 	}
 	if rt.config.Gate != nil {
+		hasBody := r.ContentLength != 0
 		if r, leave, err = rt.config.Gate(r, &found.Route); err != nil {
+			if hasBody { // net/http waits for it, so a refused client could hold its connection
+				_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(refusedBodyTimeout)) // a local call has no connection
+			}
 			return leave, err
 		}
 	}
@@ -178,6 +182,9 @@ func (rt *Router) serve(
 	}
 	return leave, found.Handler(w, r)
 }
+
+// refusedBodyTimeout is how long a client may take to send the body of a refused request.
+const refusedBodyTimeout = 10 * time.Second
 
 // finish writes err unless the answer has begun, and returns the status for the log.
 func (rt *Router) finish(w *response, r *http.Request, version string, err error) int {

@@ -41,7 +41,8 @@ func ssoAddCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Add an OpenID Connect provider, which the managers must be able to reach. By itself, it grants no access.
 
 Without --client-id, it is for the tokens of CI jobs. With --client-id, people sign in with a browser:
-register a public client with the redirect URI http://127.0.0.1/callback at the provider.
+register a public client with the redirect URI http://127.0.0.1/callback/HOST at the provider, where
+HOST is the host name of the issuer.
 
 --replace replaces all settings of a provider. Its users then need new login files, and another issuer
 or client ID revokes their certificates.`,
@@ -67,6 +68,9 @@ or client ID revokes their certificates.`,
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, req), func(info *skepv1.ProviderInfo) error {
 				a.Infof("Provider %s is ready for %s.", p.GetName(), describeClients(p))
+				if signin.ForPeople(p) {
+					a.Infof("Its client needs the redirect URI http://127.0.0.1%s", signin.CallbackPath(p))
+				}
 				if len(info.GetUsers()) > 0 {
 					a.Infof("These users need new login files from `skep user renew NAME`: %s", strings.Join(info.GetUsers(), ", "))
 				} else {

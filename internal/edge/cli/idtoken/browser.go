@@ -17,14 +17,12 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/platform/idp"
 )
 
-const (
-	callbackPath = "/callback"
-	// browserTimeout is how long a person has to sign in.
-	browserTimeout = 10 * time.Minute
-)
+// browserTimeout is how long a person has to sign in.
+const browserTimeout = 10 * time.Minute
 
 // FromBrowser has a person sign in at a provider, by the authorization code flow with PKCE. It passes the link to open,
 // and receives the redirect on loopback, which the caller closes.
@@ -34,6 +32,7 @@ func FromBrowser(ctx context.Context, p *skepv1.IdentityProvider, nonce string, 
 	if err != nil {
 		return "", fmt.Errorf("%w: check your connection to it, and try again", err)
 	}
+	callbackPath := signin.CallbackPath(p)
 	config := oauth2.Config{
 		ClientID: p.GetClientId(), Endpoint: provider.Endpoint(), RedirectURL: "http://" + loopback.Addr().String() + callbackPath,
 		Scopes: append([]string{oidc.ScopeOpenID, "email", "profile"}, p.GetScopes()...),
@@ -45,7 +44,7 @@ func FromBrowser(ctx context.Context, p *skepv1.IdentityProvider, nonce string, 
 	}
 	state, verifier := rand.Text(), oauth2.GenerateVerifier()
 	open(config.AuthCodeURL(state, oidc.Nonce(nonce), oauth2.S256ChallengeOption(verifier)))
-	query, err := awaitRedirect(ctx, loopback, state)
+	query, err := awaitRedirect(ctx, loopback, callbackPath, state)
 	if err != nil {
 		return "", err
 	}
@@ -77,7 +76,7 @@ func checkRedirect(query url.Values, issuer string) error {
 
 // awaitRedirect returns the query of the first request that has a state. Any web page can send others, so they do not end
 // the wait.
-func awaitRedirect(ctx context.Context, loopback net.Listener, state string) (url.Values, error) {
+func awaitRedirect(ctx context.Context, loopback net.Listener, callbackPath, state string) (url.Values, error) {
 	queries := make(chan url.Values, 1) // later ones are dropped
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+callbackPath, func(w http.ResponseWriter, r *http.Request) {
