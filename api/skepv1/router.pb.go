@@ -377,7 +377,8 @@ type RoutedService struct {
 	PassPreflight bool `protobuf:"varint,16,opt,name=pass_preflight,json=passPreflight,proto3" json:"pass_preflight,omitempty"`
 	// If set, it replaces authenticate, which is then true without users, so that an older router refuses every request.
 	Auth *ForwardAuth `protobuf:"bytes,17,opt,name=auth,proto3" json:"auth,omitempty"`
-	// If true, the service answers the checks of auth: for the services of its tenant, or for all if it has none.
+	// If true, the service answers the checks of auth: for the services of its tenant, or for all if it has none, but
+	// has session_cookies.
 	AuthServer bool `protobuf:"varint,18,opt,name=auth_server,json=authServer,proto3" json:"auth_server,omitempty"`
 	// The team or stack that owns the service, if any. It is set only with auth or auth_server.
 	Tenant string `protobuf:"bytes,19,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -390,8 +391,10 @@ type RoutedService struct {
 	RateLimit *RateLimit `protobuf:"bytes,23,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`
 	// How long a client may pause a download; unset for the default.
 	DownloadPause *durationpb.Duration `protobuf:"bytes,24,opt,name=download_pause,json=downloadPause,proto3" json:"download_pause,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// For auth_server: the prefixes of the names of cookies that are removed from the requests for other services.
+	SessionCookies []string `protobuf:"bytes,25,rep,name=session_cookies,json=sessionCookies,proto3" json:"session_cookies,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RoutedService) Reset() {
@@ -588,6 +591,13 @@ func (x *RoutedService) GetRateLimit() *RateLimit {
 func (x *RoutedService) GetDownloadPause() *durationpb.Duration {
 	if x != nil {
 		return x.DownloadPause
+	}
+	return nil
+}
+
+func (x *RoutedService) GetSessionCookies() []string {
+	if x != nil {
+		return x.SessionCookies
 	}
 	return nil
 }
@@ -1095,7 +1105,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\n" +
 	"network_id\x18\x01 \x01(\tR\tnetworkId\x12!\n" +
 	"\fnetwork_name\x18\x02 \x01(\tR\vnetworkName\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xc9\b\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xf2\b\n" +
 	"\rRoutedService\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12&\n" +
@@ -1125,7 +1135,8 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x06sticky\x18\x16 \x01(\bR\x06sticky\x121\n" +
 	"\n" +
 	"rate_limit\x18\x17 \x01(\v2\x12.skep.v1.RateLimitR\trateLimit\x12@\n" +
-	"\x0edownload_pause\x18\x18 \x01(\v2\x19.google.protobuf.DurationR\rdownloadPause\x1a8\n" +
+	"\x0edownload_pause\x18\x18 \x01(\v2\x19.google.protobuf.DurationR\rdownloadPause\x12'\n" +
+	"\x0fsession_cookies\x18\x19 \x03(\tR\x0esessionCookies\x1a8\n" +
 	"\n" +
 	"UsersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -155,6 +155,16 @@ func (o *optionSwarm) rollback(t *testing.T) {
 	o.Docker(t, "m1", "service", "rollback", "--detach", "shop_web")
 	o.await(t, shopPage, "user=anna")
 	o.wantSession(t)
+
+	// An automatic rollback keeps the protection that its update has added.
+	o.CreateService(t, "m1", "notes", strings.Fields("--network sso -l skep.https=notes.test"), "site")
+	o.label(t, "notes", "--args", "exit 1", "--update-failure-action", "rollback",
+		"--label-add", "skep.https.auth=login.test/check", "--label-add", "skep.https.auth.headers=Remote-User")
+	harness.Eventually(t, time.Minute, "the update is rolled back", func() error {
+		return harness.Contains(o.Docker(t, "m1", "service", "inspect", "notes"), "rollback completed")
+	})
+	o.await(t, "https://notes.test/page", "user=anna")
+	o.Docker(t, "m1", "service", "rm", "notes")
 }
 
 func (o *optionSwarm) serverRelease(t *testing.T) {
@@ -206,6 +216,9 @@ func (o *optionSwarm) restrictedUser(t *testing.T) {
 	deploy(staff, "staff", "login", `skep.https.auth-server: "true"`)
 	deploy(blog, "blog", "site", "skep.https.auth: login.test, skep.https.auth.headers: Remote-User, skep.https.header.A: b")
 	o.await(t, "https://staff.test/", "200")
+	o.await(t, "https://blog.test/page", "503 ")
+	o.Must(t, "", "https ls", "skep.https.auth-server.cookies")
+	o.label(t, "sso_login", "--label-add", "skep.https.auth-server.cookies=session")
 	o.await(t, "https://blog.test/page", "user=anna")
 	if out, err := blog.Skep("explain", "https://blog.test"); err != nil || strings.Contains(out, "sso_login") {
 		t.Errorf("with the shared server: %s, %v", out, err)

@@ -79,6 +79,7 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
 	for _, key := range []string{
 		netspec.ReachLabel, netspec.EgressLabel, netspec.EgressAlias, netspec.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
+		routes.AuthLabel, routes.AuthHeadersLabel,
 	} {
 		_, has := spec.GetTask().GetContainer().GetLabels()[key]
 		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {

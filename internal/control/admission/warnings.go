@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -35,6 +36,7 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 		moveWarnings(s, spec),
 		clusterMountWarnings(s, spec),
 		DataWarnings(old, spec),
+		authWarnings(old, spec),
 		volumes.Warnings(s, old, spec),
 		volumes.BindWarnings(s, spec),
 		hostdirs.StaleMounts(spec, eligibleNodes(s, spec)),
@@ -140,4 +142,13 @@ func mountName(m *api.Mount) string {
 		return m.GetSource()
 	}
 	return "volume " + m.GetSource()
+}
+
+// authWarnings warns of a change that opens a protected route.
+func authWarnings(old, spec *api.ServiceSpec) []string {
+	if !model.LosesAuth(old, spec) {
+		return nil
+	}
+	return []string{fmt.Sprintf("service %s loses the label %s, so its routes no longer need a sign-in",
+		spec.GetAnnotations().GetName(), routes.AuthLabel)}
 }

@@ -100,6 +100,7 @@ func All() []Label {
 		{routes.AuthHeadersLabel, service, "list of header names", checkRoute},
 		{routes.AuthPathsLabel, service, "list of paths", checkRoute},
 		{routes.AuthServerLabel, service, "`true`, `false`", checkRoute},
+		{routes.SessionCookiesLabel, service, "list of prefixes of cookie names", checkRoute},
 		{routes.HeaderLabelPrefix, service, "value of the header; empty to remove it", checkRoute},
 		{routes.CompressLabel, service, "`true`, `false`", checkRoute},
 		{routes.StickyLabel, service, "`true`, `false`", checkRoute},

@@ -168,7 +168,7 @@ func (w *work) mostOf(spec *api.ServiceSpec) *uint64 {
 // as far as the stack's quota allows.
 func (w *work) rollBack() {
 	s, failed := w.editService(), w.rollout
-	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), NextSpecVersion(s)
+	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), model.KeepAuth(s.GetSpec(), s.GetPreviousSpec())), NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())

@@ -141,7 +141,8 @@ func labelClasses() classes {
 			backup.before backup.after secret.no-restart secret.version config.version files files.source`,
 		Own: `
 			with apart api api.stacks run mac-address publish.address egress outward no-default
-			https https.redirect https.users https.certificate https.auth https.auth-server secret.former config.former removed`,
+			https https.redirect https.users https.certificate https.auth https.auth-server https.auth-server.cookies
+			secret.former config.former removed`,
 		Counted: `scale cpu-period cpu-quota`,
 		AdminOnly: `
 			shared privileged post-start pre-stop device device-cgroup-rule gpus pid ipc uts cgroupns cgroup-parent csi userns

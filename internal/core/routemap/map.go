@@ -240,7 +240,7 @@ func addOptions(r *skepv1.RoutedService, site routes.Site) {
 		r.Authenticate = true
 	}
 	if site.AuthServer {
-		r.AuthServer, r.Tenant = true, site.Tenant
+		r.AuthServer, r.Tenant, r.SessionCookies = true, site.Tenant, site.SessionCookies
 	}
 	if limit := site.RateLimit; limit.Requests > 0 {
 		r.RateLimit = &skepv1.RateLimit{Requests: limit.Requests, Period: durationpb.New(limit.Period), Paths: limit.Paths}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -63,9 +64,24 @@ func readAuthHeaders(s *Spec, value string) error {
 		if err := checkHeaderName(name); err != nil {
 			return err
 		}
+		if strings.EqualFold(name, "Set-Cookie") {
+			return errors.New("the header Set-Cookie would reveal the client's session to the tasks: remove it")
+		}
 	}
 	s.Auth.Headers = names
 	return nil
+}
+
+var cookieName = regexp.MustCompile(`^[A-Za-z0-9_.-]{1,100}$`)
+
+func readSessionCookies(s *Spec, value string) (err error) {
+	s.SessionCookies, err = entries(value, "_oauth2_proxy")
+	for _, name := range s.SessionCookies {
+		if !cookieName.MatchString(name) {
+			return fmt.Errorf("%.60q is not the beginning of a cookie's name: use up to 100 letters, digits and _.-", name)
+		}
+	}
+	return err
 }
 
 // checkAuth rejects the labels that cannot be combined with forward authentication.
@@ -89,8 +105,11 @@ func (s Spec) checkAuth() error {
 func AuthServer(s *store.Snapshot, site Site) (Site, *skepv1.Route, error) {
 	server, route := routeAt(s.Whole(), site.Auth)
 	switch {
-	case server.AuthServer && answers(server.Tenant, site.Tenant):
+	case server.answers(server.Tenant, site.Tenant):
 		return server, route, nil
+	case server.AuthServer && server.Tenant == "":
+		return Site{}, nil, errors.New("the server at that address is not shared with teams and scoped users: have an admin add the label " +
+			SessionCookiesLabel + " to it")
 	case route != nil && server.Tenant == site.Tenant && s.Sees(server.Service):
 		return Site{}, nil, fmt.Errorf("that address leads to service %s, which lacks the label %s=true: "+
 			"add it to the server, or correct the label %s", server.Name(), AuthServerLabel, AuthLabel)
@@ -99,8 +118,12 @@ func AuthServer(s *store.Snapshot, site Site) (Site, *skepv1.Route, error) {
 		"=true, in the same team or in none, or correct the label " + AuthLabel)
 }
 
-// answers reports whether a server of one tenant answers the checks of another.
-func answers(server, client string) bool { return server == "" || server == client }
+// answers reports whether a server with an owner, which may be "", answers the checks of a tenant. It is shared only if
+// routers can keep its sessions from the tenants.
+func (s Spec) answers(owner, tenant string) bool {
+	isShared := owner == "" && len(s.SessionCookies) > 0
+	return s.AuthServer && (isShared || owner == tenant)
+}
 
 // routeAt returns the site and route at the address of a check, or zero values.
 func routeAt(s *store.Snapshot, a Auth) (Site, *skepv1.Route) {
@@ -118,10 +141,11 @@ func checkAuthOwners(s *store.Snapshot, service string, a Auth, before, after te
 		return nil
 	}
 	server, _ := routeAt(s.Whole(), a)
-	usable := func(o teams.Owners) bool { return answers(o.Tenant(server.Name()), o.Tenant(service)) }
-	if server.AuthServer && usable(before) && !usable(after) {
-		return model.Errorf(model.Precondition, "service %s would refuse all clients, because its authentication server %s would belong to "+
-			"another team or stack: first name another server in its label %s", service, server.Name(), AuthLabel)
+	usable := func(o teams.Owners) bool { return server.answers(o.Tenant(server.Name()), o.Tenant(service)) }
+	if usable(before) && !usable(after) {
+		return model.Errorf(model.Precondition, "service %s would refuse all clients, because its authentication server %s would not have "+
+			"the same owner: first name another server in its label %s, or share one without an owner with the label %s",
+			service, server.Name(), AuthLabel, SessionCookiesLabel)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostname"
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // The labels of a service that configure the router.
@@ -21,7 +22,7 @@ const (
 	BackendLabel     = "skep.https.backend"
 	StripLabel       = "skep.https.strip"
 	AllowLabel       = "skep.https.allow"
-	UsersLabel       = "skep.https.users"
+	UsersLabel       = model.RouteUsersLabel
 	CertificateLabel = "skep.https.certificate"
 	TimeoutLabel     = "skep.https.timeout"
 	AllowPathsLabel  = "skep.https.allow.paths"
@@ -30,10 +31,11 @@ const (
 	PreflightLabel   = "skep.https.users.preflight"
 	OnErrorsLabel    = "skep.https.on-errors"
 
-	AuthLabel           = "skep.https.auth"
-	AuthHeadersLabel    = "skep.https.auth.headers"
-	AuthPathsLabel      = "skep.https.auth.paths"
+	AuthLabel           = model.RouteAuthLabel
+	AuthHeadersLabel    = model.RouteAuthHeadersLabel
+	AuthPathsLabel      = model.RouteAuthPathsLabel
 	AuthServerLabel     = "skep.https.auth-server"
+	SessionCookiesLabel = "skep.https.auth-server.cookies"
 	CompressLabel       = "skep.https.compress"
 	StickyLabel         = "skep.https.sticky"
 	RateLimitLabel      = "skep.https.rate-limit"
@@ -78,6 +80,8 @@ type Spec struct {
 	Auth Auth
 	// AuthServer lets other services name the routes in their Auth.
 	AuthServer bool
+	// SessionCookies begin the names of that server's cookies, which routers keep from other services.
+	SessionCookies []string
 	// Headers are set in responses, by name in lower case. An empty value removes the header.
 	Headers          map[string]string
 	Compress, Sticky bool
@@ -111,6 +115,7 @@ func options() []option {
 		{AuthHeadersLabel, readAuthHeaders},
 		{AuthPathsLabel, func(s *Spec, value string) error { return readPaths(&s.Auth.Paths, value) }},
 		{AuthServerLabel, func(s *Spec, value string) error { return readBool(&s.AuthServer, value, "true") }},
+		{SessionCookiesLabel, readSessionCookies},
 		{CompressLabel, func(s *Spec, value string) error { return readBool(&s.Compress, value, "true") }},
 		{StickyLabel, func(s *Spec, value string) error { return readBool(&s.Sticky, value, "true") }},
 		{RateLimitLabel, readRateLimit},

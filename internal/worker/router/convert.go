@@ -32,7 +32,7 @@ func convertService(s *skepv1.RoutedService) *proxy.Service {
 		Authenticate: s.GetAuthenticate(), Users: s.GetUsers(), Timeout: s.GetTimeout().AsDuration(), OnDemand: s.GetOnDemand(),
 		AllowPaths: s.GetAllowPaths(), UsersPaths: s.GetUsersPaths(), HidePassword: s.GetHidePassword(), PassPreflight: s.GetPassPreflight(),
 		AuthServer: s.GetAuthServer(), Tenant: s.GetTenant(), Headers: s.GetHeaders(), Compress: s.GetCompress(), Sticky: s.GetSticky(),
-		DownloadPause: s.GetDownloadPause().AsDuration(),
+		DownloadPause: s.GetDownloadPause().AsDuration(), SessionCookies: s.GetSessionCookies(),
 	}
 	if a := s.GetAuth(); a != nil {
 		out.Auth = &proxy.ForwardAuth{Host: a.GetHost(), Path: a.GetPath(), Query: a.GetQuery(), Headers: a.GetHeaders(), Paths: a.GetPaths()}

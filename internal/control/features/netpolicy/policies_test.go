@@ -138,6 +138,8 @@ func TestLabels(t *testing.T) {
 	fixture.WantStatus(t, create(fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{netspec.ReachLabel: "web"} })),
 		codes.InvalidArgument,
 		"service new: label skep.reach is on its containers, where it has no effect: …")
+	fixture.WantStatus(t, create(fixture.WithContainer(func(c *api.ContainerSpec) { c.Labels = map[string]string{"skep.https.auth": "a.test"} })),
+		codes.InvalidArgument, "service new: label skep.https.auth is on its containers, where it has no effect: …")
 	fixture.WantStatus(t, create(fixture.WithLabel(netspec.ReachLabel, "web")), codes.OK, "")
 }
 

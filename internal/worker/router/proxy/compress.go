@@ -27,7 +27,8 @@ func (x *exchange) startCompression(h http.Header, response *http.Response) *enc
 	}
 	short := response.ContentLength >= 0 && response.ContentLength < minCompressed
 	whole := response.StatusCode != http.StatusNoContent && response.StatusCode != http.StatusPartialContent
-	if short || !whole || !isText(h.Get("Content-Type")) || !transformable(h) {
+	allowed := transformable(h) && transformable(response.Header) // a label may have replaced the task's header
+	if short || !whole || !allowed || !isText(h.Get("Content-Type")) {
 		return nil
 	}
 	varyByEncoding(h)

@@ -94,9 +94,11 @@ type Service struct {
 
 	// Auth replaces Authenticate, which is then set without Users, so that a router before 0.29.0 refuses every request.
 	Auth *ForwardAuth `json:",omitempty"`
-	// AuthServer makes the service answer the checks of services with the same Tenant, or of all if it has none.
+	// AuthServer makes the service answer the checks of services with the same Tenant, or of all if it is shared.
 	AuthServer bool   `json:",omitempty"`
 	Tenant     string `json:",omitempty"`
+	// SessionCookies begin the names of the cookies of an AuthServer. One that has these, and no Tenant, is shared.
+	SessionCookies []string `json:",omitempty"`
 	// Headers are set in responses. An empty value removes the header.
 	Headers map[string]string `json:",omitempty"`
 	// Compress compresses text responses. Sticky keeps each client on one task.

@@ -53,6 +53,7 @@ func (x *exchange) outgoing(rest, upgrade string) *http.Request {
 	if x.route.auth != nil {
 		x.route.auth.setIdentity(out, x.granted)
 	}
+	x.table.hideSessions(out.Header, s)
 	if s.Protocol == HTTPS {
 		out.URL.Scheme = "https"
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -42,7 +43,7 @@ func (t *table) authServer(protected *route) (server *route, rest string) {
 	if server == nil || !server.service.AuthServer || server.guarded() {
 		return nil, ""
 	}
-	if owner := server.service.Tenant; owner != "" && owner != protected.service.Tenant {
+	if !server.service.isSharedServer() && server.service.Tenant != protected.service.Tenant {
 		return nil, ""
 	}
 	return server, rest
@@ -56,7 +57,20 @@ type checkedRequest struct {
 }
 
 // checkAuth asks the authentication server whether to admit the request. If it returns false, it has responded.
+//
+// The server may have rules for paths, and the application may read a path differently. So each reading must be admitted.
 func (x *exchange) checkAuth() bool {
+	query := strings.TrimPrefix(x.uri(), x.path)
+	for _, path := range spellings(x.path) {
+		if !x.check(path + query) {
+			return false
+		}
+	}
+	return true
+}
+
+// check is checkAuth for one spelling of the request's path and query.
+func (x *exchange) check(uri string) bool {
 	auth := x.route.auth
 	server, rest := x.table.authServer(x.route)
 	if server == nil {
@@ -68,7 +82,7 @@ func (x *exchange) checkAuth() bool {
 	checked := &checkedRequest{x: x, timeout: time.AfterFunc(checkTimeout, func() { cancel(errCheckTimeout) })}
 	defer checked.timeout.Stop()
 	request := http.Request{
-		Method: http.MethodGet, URL: &auth.url, Host: x.table.publicHost(auth.url.Host), Proto: x.r.Proto, Header: x.checkHeaders(),
+		Method: http.MethodGet, URL: &auth.url, Host: x.table.publicHost(auth.url.Host), Proto: x.r.Proto, Header: x.checkHeaders(uri),
 	}
 	check := &exchange{
 		proxy: x.proxy, table: x.table, conn: x.conn, r: request.WithContext(ctx), start: time.Now(),
@@ -104,7 +118,7 @@ func (x *exchange) sendCheck(rest string) error {
 
 // checkHeaders returns the headers of the request's check. The server decides by the forwarding headers, so they
 // describe what the router has matched, whatever a trusted proxy has passed on.
-func (x *exchange) checkHeaders() http.Header {
+func (x *exchange) checkHeaders(uri string) http.Header {
 	h := x.r.Header.Clone()
 	removeHopHeaders(h)
 	for name := range h {
@@ -128,7 +142,7 @@ func (x *exchange) checkHeaders() http.Header {
 	h["X-Forwarded-Proto"] = []string{"https"}
 	h["X-Forwarded-Host"] = []string{x.table.publicHost(x.host)}
 	h["X-Forwarded-Port"] = []string{strconv.Itoa(int(x.table.publicPort()))}
-	h["X-Forwarded-Uri"] = []string{x.uri()}
+	h["X-Forwarded-Uri"] = []string{uri}
 	if h["User-Agent"] == nil {
 		h["User-Agent"] = []string{""} // or net/http would add its own
 	}
@@ -145,7 +159,9 @@ func (c *checkedRequest) decide(response *http.Response) error {
 		if _, err := io.Copy(io.Discard, io.LimitReader(response.Body, maxCheckBody)); err != nil {
 			return err
 		}
-		c.admitted, x.granted = true, response.Header
+		if c.admitted = true; x.granted == nil { // the first check has the request's own spelling
+			x.granted = response.Header
+		}
 		return nil
 	}
 	if !c.timeout.Stop() { // a slow client may take longer to read a sign-in page

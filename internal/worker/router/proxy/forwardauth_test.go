@@ -25,10 +25,14 @@ func signIn(w http.ResponseWriter, q *http.Request) {
 	w.Header().Set("Unlisted", "1")
 }
 
+func sharedServer(tasks ...Task) Service {
+	return Service{AuthServer: true, SessionCookies: []string{"session"}, Tasks: tasks}
+}
+
 // protect serves wiki.test behind login.test.
 func (r *rig) protect(app http.HandlerFunc, paths ...string) Task {
 	task := r.task("wiki", 1, app)
-	r.route("login", Service{AuthServer: true, Tasks: []Task{r.task("login", 2, signIn)}}, "login.test/auth")
+	r.route("login", sharedServer(r.task("login", 2, signIn)), "login.test/auth")
 	r.route("wiki", Service{Tenant: "wiki", Authenticate: true, Tasks: []Task{task}, Auth: &ForwardAuth{
 		Host: "login.test", Path: "/auth/check", Query: "group=a", Headers: []string{"remote-user", "Remote_Groups"}, Paths: paths,
 	}}, "wiki.test")
@@ -131,7 +135,7 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
 		app, admits := r.protect(echo), r.task("admits", 3, echo)
 		r.route("home", Service{Tasks: []Task{admits}}, "login.test")
-		server := func(tasks ...Task) Service { return Service{AuthServer: true, Tasks: tasks} }
+		server := sharedServer
 		for _, test := range []struct {
 			name   string
 			server Service
@@ -143,9 +147,10 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 			{"silence", server(r.task("slow", 6, func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) })), checkTimeout},
 			{"cut off", server(r.task("cut", 7, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Length", "9") })), 0},
 			{"not a server", Service{Tasks: []Task{admits}}, 0},
+			{"not shared", Service{AuthServer: true, Tasks: []Task{admits}}, 0},
 			{"another team's", Service{AuthServer: true, Tenant: "shop", Tasks: []Task{admits}}, 0},
-			{"guarded", Service{AuthServer: true, Allow: ranges("10.0.0.0/8"), Tasks: []Task{admits}}, 0},
-			{"loop", Service{AuthServer: true, Auth: &ForwardAuth{Host: "login.test", Path: "/auth"}, Tasks: []Task{admits}}, 0},
+			{"guarded", Service{AuthServer: true, Tenant: "wiki", Allow: ranges("10.0.0.0/8"), Tasks: []Task{admits}}, 0},
+			{"loop", Service{AuthServer: true, Tenant: "wiki", Auth: &ForwardAuth{Host: "login.test", Path: "/auth"}, Tasks: []Task{admits}}, 0},
 		} {
 			r.route("login", test.server, "login.test/auth")
 			start := time.Now()
@@ -171,5 +176,52 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 		for range 10 {
 			wantStatus(t, "one of two tasks works", do(c, http.MethodPost, "https://wiki.test/", strings.NewReader("a")), http.StatusOK)
 		}
+	})
+}
+
+func TestTasksGetNoSession(t *testing.T) {
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		r.protect(echo)
+		other := []Task{r.task("other", 3, echo)}
+		r.route("open", Service{Tasks: other}, "open.test")
+		r.route("rival", Service{AuthServer: true, Tenant: "shop", SessionCookies: []string{"cart"}, Tasks: other}, "rival.test")
+		got := do(c, http.MethodGet, "https://wiki.test/", nil, "Cookie", "session=anna")
+		wantHeaders(t, "the protected site", got.seen().Header, "Remote-User", "anna", "Cookie", "")
+		for _, host := range []string{"open.test", "rival.test"} {
+			got := do(c, http.MethodGet, "https://"+host+"/", nil, "Cookie", "session=anna; cart=1; session_1=x; theme=dark")
+			wantHeaders(t, host, got.seen().Header, "Cookie", "cart=1; theme=dark")
+		}
+	})
+}
+
+func TestRulesOfTheServerSeeEverySpelling(t *testing.T) {
+	run(t, func(t *testing.T, r *rig) {
+		r.protect(echo)
+		r.route("login", sharedServer(r.task("rules", 3, func(w http.ResponseWriter, q *http.Request) {
+			if strings.HasPrefix(q.Header.Get("X-Forwarded-Uri"), "/admin/") {
+				w.WriteHeader(http.StatusForbidden)
+			}
+		})), "login.test/auth")
+		for status, paths := range map[int]string{
+			http.StatusForbidden: `/admin/ //admin/ /%61dmin/x /admin;x/ /admin%2Fx /\admin/x /;x/admin/ /;a%2Fb/admin/x`,
+			http.StatusOK:        `/ //a /a%20b /a%2Fadmin/`,
+		} {
+			for path := range strings.FieldsSeq(paths) {
+				wantStatus(t, path, raw(r.connectTLS(visitor, "wiki.test"), "GET "+path+" HTTP/1.1\r\nHost: wiki.test\r\n\r\n"), status)
+			}
+		}
+	})
+}
+
+func TestTaskGetsTheCheckedRequest(t *testing.T) {
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		r.protect(func(w http.ResponseWriter, q *http.Request) {
+			w.Header().Set("Cache-Control", "public, max-age=60")
+			echo(w, q)
+		})
+		r.configure(func(s *Settings) { s.TrustedProxies = ranges(visitor + "/32") })
+		got := do(c, http.MethodGet, "https://wiki.test/", nil, "Cookie", "session=anna", "X-Forwarded-Host", "b.test", "X-Forwarded-Uri", "/b")
+		wantHeaders(t, "the request", got.seen().Header, "X-Forwarded-Host", "wiki.test", "X-Forwarded-Uri", "")
+		wantHeaders(t, "the response with a session", got.Header, "Cache-Control", "no-store")
 	})
 }

@@ -111,6 +111,11 @@ func (x *exchange) rewriteHeaders() {
 	removeHopHeaders(h)
 	delete(h, "Proxy") // CGI would expose it as HTTP_PROXY
 	x.removeForgeable()
+	if x.route.auth != nil { // the task must serve the request that was checked, whatever a trusted proxy has passed on
+		for _, name := range [...]string{"X-Forwarded-Host", "X-Forwarded-Uri", "X-Forwarded-Method", "Forwarded"} {
+			delete(h, name)
+		}
+	}
 	values := make([]string, 0, 8) // one allocation for all values
 	set := func(name, value string) {
 		values = append(values, value)

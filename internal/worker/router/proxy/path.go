@@ -45,11 +45,33 @@ func looseReadings(path string) readings {
 	if !strings.Contains(path, ";") {
 		return readings{looseSegments(path)}
 	}
+	return readings{looseSegments(path), looseSegments(withoutParameters(path))}
+}
+
+func withoutParameters(path string) string {
 	bare := strings.Split(path, "/")
 	for i, segment := range bare {
 		bare[i], _, _ = strings.Cut(segment, ";")
 	}
-	return readings{looseSegments(path), looseSegments(strings.Join(bare, "/"))}
+	return strings.Join(bare, "/")
+}
+
+// spellings returns an escaped path, followed by the normal forms of its other readings. They keep its case.
+func spellings(path string) []string {
+	list := []string{path}
+	if !strings.ContainsAny(path, `%;\`) && !strings.Contains(path, "//") {
+		return list
+	}
+	for _, reading := range []string{unescape(path), unescape(withoutParameters(path))} {
+		normal := url.URL{Path: "/" + strings.Join(splitLoosely(reading), "/")}
+		if normal.Path != "/" && strings.HasSuffix(withoutParameters(reading), "/") {
+			normal.Path += "/"
+		}
+		if !slices.Contains(list, normal.EscapedPath()) {
+			list = append(list, normal.EscapedPath())
+		}
+	}
+	return list
 }
 
 func (r readings) below(prefix []string) bool {
@@ -126,9 +148,11 @@ func decodedSegments(path string) []string {
 
 // looseSegments splits an escaped path as the most lenient server would: decoded first, at both kinds of slash, in
 // lower case, and without parameters and empty segments.
-func looseSegments(path string) []string {
+func looseSegments(path string) []string { return splitLoosely(strings.ToLower(unescape(path))) }
+
+func splitLoosely(decoded string) []string {
 	segments := []string{}
-	for s := range strings.FieldsFuncSeq(strings.ToLower(unescape(path)), isSlash) {
+	for s := range strings.FieldsFuncSeq(decoded, isSlash) {
 		if s, _, _ = strings.Cut(s, ";"); s != "" {
 			segments = append(segments, s)
 		}

@@ -31,4 +31,8 @@ func (x *exchange) editResponse(h http.Header) {
 	if cookies := x.granted["Set-Cookie"]; cookies != nil {
 		h["Set-Cookie"] = slices.Concat(cookies, h["Set-Cookie"])
 	}
+	// A shared cache must store neither a refusal nor a session, whatever a label or the task allows.
+	if h["Cache-Control"] != nil && (x.failure != "" || x.granted["Set-Cookie"] != nil) {
+		h["Cache-Control"] = []string{"no-store"}
+	}
 }

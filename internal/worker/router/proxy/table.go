@@ -21,6 +21,8 @@ type table struct {
 	wildcards    map[string]*site // by the domain after "*."
 	certificates map[string]*keyPair
 	faults       []string
+	// sessionCookies are the SessionCookies of all authentication servers, by tenant.
+	sessionCookies map[string][]string
 }
 
 // site holds the routes of one host, or its redirect.
@@ -63,6 +65,7 @@ func newTable(c *Config, pools map[string]*pool, previous *table) *table {
 	t := &table{Settings: c.Settings, sites: map[string]*site{}, wildcards: map[string]*site{}, certificates: map[string]*keyPair{}}
 	for _, id := range slices.Sorted(maps.Keys(c.Services)) {
 		t.addService(c.Services[id], pools[id])
+		t.addSessionCookies(c.Services[id])
 	}
 	for name, source := range c.Certificates {
 		pair := previous.certificates[name]
