@@ -26,6 +26,11 @@ func (c *Client) RevertVolume(ctx context.Context, req *skepv1.VolumeSelector) (
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/revert", nil, req))
 }
 
+// FailOverVolume starts to replace the volumes of a lost node with their standby copy.
+func (c *Client) FailOverVolume(ctx context.Context, req *skepv1.FailOverVolumeRequest) (*skepv1.VolumeTransfer, error) {
+	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/failover", nil, req))
+}
+
 // CancelTransfer cancels the move, restore or revert of a volume.
 func (c *Client) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) (*skepv1.VolumeTransfer, error) {
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/cancel", nil, req))

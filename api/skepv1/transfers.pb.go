@@ -33,6 +33,8 @@ const (
 	VolumeTransfer_RESTORE VolumeTransfer_Kind = 1
 	// It is the copy that an earlier transfer replaced.
 	VolumeTransfer_REVERT VolumeTransfer_Kind = 2
+	// It is a standby copy. The calls of a standby's rounds have this kind too.
+	VolumeTransfer_FAILOVER VolumeTransfer_Kind = 3
 )
 
 // Enum value maps for VolumeTransfer_Kind.
@@ -41,11 +43,13 @@ var (
 		0: "MOVE",
 		1: "RESTORE",
 		2: "REVERT",
+		3: "FAILOVER",
 	}
 	VolumeTransfer_Kind_value = map[string]int32{
-		"MOVE":    0,
-		"RESTORE": 1,
-		"REVERT":  2,
+		"MOVE":     0,
+		"RESTORE":  1,
+		"REVERT":   2,
+		"FAILOVER": 3,
 	}
 )
 
@@ -139,6 +143,58 @@ func (VolumeTransfer_Step) EnumDescriptor() ([]byte, []int) {
 	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{0, 1}
 }
 
+type Standby_State int32
+
+const (
+	// Rounds update it while a service has the label.
+	Standby_CURRENT Standby_State = 0
+	// A standby on another node has taken its place, or a failover has used it.
+	Standby_FORMER Standby_State = 1
+	// Its node is deleting it.
+	Standby_DELETING Standby_State = 2
+)
+
+// Enum value maps for Standby_State.
+var (
+	Standby_State_name = map[int32]string{
+		0: "CURRENT",
+		1: "FORMER",
+		2: "DELETING",
+	}
+	Standby_State_value = map[string]int32{
+		"CURRENT":  0,
+		"FORMER":   1,
+		"DELETING": 2,
+	}
+)
+
+func (x Standby_State) Enum() *Standby_State {
+	p := new(Standby_State)
+	*p = x
+	return p
+}
+
+func (x Standby_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Standby_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_transfers_proto_enumTypes[2].Descriptor()
+}
+
+func (Standby_State) Type() protoreflect.EnumType {
+	return &file_skep_v1_transfers_proto_enumTypes[2]
+}
+
+func (x Standby_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Standby_State.Descriptor instead.
+func (Standby_State) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // VolumeTransfer is the payload of a resource of kind skep.transfer, named skep.transfer/SERVICE/ID.
 type VolumeTransfer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -182,7 +238,10 @@ type VolumeTransfer struct {
 	// Only in the response that plans or starts a restore: why the backup may not have the data that the user expects.
 	Warnings []string `protobuf:"bytes,25,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Only in that response, and unset if the leader is older than 0.27.0.
-	SinceBackup   *ChangesSinceBackup `protobuf:"bytes,26,opt,name=since_backup,json=sinceBackup,proto3" json:"since_backup,omitempty"`
+	SinceBackup *ChangesSinceBackup `protobuf:"bytes,26,opt,name=since_backup,json=sinceBackup,proto3" json:"since_backup,omitempty"`
+	// For a failover: the standby, and whether a user has confirmed that the node of the old copy is off.
+	Standby       *StandbyLocator `protobuf:"bytes,27,opt,name=standby,proto3" json:"standby,omitempty"`
+	NodeIsOff     bool            `protobuf:"varint,28,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +458,339 @@ func (x *VolumeTransfer) GetSinceBackup() *ChangesSinceBackup {
 	return nil
 }
 
+func (x *VolumeTransfer) GetStandby() *StandbyLocator {
+	if x != nil {
+		return x.Standby
+	}
+	return nil
+}
+
+func (x *VolumeTransfer) GetNodeIsOff() bool {
+	if x != nil {
+		return x.NodeIsOff
+	}
+	return false
+}
+
+// StandbyLocator identifies a standby copy.
+type StandbyLocator struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// For a round: which of its two directories is written, 0 or 1.
+	Directory uint32 `protobuf:"varint,2,opt,name=directory,proto3" json:"directory,omitempty"`
+	// The copy has all writes from before this time.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyLocator) Reset() {
+	*x = StandbyLocator{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyLocator) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyLocator) ProtoMessage() {}
+
+func (x *StandbyLocator) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyLocator.ProtoReflect.Descriptor instead.
+func (*StandbyLocator) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StandbyLocator) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StandbyLocator) GetDirectory() uint32 {
+	if x != nil {
+		return x.Directory
+	}
+	return 0
+}
+
+func (x *StandbyLocator) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+// Standby is the payload of a resource of kind skep.standby, named skep.standby/SERVICE/ID.
+type Standby struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State Standby_State          `protobuf:"varint,2,opt,name=state,proto3,enum=skep.v1.Standby_State" json:"state,omitempty"`
+	// One of the slots that use the volumes.
+	Slot *Slot `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Empty while no node is suitable.
+	NodeId    string                 `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Node      string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
+	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
+	// The result of the last complete round; absent before the first.
+	Seal *StandbySeal `protobuf:"bytes,7,opt,name=seal,proto3" json:"seal,omitempty"`
+	// For how long that round paused the writers, and the file data that it sent.
+	PausedMillis uint64 `protobuf:"varint,8,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	CopiedBytes  uint64 `protobuf:"varint,9,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	// Why the last round failed; empty if it did not.
+	Error string `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
+	// Why the node could not fetch the images of the services.
+	ImageError    string `protobuf:"bytes,11,opt,name=image_error,json=imageError,proto3" json:"image_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standby) Reset() {
+	*x = Standby{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standby) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standby) ProtoMessage() {}
+
+func (x *Standby) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standby.ProtoReflect.Descriptor instead.
+func (*Standby) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Standby) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Standby) GetState() Standby_State {
+	if x != nil {
+		return x.State
+	}
+	return Standby_CURRENT
+}
+
+func (x *Standby) GetSlot() *Slot {
+	if x != nil {
+		return x.Slot
+	}
+	return nil
+}
+
+func (x *Standby) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Standby) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Standby) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *Standby) GetSeal() *StandbySeal {
+	if x != nil {
+		return x.Seal
+	}
+	return nil
+}
+
+func (x *Standby) GetPausedMillis() uint64 {
+	if x != nil {
+		return x.PausedMillis
+	}
+	return 0
+}
+
+func (x *Standby) GetCopiedBytes() uint64 {
+	if x != nil {
+		return x.CopiedBytes
+	}
+	return 0
+}
+
+func (x *Standby) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *Standby) GetImageError() string {
+	if x != nil {
+		return x.ImageError
+	}
+	return ""
+}
+
+// StandbySeal describes the complete copy of a standby. Its node stores it in the file "seal".
+type StandbySeal struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Directory uint32                 `protobuf:"varint,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	Time      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	// With the IDs of the source's copies in old_id.
+	Volumes       []*TransferredVolume `protobuf:"bytes,3,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbySeal) Reset() {
+	*x = StandbySeal{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbySeal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbySeal) ProtoMessage() {}
+
+func (x *StandbySeal) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbySeal.ProtoReflect.Descriptor instead.
+func (*StandbySeal) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StandbySeal) GetDirectory() uint32 {
+	if x != nil {
+		return x.Directory
+	}
+	return 0
+}
+
+func (x *StandbySeal) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *StandbySeal) GetVolumes() []*TransferredVolume {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+type FailOverVolumeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in VolumeSelector.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// True if the user has made sure that nothing runs on the node of the volume.
+	NodeIsOff bool `protobuf:"varint,2,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
+	// If true, the failover is checked and returned, but not started.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailOverVolumeRequest) Reset() {
+	*x = FailOverVolumeRequest{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailOverVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailOverVolumeRequest) ProtoMessage() {}
+
+func (x *FailOverVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailOverVolumeRequest.ProtoReflect.Descriptor instead.
+func (*FailOverVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FailOverVolumeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FailOverVolumeRequest) GetNodeIsOff() bool {
+	if x != nil {
+		return x.NodeIsOff
+	}
+	return false
+}
+
+func (x *FailOverVolumeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 // ChangesSinceBackup lists what has happened in a stack that the data of a backup does not reflect.
 type ChangesSinceBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -412,7 +804,7 @@ type ChangesSinceBackup struct {
 
 func (x *ChangesSinceBackup) Reset() {
 	*x = ChangesSinceBackup{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +816,7 @@ func (x *ChangesSinceBackup) String() string {
 func (*ChangesSinceBackup) ProtoMessage() {}
 
 func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +829,7 @@ func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesSinceBackup.ProtoReflect.Descriptor instead.
 func (*ChangesSinceBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangesSinceBackup) GetSecrets() []*StackChange {
@@ -466,7 +858,7 @@ type StackChange struct {
 
 func (x *StackChange) Reset() {
 	*x = StackChange{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -478,7 +870,7 @@ func (x *StackChange) String() string {
 func (*StackChange) ProtoMessage() {}
 
 func (x *StackChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -491,7 +883,7 @@ func (x *StackChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackChange.ProtoReflect.Descriptor instead.
 func (*StackChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StackChange) GetName() string {
@@ -519,7 +911,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +923,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +936,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Slot) GetService() string {
@@ -576,7 +968,7 @@ type TransferredVolume struct {
 
 func (x *TransferredVolume) Reset() {
 	*x = TransferredVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +980,7 @@ func (x *TransferredVolume) String() string {
 func (*TransferredVolume) ProtoMessage() {}
 
 func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +993,7 @@ func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferredVolume.ProtoReflect.Descriptor instead.
 func (*TransferredVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransferredVolume) GetName() string {
@@ -657,7 +1049,7 @@ type BackupLocator struct {
 
 func (x *BackupLocator) Reset() {
 	*x = BackupLocator{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +1061,7 @@ func (x *BackupLocator) String() string {
 func (*BackupLocator) ProtoMessage() {}
 
 func (x *BackupLocator) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +1074,7 @@ func (x *BackupLocator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupLocator.ProtoReflect.Descriptor instead.
 func (*BackupLocator) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BackupLocator) GetTarget() string {
@@ -730,7 +1122,7 @@ type VolumeSelector struct {
 
 func (x *VolumeSelector) Reset() {
 	*x = VolumeSelector{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +1134,7 @@ func (x *VolumeSelector) String() string {
 func (*VolumeSelector) ProtoMessage() {}
 
 func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +1147,7 @@ func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSelector.ProtoReflect.Descriptor instead.
 func (*VolumeSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VolumeSelector) GetName() string {
@@ -781,7 +1173,7 @@ type MoveVolumeRequest struct {
 
 func (x *MoveVolumeRequest) Reset() {
 	*x = MoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +1185,7 @@ func (x *MoveVolumeRequest) String() string {
 func (*MoveVolumeRequest) ProtoMessage() {}
 
 func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +1198,7 @@ func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*MoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MoveVolumeRequest) GetName() string {
@@ -845,7 +1237,7 @@ type ListTransfersRequest struct {
 
 func (x *ListTransfersRequest) Reset() {
 	*x = ListTransfersRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +1249,7 @@ func (x *ListTransfersRequest) String() string {
 func (*ListTransfersRequest) ProtoMessage() {}
 
 func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +1262,7 @@ func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersRequest.ProtoReflect.Descriptor instead.
 func (*ListTransfersRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
 }
 
 type ListTransfersResponse struct {
@@ -882,7 +1274,7 @@ type ListTransfersResponse struct {
 
 func (x *ListTransfersResponse) Reset() {
 	*x = ListTransfersResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1286,7 @@ func (x *ListTransfersResponse) String() string {
 func (*ListTransfersResponse) ProtoMessage() {}
 
 func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1299,7 @@ func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersResponse.ProtoReflect.Descriptor instead.
 func (*ListTransfersResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTransfersResponse) GetTransfers() []*VolumeTransfer {
@@ -925,7 +1317,7 @@ type ListNodeVolumesRequest struct {
 
 func (x *ListNodeVolumesRequest) Reset() {
 	*x = ListNodeVolumesRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1329,7 @@ func (x *ListNodeVolumesRequest) String() string {
 func (*ListNodeVolumesRequest) ProtoMessage() {}
 
 func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1342,7 @@ func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
 }
 
 type ListNodeVolumesResponse struct {
@@ -964,7 +1356,7 @@ type ListNodeVolumesResponse struct {
 
 func (x *ListNodeVolumesResponse) Reset() {
 	*x = ListNodeVolumesResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1368,7 @@ func (x *ListNodeVolumesResponse) String() string {
 func (*ListNodeVolumesResponse) ProtoMessage() {}
 
 func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1381,7 @@ func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListNodeVolumesResponse) GetVolumes() []*NodeVolume {
@@ -1020,7 +1412,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1424,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1437,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveVolumeRequest) GetName() string {
@@ -1083,7 +1475,7 @@ type RemoveVolumeResponse struct {
 
 func (x *RemoveVolumeResponse) Reset() {
 	*x = RemoveVolumeResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1487,7 @@ func (x *RemoveVolumeResponse) String() string {
 func (*RemoveVolumeResponse) ProtoMessage() {}
 
 func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1500,7 @@ func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveVolumeResponse) GetCopies() []*NodeVolume {
@@ -1161,7 +1553,7 @@ type NodeVolume struct {
 
 func (x *NodeVolume) Reset() {
 	*x = NodeVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1565,7 @@ func (x *NodeVolume) String() string {
 func (*NodeVolume) ProtoMessage() {}
 
 func (x *NodeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1578,7 @@ func (x *NodeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVolume.ProtoReflect.Descriptor instead.
 func (*NodeVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NodeVolume) GetName() string {
@@ -1284,7 +1676,7 @@ var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\n" +
-	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x93\b\n" +
+	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xf4\b\n" +
 	"\x0eVolumeTransfer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.skep.v1.VolumeTransfer.KindR\x04kind\x120\n" +
@@ -1315,12 +1707,15 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\tfrom_lost\x18\x17 \x01(\bR\bfromLost\x12\x1a\n" +
 	"\bretained\x18\x18 \x01(\bR\bretained\x12\x1a\n" +
 	"\bwarnings\x18\x19 \x03(\tR\bwarnings\x12>\n" +
-	"\fsince_backup\x18\x1a \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\")\n" +
+	"\fsince_backup\x18\x1a \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\x121\n" +
+	"\astandby\x18\x1b \x01(\v2\x17.skep.v1.StandbyLocatorR\astandby\x12\x1e\n" +
+	"\vnode_is_off\x18\x1c \x01(\bR\tnodeIsOff\"7\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04MOVE\x10\x00\x12\v\n" +
 	"\aRESTORE\x10\x01\x12\n" +
 	"\n" +
-	"\x06REVERT\x10\x02\"T\n" +
+	"\x06REVERT\x10\x02\x12\f\n" +
+	"\bFAILOVER\x10\x03\"T\n" +
 	"\x04Step\x12\v\n" +
 	"\aCOPYING\x10\x00\x12\f\n" +
 	"\bSTOPPING\x10\x01\x12\x0e\n" +
@@ -1330,6 +1725,38 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\aUNDOING\x10\x04\x12\n" +
 	"\n" +
 	"\x06FAILED\x10\x05\"n\n" +
+	"\x0eStandbyLocator\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
+	"\tdirectory\x18\x02 \x01(\rR\tdirectory\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xab\x03\n" +
+	"\aStandby\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x16.skep.v1.Standby.StateR\x05state\x12!\n" +
+	"\x04slot\x18\x03 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x17\n" +
+	"\anode_id\x18\x04 \x01(\tR\x06nodeId\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x129\n" +
+	"\n" +
+	"created_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12(\n" +
+	"\x04seal\x18\a \x01(\v2\x14.skep.v1.StandbySealR\x04seal\x12#\n" +
+	"\rpaused_millis\x18\b \x01(\x04R\fpausedMillis\x12!\n" +
+	"\fcopied_bytes\x18\t \x01(\x04R\vcopiedBytes\x12\x14\n" +
+	"\x05error\x18\n" +
+	" \x01(\tR\x05error\x12\x1f\n" +
+	"\vimage_error\x18\v \x01(\tR\n" +
+	"imageError\".\n" +
+	"\x05State\x12\v\n" +
+	"\aCURRENT\x10\x00\x12\n" +
+	"\n" +
+	"\x06FORMER\x10\x01\x12\f\n" +
+	"\bDELETING\x10\x02\"\x91\x01\n" +
+	"\vStandbySeal\x12\x1c\n" +
+	"\tdirectory\x18\x01 \x01(\rR\tdirectory\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
+	"\avolumes\x18\x03 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\"d\n" +
+	"\x15FailOverVolumeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
+	"\vnode_is_off\x18\x02 \x01(\bR\tnodeIsOff\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"n\n" +
 	"\x12ChangesSinceBackup\x12.\n" +
 	"\asecrets\x18\x01 \x03(\v2\x14.skep.v1.StackChangeR\asecrets\x12(\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x14.skep.v1.StackChangeR\x04jobs\"Q\n" +
@@ -1399,12 +1826,14 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"free_bytes\x18\r \x01(\x04R\tfreeBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xe9\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xcf\x05\n" +
 	"\tTransfers\x12\\\n" +
 	"\n" +
 	"MoveVolume\x12\x1a.skep.v1.MoveVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12[\n" +
 	"\fRevertVolume\x12\x17.skep.v1.VolumeSelector\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12d\n" +
+	"\x0eFailOverVolume\x12\x1e.skep.v1.FailOverVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12]\n" +
 	"\x0eCancelTransfer\x12\x17.skep.v1.VolumeSelector\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12i\n" +
@@ -1427,68 +1856,83 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 	return file_skep_v1_transfers_proto_rawDescData
 }
 
-var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
-	(*VolumeTransfer)(nil),          // 2: skep.v1.VolumeTransfer
-	(*ChangesSinceBackup)(nil),      // 3: skep.v1.ChangesSinceBackup
-	(*StackChange)(nil),             // 4: skep.v1.StackChange
-	(*Slot)(nil),                    // 5: skep.v1.Slot
-	(*TransferredVolume)(nil),       // 6: skep.v1.TransferredVolume
-	(*BackupLocator)(nil),           // 7: skep.v1.BackupLocator
-	(*VolumeSelector)(nil),          // 8: skep.v1.VolumeSelector
-	(*MoveVolumeRequest)(nil),       // 9: skep.v1.MoveVolumeRequest
-	(*ListTransfersRequest)(nil),    // 10: skep.v1.ListTransfersRequest
-	(*ListTransfersResponse)(nil),   // 11: skep.v1.ListTransfersResponse
-	(*ListNodeVolumesRequest)(nil),  // 12: skep.v1.ListNodeVolumesRequest
-	(*ListNodeVolumesResponse)(nil), // 13: skep.v1.ListNodeVolumesResponse
-	(*RemoveVolumeRequest)(nil),     // 14: skep.v1.RemoveVolumeRequest
-	(*RemoveVolumeResponse)(nil),    // 15: skep.v1.RemoveVolumeResponse
-	(*NodeVolume)(nil),              // 16: skep.v1.NodeVolume
-	nil,                             // 17: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 18: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 19: google.protobuf.Timestamp
+	(Standby_State)(0),              // 2: skep.v1.Standby.State
+	(*VolumeTransfer)(nil),          // 3: skep.v1.VolumeTransfer
+	(*StandbyLocator)(nil),          // 4: skep.v1.StandbyLocator
+	(*Standby)(nil),                 // 5: skep.v1.Standby
+	(*StandbySeal)(nil),             // 6: skep.v1.StandbySeal
+	(*FailOverVolumeRequest)(nil),   // 7: skep.v1.FailOverVolumeRequest
+	(*ChangesSinceBackup)(nil),      // 8: skep.v1.ChangesSinceBackup
+	(*StackChange)(nil),             // 9: skep.v1.StackChange
+	(*Slot)(nil),                    // 10: skep.v1.Slot
+	(*TransferredVolume)(nil),       // 11: skep.v1.TransferredVolume
+	(*BackupLocator)(nil),           // 12: skep.v1.BackupLocator
+	(*VolumeSelector)(nil),          // 13: skep.v1.VolumeSelector
+	(*MoveVolumeRequest)(nil),       // 14: skep.v1.MoveVolumeRequest
+	(*ListTransfersRequest)(nil),    // 15: skep.v1.ListTransfersRequest
+	(*ListTransfersResponse)(nil),   // 16: skep.v1.ListTransfersResponse
+	(*ListNodeVolumesRequest)(nil),  // 17: skep.v1.ListNodeVolumesRequest
+	(*ListNodeVolumesResponse)(nil), // 18: skep.v1.ListNodeVolumesResponse
+	(*RemoveVolumeRequest)(nil),     // 19: skep.v1.RemoveVolumeRequest
+	(*RemoveVolumeResponse)(nil),    // 20: skep.v1.RemoveVolumeResponse
+	(*NodeVolume)(nil),              // 21: skep.v1.NodeVolume
+	nil,                             // 22: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 23: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
 	1,  // 1: skep.v1.VolumeTransfer.step:type_name -> skep.v1.VolumeTransfer.Step
-	5,  // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
-	6,  // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
-	7,  // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	19, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	19, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	19, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
-	3,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
-	4,  // 9: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
-	4,  // 10: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
-	19, // 11: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
-	17, // 12: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
-	5,  // 13: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	19, // 14: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
-	2,  // 15: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	16, // 16: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	16, // 17: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
-	18, // 18: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	19, // 19: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	9,  // 20: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	8,  // 21: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	8,  // 22: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	10, // 23: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	12, // 24: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	14, // 25: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
-	2,  // 26: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 27: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	2,  // 28: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	11, // 29: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	13, // 30: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	15, // 31: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
-	26, // [26:32] is the sub-list for method output_type
-	20, // [20:26] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	10, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
+	11, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
+	12, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
+	24, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	24, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	24, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	8,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
+	4,  // 9: skep.v1.VolumeTransfer.standby:type_name -> skep.v1.StandbyLocator
+	24, // 10: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
+	2,  // 11: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
+	10, // 12: skep.v1.Standby.slot:type_name -> skep.v1.Slot
+	24, // 13: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
+	6,  // 14: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
+	24, // 15: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
+	11, // 16: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
+	9,  // 17: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
+	9,  // 18: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
+	24, // 19: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	22, // 20: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	10, // 21: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
+	24, // 22: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	3,  // 23: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
+	21, // 24: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	21, // 25: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
+	23, // 26: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	24, // 27: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	14, // 28: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	13, // 29: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	7,  // 30: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
+	13, // 31: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	15, // 32: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	17, // 33: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	19, // 34: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
+	3,  // 35: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 36: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 37: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 38: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	16, // 39: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	18, // 40: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	20, // 41: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
+	35, // [35:42] is the sub-list for method output_type
+	28, // [28:35] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -1502,8 +1946,8 @@ func file_skep_v1_transfers_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   17,
+			NumEnums:      3,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

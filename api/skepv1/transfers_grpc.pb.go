@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Transfers_MoveVolume_FullMethodName      = "/skep.v1.Transfers/MoveVolume"
 	Transfers_RevertVolume_FullMethodName    = "/skep.v1.Transfers/RevertVolume"
+	Transfers_FailOverVolume_FullMethodName  = "/skep.v1.Transfers/FailOverVolume"
 	Transfers_CancelTransfer_FullMethodName  = "/skep.v1.Transfers/CancelTransfer"
 	Transfers_ListTransfers_FullMethodName   = "/skep.v1.Transfers/ListTransfers"
 	Transfers_ListNodeVolumes_FullMethodName = "/skep.v1.Transfers/ListNodeVolumes"
@@ -33,12 +34,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Transfers moves, restores and reverts volumes.
+// Transfers moves, reverts and fails over volumes.
 type TransfersClient interface {
 	// MoveVolume starts to move a volume to another node, with all volumes that its slots use.
 	MoveVolume(ctx context.Context, in *MoveVolumeRequest, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// RevertVolume starts to return to the copy that the last move or restore replaced.
 	RevertVolume(ctx context.Context, in *VolumeSelector, opts ...grpc.CallOption) (*VolumeTransfer, error)
+	// FailOverVolume starts to replace the volumes of a lost node with their standby copy.
+	FailOverVolume(ctx context.Context, in *FailOverVolumeRequest, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// CancelTransfer cancels the transfer of a volume, unless it has completed.
 	CancelTransfer(ctx context.Context, in *VolumeSelector, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// ListTransfers returns the transfers that are in progress or ended recently, oldest first.
@@ -71,6 +74,16 @@ func (c *transfersClient) RevertVolume(ctx context.Context, in *VolumeSelector, 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VolumeTransfer)
 	err := c.cc.Invoke(ctx, Transfers_RevertVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transfersClient) FailOverVolume(ctx context.Context, in *FailOverVolumeRequest, opts ...grpc.CallOption) (*VolumeTransfer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VolumeTransfer)
+	err := c.cc.Invoke(ctx, Transfers_FailOverVolume_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -121,12 +134,14 @@ func (c *transfersClient) RemoveVolume(ctx context.Context, in *RemoveVolumeRequ
 // All implementations must embed UnimplementedTransfersServer
 // for forward compatibility.
 //
-// Transfers moves, restores and reverts volumes.
+// Transfers moves, reverts and fails over volumes.
 type TransfersServer interface {
 	// MoveVolume starts to move a volume to another node, with all volumes that its slots use.
 	MoveVolume(context.Context, *MoveVolumeRequest) (*VolumeTransfer, error)
 	// RevertVolume starts to return to the copy that the last move or restore replaced.
 	RevertVolume(context.Context, *VolumeSelector) (*VolumeTransfer, error)
+	// FailOverVolume starts to replace the volumes of a lost node with their standby copy.
+	FailOverVolume(context.Context, *FailOverVolumeRequest) (*VolumeTransfer, error)
 	// CancelTransfer cancels the transfer of a volume, unless it has completed.
 	CancelTransfer(context.Context, *VolumeSelector) (*VolumeTransfer, error)
 	// ListTransfers returns the transfers that are in progress or ended recently, oldest first.
@@ -150,6 +165,9 @@ func (UnimplementedTransfersServer) MoveVolume(context.Context, *MoveVolumeReque
 }
 func (UnimplementedTransfersServer) RevertVolume(context.Context, *VolumeSelector) (*VolumeTransfer, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevertVolume not implemented")
+}
+func (UnimplementedTransfersServer) FailOverVolume(context.Context, *FailOverVolumeRequest) (*VolumeTransfer, error) {
+	return nil, status.Error(codes.Unimplemented, "method FailOverVolume not implemented")
 }
 func (UnimplementedTransfersServer) CancelTransfer(context.Context, *VolumeSelector) (*VolumeTransfer, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelTransfer not implemented")
@@ -216,6 +234,24 @@ func _Transfers_RevertVolume_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TransfersServer).RevertVolume(ctx, req.(*VolumeSelector))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Transfers_FailOverVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FailOverVolumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).FailOverVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_FailOverVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).FailOverVolume(ctx, req.(*FailOverVolumeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -306,6 +342,10 @@ var Transfers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevertVolume",
 			Handler:    _Transfers_RevertVolume_Handler,
+		},
+		{
+			MethodName: "FailOverVolume",
+			Handler:    _Transfers_FailOverVolume_Handler,
 		},
 		{
 			MethodName: "CancelTransfer",

@@ -70,6 +70,12 @@ const (
 	VolumeCall_FIND_PATHS VolumeCall_Action = 20
 	// Deletes the volumes in names, unless a container runs on one.
 	VolumeCall_REMOVE VolumeCall_Action = 21
+	// Returns the seal of the standby in transfer, and in free_bytes the space that its two directories may use.
+	VolumeCall_DESCRIBE_STANDBY VolumeCall_Action = 22
+	// Records how the volumes of transfer differ, at one instant, from what their open SEND or PUSH calls have sent.
+	VolumeCall_CAPTURE VolumeCall_Action = 23
+	// Makes the directory that the open RECEIVE or AWAIT calls of transfer have written the standby's complete copy.
+	VolumeCall_SEAL VolumeCall_Action = 24
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -97,6 +103,9 @@ var (
 		19: "PUSH",
 		20: "FIND_PATHS",
 		21: "REMOVE",
+		22: "DESCRIBE_STANDBY",
+		23: "CAPTURE",
+		24: "SEAL",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -121,6 +130,9 @@ var (
 		"PUSH":               19,
 		"FIND_PATHS":         20,
 		"REMOVE":             21,
+		"DESCRIBE_STANDBY":   22,
+		"CAPTURE":            23,
+		"SEAL":               24,
 	}
 )
 
@@ -340,7 +352,9 @@ type VolumeCall struct {
 	Bytes uint64      `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Peer  *VolumePeer `protobuf:"bytes,10,opt,name=peer,proto3" json:"peer,omitempty"`
 	// For a round of PUSH: the limit in bytes per second; 0 for none.
-	Rate          uint64 `protobuf:"varint,11,opt,name=rate,proto3" json:"rate,omitempty"`
+	Rate uint64 `protobuf:"varint,11,opt,name=rate,proto3" json:"rate,omitempty"`
+	// For CAPTURE: for how long containers may be paused.
+	PauseMillis   uint64 `protobuf:"varint,12,opt,name=pause_millis,json=pauseMillis,proto3" json:"pause_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +466,13 @@ func (x *VolumeCall) GetRate() uint64 {
 	return 0
 }
 
+func (x *VolumeCall) GetPauseMillis() uint64 {
+	if x != nil {
+		return x.PauseMillis
+	}
+	return 0
+}
+
 type VolumeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Volumes []*NodeVolume          `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
@@ -478,7 +499,11 @@ type VolumeReply struct {
 	Copied     uint64 `protobuf:"varint,13,opt,name=copied,proto3" json:"copied,omitempty"`
 	RoundEnded bool   `protobuf:"varint,14,opt,name=round_ended,json=roundEnded,proto3" json:"round_ended,omitempty"`
 	// For FIND_PATHS.
-	Paths         []string `protobuf:"bytes,15,rep,name=paths,proto3" json:"paths,omitempty"`
+	Paths []string `protobuf:"bytes,15,rep,name=paths,proto3" json:"paths,omitempty"`
+	// For DESCRIBE_STANDBY; absent if there is no complete copy.
+	Seal *StandbySeal `protobuf:"bytes,16,opt,name=seal,proto3" json:"seal,omitempty"`
+	// For CAPTURE: true if there were changes, which the next round of each call sends. paused_millis is set too.
+	Captured      bool `protobuf:"varint,17,opt,name=captured,proto3" json:"captured,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -616,6 +641,20 @@ func (x *VolumeReply) GetPaths() []string {
 		return x.Paths
 	}
 	return nil
+}
+
+func (x *VolumeReply) GetSeal() *StandbySeal {
+	if x != nil {
+		return x.Seal
+	}
+	return nil
+}
+
+func (x *VolumeReply) GetCaptured() bool {
+	if x != nil {
+		return x.Captured
+	}
+	return false
 }
 
 // BackupRepository is what a node needs to open a restic repository.
@@ -1105,7 +1144,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xaf\x05\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xff\x05\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1121,7 +1160,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05bytes\x18\t \x01(\x04R\x05bytes\x12'\n" +
 	"\x04peer\x18\n" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
-	"\x04rate\x18\v \x01(\x04R\x04rate\"\x9d\x02\n" +
+	"\x04rate\x18\v \x01(\x04R\x04rate\x12!\n" +
+	"\fpause_millis\x18\f \x01(\x04R\vpauseMillis\"\xca\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1150,7 +1190,10 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\n" +
 	"FIND_PATHS\x10\x14\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x15\"\xe5\x03\n" +
+	"\x06REMOVE\x10\x15\x12\x14\n" +
+	"\x10DESCRIBE_STANDBY\x10\x16\x12\v\n" +
+	"\aCAPTURE\x10\x17\x12\b\n" +
+	"\x04SEAL\x10\x18\"\xab\x04\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1169,7 +1212,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06copied\x18\r \x01(\x04R\x06copied\x12\x1f\n" +
 	"\vround_ended\x18\x0e \x01(\bR\n" +
 	"roundEnded\x12\x14\n" +
-	"\x05paths\x18\x0f \x03(\tR\x05paths\"\xcc\x01\n" +
+	"\x05paths\x18\x0f \x03(\tR\x05paths\x12(\n" +
+	"\x04seal\x18\x10 \x01(\v2\x14.skep.v1.StandbySealR\x04seal\x12\x1a\n" +
+	"\bcaptured\x18\x11 \x01(\bR\bcaptured\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
@@ -1262,8 +1307,9 @@ var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(*NodeVolume)(nil),        // 13: skep.v1.NodeVolume
 	(*VolumeBackup)(nil),      // 14: skep.v1.VolumeBackup
 	(*AnonymousVolume)(nil),   // 15: skep.v1.AnonymousVolume
-	(*Slot)(nil),              // 16: skep.v1.Slot
-	(*TransferredVolume)(nil), // 17: skep.v1.TransferredVolume
+	(*StandbySeal)(nil),       // 16: skep.v1.StandbySeal
+	(*Slot)(nil),              // 17: skep.v1.Slot
+	(*TransferredVolume)(nil), // 18: skep.v1.TransferredVolume
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
@@ -1274,19 +1320,20 @@ var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	13, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
 	14, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
 	15, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
-	16, // 8: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	17, // 9: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	11, // 10: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	1,  // 11: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	9,  // 12: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	10, // 13: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	2,  // 14: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
-	2,  // 15: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
-	15, // [15:16] is the sub-list for method output_type
-	14, // [14:15] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
+	17, // 9: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	18, // 10: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	11, // 11: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	1,  // 12: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 13: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 14: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	2,  // 15: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 16: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	16, // [16:17] is the sub-list for method output_type
+	15, // [15:16] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }

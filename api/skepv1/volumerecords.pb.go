@@ -36,7 +36,9 @@ type VolumeRecord struct {
 	Users []*VolumeUser `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	// The node of the copy that has the volume's data. It is empty until a task writes to the volume, and after a release.
 	// Below feature level 17 it is absent, and derived from the users.
-	HomeNodeId    *string `protobuf:"bytes,4,opt,name=home_node_id,json=homeNodeId,proto3,oneof" json:"home_node_id,omitempty"`
+	HomeNodeId *string `protobuf:"bytes,4,opt,name=home_node_id,json=homeNodeId,proto3,oneof" json:"home_node_id,omitempty"`
+	// The IDs of the copies that a failover has replaced. No task starts on one until a user assigns it.
+	SupersededIds []string `protobuf:"bytes,5,rep,name=superseded_ids,json=supersededIds,proto3" json:"superseded_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +99,13 @@ func (x *VolumeRecord) GetHomeNodeId() string {
 		return *x.HomeNodeId
 	}
 	return ""
+}
+
+func (x *VolumeRecord) GetSupersededIds() []string {
+	if x != nil {
+		return x.SupersededIds
+	}
+	return nil
 }
 
 // RecordedCopy is a volume on one node.
@@ -663,13 +672,14 @@ var File_skep_v1_volumerecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumerecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xb4\x01\n" +
+	"\x1bskep/v1/volumerecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xdb\x01\n" +
 	"\fVolumeRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06copies\x18\x02 \x03(\v2\x15.skep.v1.RecordedCopyR\x06copies\x12)\n" +
 	"\x05users\x18\x03 \x03(\v2\x13.skep.v1.VolumeUserR\x05users\x12%\n" +
 	"\fhome_node_id\x18\x04 \x01(\tH\x00R\n" +
-	"homeNodeId\x88\x01\x01B\x0f\n" +
+	"homeNodeId\x88\x01\x01\x12%\n" +
+	"\x0esuperseded_ids\x18\x05 \x03(\tR\rsupersededIdsB\x0f\n" +
 	"\r_home_node_id\"\xe9\x02\n" +
 	"\fRecordedCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +

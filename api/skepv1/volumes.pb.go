@@ -34,6 +34,8 @@ const (
 	ListedCopy_HOME ListedCopy_Role = 1
 	// Some replicas use it in place of the home.
 	ListedCopy_SEPARATE ListedCopy_Role = 2
+	// It is hidden until a failover.
+	ListedCopy_STANDBY ListedCopy_Role = 3
 )
 
 // Enum value maps for ListedCopy_Role.
@@ -42,11 +44,13 @@ var (
 		0: "UNUSED",
 		1: "HOME",
 		2: "SEPARATE",
+		3: "STANDBY",
 	}
 	ListedCopy_Role_value = map[string]int32{
 		"UNUSED":   0,
 		"HOME":     1,
 		"SEPARATE": 2,
+		"STANDBY":  3,
 	}
 )
 
@@ -549,7 +553,12 @@ type ListedCopy struct {
 	NodeDown    bool `protobuf:"varint,8,opt,name=node_down,json=nodeDown,proto3" json:"node_down,omitempty"`
 	NodeRemoved bool `protobuf:"varint,9,opt,name=node_removed,json=nodeRemoved,proto3" json:"node_removed,omitempty"`
 	// When a replica last left it for another copy; absent if none has, or if that was dismissed.
-	LeftAt        *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=left_at,json=leftAt,proto3" json:"left_at,omitempty"`
+	LeftAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=left_at,json=leftAt,proto3" json:"left_at,omitempty"`
+	// For a standby copy: it has all writes from before this time.
+	CopiedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
+	// For how long its last round paused the writers, and the file data that it sent for all volumes.
+	PausedMillis  uint64 `protobuf:"varint,12,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	CopiedBytes   uint64 `protobuf:"varint,13,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -652,6 +661,27 @@ func (x *ListedCopy) GetLeftAt() *timestamppb.Timestamp {
 		return x.LeftAt
 	}
 	return nil
+}
+
+func (x *ListedCopy) GetCopiedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CopiedAt
+	}
+	return nil
+}
+
+func (x *ListedCopy) GetPausedMillis() uint64 {
+	if x != nil {
+		return x.PausedMillis
+	}
+	return 0
+}
+
+func (x *ListedCopy) GetCopiedBytes() uint64 {
+	if x != nil {
+		return x.CopiedBytes
+	}
+	return 0
 }
 
 // CopyConsumer is a replica that uses a copy, or has used it last.
@@ -1241,7 +1271,7 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x0fdismissed_binds\x18\v \x03(\tR\x0edismissedBinds\x12+\n" +
 	"\x06copies\x18\f \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12\x1a\n" +
 	"\bswitched\x18\r \x03(\tR\bswitched\x12\x1c\n" +
-	"\tseparated\x18\x0e \x03(\tR\tseparated\"\x89\x03\n" +
+	"\tseparated\x18\x0e \x03(\tR\tseparated\"\x97\x04\n" +
 	"\n" +
 	"ListedCopy\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x17\n" +
@@ -1254,12 +1284,16 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\tnode_down\x18\b \x01(\bR\bnodeDown\x12!\n" +
 	"\fnode_removed\x18\t \x01(\bR\vnodeRemoved\x123\n" +
 	"\aleft_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\"*\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\x127\n" +
+	"\tcopied_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\bcopiedAt\x12#\n" +
+	"\rpaused_millis\x18\f \x01(\x04R\fpausedMillis\x12!\n" +
+	"\fcopied_bytes\x18\r \x01(\x04R\vcopiedBytes\"7\n" +
 	"\x04Role\x12\n" +
 	"\n" +
 	"\x06UNUSED\x10\x00\x12\b\n" +
 	"\x04HOME\x10\x01\x12\f\n" +
-	"\bSEPARATE\x10\x02\"\xc8\x01\n" +
+	"\bSEPARATE\x10\x02\x12\v\n" +
+	"\aSTANDBY\x10\x03\"\xc8\x01\n" +
 	"\fCopyConsumer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12\x1b\n" +
@@ -1365,32 +1399,33 @@ var file_skep_v1_volumes_proto_depIdxs = []int32{
 	0,  // 8: skep.v1.ListedCopy.role:type_name -> skep.v1.ListedCopy.Role
 	7,  // 9: skep.v1.ListedCopy.consumers:type_name -> skep.v1.CopyConsumer
 	17, // 10: skep.v1.ListedCopy.left_at:type_name -> google.protobuf.Timestamp
-	8,  // 11: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
-	3,  // 12: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	3,  // 13: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	4,  // 14: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
-	9,  // 15: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
-	8,  // 16: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
-	8,  // 17: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
-	14, // 18: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
-	15, // 19: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
-	10, // 20: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
-	18, // 21: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
-	12, // 22: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
-	5,  // 23: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 24: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 25: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 26: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
-	16, // 27: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	16, // 28: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	11, // 29: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
-	19, // 30: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
-	13, // 31: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
-	23, // [23:32] is the sub-list for method output_type
-	14, // [14:23] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	17, // 11: skep.v1.ListedCopy.copied_at:type_name -> google.protobuf.Timestamp
+	8,  // 12: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
+	3,  // 13: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	3,  // 14: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	4,  // 15: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
+	9,  // 16: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
+	8,  // 17: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
+	8,  // 18: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
+	14, // 19: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
+	15, // 20: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
+	10, // 21: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
+	18, // 22: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
+	12, // 23: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
+	5,  // 24: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 25: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 26: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 27: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
+	16, // 28: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	16, // 29: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	11, // 30: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
+	19, // 31: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
+	13, // 32: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumes_proto_init() }

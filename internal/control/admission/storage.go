@@ -8,12 +8,13 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// checkStorage refuses the labels for sharing, moves and backups of volumes where they cannot work. A fault that is
-// already stored blocks no other change.
+// checkStorage refuses the labels for sharing, moves, standbys and backups of volumes where they cannot work. A fault
+// that is already stored blocks no other change.
 func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	if why := storageFault(s, service); why != "" && !restores(ctx) && (old == nil || why != storageFault(s, old)) {
 		return model.Invalidf("service %s: %s", model.NameOf(service), why)
@@ -32,10 +33,17 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	}
 	protected := model.Stays(spec.GetAnnotations()) || model.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
 	backup, label := backups.Labels(labels), model.BackupLabel
-	if len(backup) == 0 {
-		if label = model.MoveDataLabel; labels[label] != "true" {
-			return ""
-		}
+	if _, err := standby.ConfigOf(labels); err != nil {
+		return err.Error()
+	}
+	switch {
+	case len(backup) > 0:
+	case model.HasStandby(spec.GetAnnotations()):
+		label = model.StandbyIntervalLabel
+	case labels[model.MoveDataLabel] == "true":
+		label = model.MoveDataLabel
+	default:
+		return ""
 	}
 	switch {
 	case spec.GetReplicated() == nil:

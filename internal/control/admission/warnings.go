@@ -117,6 +117,9 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 	name, stays := spec.GetAnnotations().GetName(), model.Stays(spec.GetAnnotations())
 	mounts := spec.GetTask().GetContainer().GetMounts()
 	list := backups.EndWarnings(old, spec)
+	if model.HasStandby(old.GetAnnotations()) && !model.HasStandby(spec.GetAnnotations()) {
+		list = append(list, fmt.Sprintf("service %s loses the label %s, which deletes its standby copy", name, model.StandbyIntervalLabel))
+	}
 	if model.Stays(old.GetAnnotations()) && !stays {
 		list = append(list,
 			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, model.StayLabel))

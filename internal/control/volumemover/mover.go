@@ -1,8 +1,10 @@
-// Package volumemover is the leader's side of moves, restores and reverts of volumes. It serves skep.v1.Transfers, starts
-// the moves of drains, and carries out what core/transfers decides by calling the nodes.
+// Package volumemover is the leader's side of moves, restores, reverts and standby copies of volumes. It serves
+// skep.v1.Transfers, starts the moves of drains, and carries out what core/transfers and core/standby decide by calling
+// the nodes.
 //
 // The records in the swarm's state are all that outlasts a term. The goroutine of Run owns the jobs of a term; each job
-// is a goroutine that does one action of one transfer. A swarm without transfers and drains has no timer.
+// is a goroutine that does one action of one transfer. Standby copies have jobs of their own. A swarm without transfers,
+// drains and standbys has no timer.
 package volumemover
 
 import (
@@ -94,6 +96,12 @@ func (m *Mover) note(id string, change func(*progress)) progress {
 	return p
 }
 
+func (m *Mover) forgetProgress(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.progress, id)
+}
+
 // job is an action in progress.
 type job struct {
 	action transfers.Action
@@ -123,6 +131,7 @@ func (m *Mover) Run(ctx context.Context) error {
 		clear(m.progress)
 	}()
 	t.group.Go(func() { m.measureCandidates(ctx) })
+	t.group.Go(func() { m.keepStandbys(ctx) })
 	for cursor := m.cfg.State.Follow(); ; {
 		var alarm <-chan time.Time
 		if wait := t.pass(ctx, cursor.Snapshot()); wait > 0 {
@@ -186,9 +195,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (wait time.Duration)
 func (t *term) decide(s *store.Snapshot, transfer *skepv1.VolumeTransfer) (transfers.Action, string) {
 	times := transfers.Times{Clock: t.cfg.Clock(), Leading: time.Since(t.began)}
 	if !transfers.Proceeding(transfer) {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		delete(t.progress, transfer.GetId())
+		t.forgetProgress(transfer.GetId())
 		return transfers.Decide(s, transfer, times)
 	}
 	p := t.note(transfer.GetId(), func(p *progress) {

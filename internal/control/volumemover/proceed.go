@@ -109,15 +109,20 @@ func (r *run) pull(ctx context.Context) error {
 			continue
 		}
 		r.say("fetching the image of service " + slot.GetService())
-		encoded, err := proto.Marshal(logins.Given(s, task))
-		if err == nil {
-			_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_PULL, Task: encoded})
-		}
-		if err != nil {
+		if err := r.pullFor(ctx, s, r.t.GetToNodeId(), task); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// pullFor has a node fetch the images of a task.
+func (m *Mover) pullFor(ctx context.Context, s *store.Snapshot, nodeID string, task *api.Task) error {
+	encoded, err := proto.Marshal(logins.Given(s, task))
+	if err == nil {
+		_, err = m.call(ctx, nodeID, &skepv1.VolumeCall{Action: skepv1.VolumeCall_PULL, Task: encoded})
+	}
+	return err
 }
 
 func (r *run) fill(ctx context.Context) error {

@@ -60,6 +60,20 @@ func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTra
 	if err := gather(s, t); err != nil {
 		return err
 	}
+	return chooseTarget(ctx, s, t, avoid, func(ctx context.Context, t *skepv1.VolumeTransfer) error {
+		if err := transfers.CheckStart(s, t); err != nil {
+			return err
+		}
+		return m.checkNodes(ctx, t, true)
+	})
+}
+
+// targetCheck returns why the target node of a transfer will not do. After an error of kind Exists, Exhausted or Denied,
+// another node may.
+type targetCheck func(context.Context, *skepv1.VolumeTransfer) error
+
+// chooseTarget checks the target node of a transfer, or sets one that is not in avoid.
+func chooseTarget(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, avoid []string, check targetCheck) error {
 	chosen := t.GetToNodeId() == ""
 	var first error
 	for scheduler := preview.Scheduler(s.Whole(), s.Whole().Tasks()); ; {
@@ -68,12 +82,12 @@ func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTra
 			return cmp.Or(first, err)
 		}
 		t.ToNodeId, t.To = to.GetId(), model.NodeName(to)
-		if err := cmp.Or(transfers.CheckNode(to), gather(s, t), transfers.CheckStart(s, t)); err != nil {
+		if err := cmp.Or(transfers.CheckNode(to), gather(s, t)); err != nil {
 			return err
 		}
 		constraints, _ := constraint.ParseConstraints(teams.NodesOf(s, transfers.Owner(t))) // validated when stored
 		if err = model.Errorf(model.Denied, "node %s is not one of the team's nodes", t.GetTo()); constraint.MatchAll(constraints, to) {
-			err = m.checkNodes(ctx, t, true)
+			err = check(ctx, t)
 		}
 		if kind := model.KindOf(err); err == nil || !chosen || kind != model.Exists && kind != model.Exhausted && kind != model.Denied {
 			return err
@@ -88,21 +102,32 @@ func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		return nil
 	}
 	err := transfers.Gather(s, t)
+	if err == nil && len(t.GetVolumes()) == 0 {
+		err = model.Errorf(model.Precondition, "%s has no local volume", volumes.SlotName(t.GetSlots()[0]))
+	}
+	return cmp.Or(checkScope(s, t), err)
+}
+
+// checkScope returns an error if the user does not see all slots of a transfer.
+func checkScope(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots()[1:] {
 		if transfers.Record(s, slot) == nil {
 			return model.Errorf(model.Denied, "a service outside your scope shares the volumes of %s: ask an admin",
 				volumes.SlotName(t.GetSlots()[0]))
 		}
 	}
-	if err == nil && len(t.GetVolumes()) == 0 {
-		err = model.Errorf(model.Precondition, "%s has no local volume", volumes.SlotName(t.GetSlots()[0]))
-	}
-	return err
+	return nil
 }
 
 // checkNodes asks the nodes whether a transfer can work. If first is set, it also fills in the volumes, and checks that
 // the target has room. Otherwise the source node reserves the space that it needs once the tasks have stopped.
 func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first bool) error {
+	if transfers.IsFailover(t) {
+		if _, err := m.describeTarget(ctx, t); err != nil || !first {
+			return err
+		}
+		return m.fillInFromSeal(ctx, t)
+	}
 	old := new(skepv1.VolumeReply)
 	if transfers.HasSource(t) {
 		describe := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)}
@@ -139,7 +164,7 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 func checkSource(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) error {
 	for _, v := range old {
 		switch {
-		case v.GetFixed() != "" && (!v.GetOwnDisk() || t.GetKind() == skepv1.VolumeTransfer_MOVE):
+		case v.GetFixed() != "" && (!v.GetOwnDisk() || transfers.Relocates(t)):
 			return model.Errorf(model.Precondition, "volume %s on node %s cannot be moved or replaced: %s", v.GetName(), t.GetFrom(), v.GetFixed())
 		case len(v.GetContainers()) > 0:
 			return model.Errorf(model.Precondition, "the standalone container %s on node %s also mounts volume %s: remove it first",
@@ -158,7 +183,7 @@ func (m *Mover) describeTarget(ctx context.Context, t *skepv1.VolumeTransfer) (*
 	}
 	for _, v := range target.GetVolumes() {
 		unused := v.GetOwnDisk() && v.GetBytes() == 0 && len(v.GetTasks())+len(v.GetContainers()) == 0
-		if !unused || t.GetKind() == skepv1.VolumeTransfer_MOVE {
+		if !unused || transfers.Relocates(t) {
 			return nil, nameTaken(m.cfg.State.View(), t, v.GetName())
 		}
 	}
@@ -185,11 +210,15 @@ func checkRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply) error {
 
 // nameTaken returns the error for a volume that is in the way on the target node.
 func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
-	advice := "choose another node, or " + volumes.DeleteCopyAdvice(name, t.GetTo())
+	another := "choose another node"
+	if transfers.IsFailover(t) { // users do not choose the node of a standby
+		another = "add a node"
+	}
+	advice := another + ", or " + volumes.DeleteCopyAdvice(name, t.GetTo())
 	if slices.ContainsFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
 		return r.GetCurrent().GetNodeId() == t.GetToNodeId() && volumes.Has(r.GetCurrent(), name)
 	}) {
-		advice = "it holds the data of a service, so choose another node. If `skep volume ls` shows a replica that was removed, " +
+		advice = "it holds the data of a service, so " + another + ". If `skep volume ls` shows a replica that was removed, " +
 			"give its data up with `skep volume release SERVICE.SLOT`"
 		if len(t.GetSlots()) == 0 {
 			advice = "it holds the data of a service, so choose another name or node, or leave out --as to restore in place"
@@ -200,8 +229,8 @@ func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
 }
 
 // fillIn completes the volumes of a transfer from those on its source node.
-func (m *Mover) fillIn(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) (err error) {
-	move, bytes := t.GetKind() == skepv1.VolumeTransfer_MOVE, uint64(0)
+func (m *Mover) fillIn(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) error {
+	move, bytes := transfers.Relocates(t), uint64(0)
 	for _, v := range t.GetVolumes() {
 		var found *skepv1.NodeVolume
 		if i := slices.IndexFunc(old, func(o *skepv1.NodeVolume) bool { return o.GetName() == v.GetName() }); i >= 0 {
@@ -211,12 +240,18 @@ func (m *Mover) fillIn(t *skepv1.VolumeTransfer, old []*skepv1.NodeVolume) (err 
 			return model.Errorf(model.Precondition, "volume %s was deleted or replaced on node %s", v.GetName(), t.GetFrom())
 		}
 		v.OldId, bytes = found.GetId(), bytes+uint64(max(0, found.GetBytes()))
-		if v.NewId, err = model.NewID(m.cfg.Random); err != nil {
-			return err
-		}
 	}
 	if move {
 		t.Bytes = bytes
+	}
+	return m.assignNewIDs(t)
+}
+
+func (m *Mover) assignNewIDs(t *skepv1.VolumeTransfer) (err error) {
+	for _, v := range t.GetVolumes() {
+		if v.NewId, err = model.NewID(m.cfg.Random); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -24,6 +24,8 @@ func LabelLevel(key string) Level {
 	case slices.Contains([]string{containeropt.OptionLabel(containeropt.ReadyHostOption), "skep.https.on-errors"}, key),
 		strings.HasPrefix(key, "skep.https.allow."), strings.HasPrefix(key, "skep.https.users."):
 		return LevelRoutes
+	case matches(model.StandbyIntervalLabel):
+		return LevelStandby
 	case slices.ContainsFunc([]string{model.MoveDataLabel, model.BackupLabel, model.CSILabel}, matches):
 		return LevelStorage
 	case slices.ContainsFunc([]string{

@@ -59,9 +59,11 @@ const (
 	LevelReleases Level = 18
 	// LevelSignIn adds single sign-on, and the options of routes such as forward authentication.
 	LevelSignIn Level = 19
+	// LevelStandby adds standby copies of volumes, and failovers to them.
+	LevelStandby Level = 20
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelSignIn
+	LevelNewest = LevelStandby
 )
 
 // LevelSpec lists what a level introduces.
@@ -154,6 +156,9 @@ func Levels() []LevelSpec {
 				"skep.v1.ChangeUserRequest.sso",
 			},
 		},
+		{Level: LevelStandby, Since: "0.30.0", Kinds: []string{model.StandbyKind}, Settings: []protoreflect.FullName{
+			"skep.v1.VolumeRecord.superseded_ids", "skep.v1.VolumeTransfer.standby", "skep.v1.VolumeTransfer.node_is_off",
+		}},
 	}
 }
 

@@ -56,7 +56,7 @@ func sources() []func(*evaluation) []*skepv1.Problem {
 		cloneProblems,
 		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
 		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
-		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems,
+		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems, standbyProblems,
 		deploymentProblems, mixedStackProblems, gitProblems, claimProblems, staleDirectoryProblems,
 	}
 }
@@ -134,7 +134,8 @@ func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := newEvaluation(in, now)
 	s := e.service(v)
 	return slices.Concat(s.notes(), e.failingNotes(v, ""), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
-		e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), e.clusterVolumeNotes(v))
+		e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), standbyNotes(in.State, v),
+		e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

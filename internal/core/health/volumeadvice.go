@@ -25,6 +25,10 @@ func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string
 		}
 	}
 	known := backups.LastKnown(s, owner)
+	failover, copiedAt := failoverAdvice(s, owner)
+	if failover != "" && !known.GetGood().GetStartedAt().AsTime().After(copiedAt) {
+		return "If it is lost, " + failover
+	}
 	release := "start without the data with `skep volume release " + volumes.SlotName(record) + "`"
 	if !volumes.MayRelease(s, record) {
 		release = "stop the tasks that still run, and run `skep volume release " + volumes.SlotName(record) + "` to start without the data"
@@ -40,6 +44,9 @@ func ifLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume string) string
 		if steps = append(steps, revert); usedAt.After(madeAt) {
 			slices.Reverse(steps)
 		}
+	}
+	if failover != "" {
+		steps = append(steps, failover)
 	}
 	advice := "If it is lost for good, " + strings.Join(steps, ", or ")
 	if known == nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/standby"
 )
 
 // Object is a kind of object that has labels.
@@ -71,6 +72,8 @@ func All() []Label {
 		{model.BackupBeforeLabel, service, "shell command, or a JSON list of hooks", checkBackup},
 		{model.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
 		{model.BackupTestLabel, service, "shell command", checkBackup},
+		{model.StandbyIntervalLabel, []Object{Service, Task}, "duration from `5s` to `24h`", checkStandby},
+		{model.StandbyPauseLabel, service, "duration from `200ms` to `30s`", checkStandby},
 		{model.FenceLabel, service, "`true`, `false`", checkBool},
 		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
 		{model.FilesLabel, []Object{Service, Volume}, "`copy`", checkFiles},
@@ -133,6 +136,8 @@ func All() []Label {
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
 	}, options(), internal())
 }
+
+func checkStandby(key, value, _ string) error { return standby.CheckLabel(key, value) }
 
 func checkBackup(key, value, _ string) error { return backups.CheckLabel(key, value) }
 
@@ -206,7 +211,7 @@ func internal() []Label {
 	add([]Object{Secret, Config}, model.FilesSourceLabel, model.RemovedLabel)
 	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
 	add([]Object{Service}, model.RunLabel)
-	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel, model.StandbyLabel)
+	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel)
 	add([]Object{Task}, model.FailedLabel, model.StopReasonLabel)
 	add([]Object{Node}, model.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)

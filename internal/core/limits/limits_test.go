@@ -323,3 +323,16 @@ func TestRunCountsWithItsOwnLimits(t *testing.T) {
 		t.Errorf("2 CPUs beside a run with 2 of 3: %v", err)
 	}
 }
+
+func TestStandbyCountsAsVolumes(t *testing.T) {
+	t.Parallel()
+	db := sized("shop_db", 1, 0, 0, 0)
+	db.Spec.Annotations.Labels = map[string]string{model.StandbyIntervalLabel: "1m"}
+	mounts := []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/data"}}
+	db.Spec.Task.Runtime = &api.TaskSpec_Container{Container: &api.ContainerSpec{Mounts: mounts}}
+	for most, allowed := range map[int64]bool{2: false, 3: true} {
+		if _, err := write(t, limited(t, &skepv1.Amounts{Volumes: &most}), create(db)); allowed != (err == nil) {
+			t.Errorf("with a budget of %d volumes: %v", most, err)
+		}
+	}
+}

@@ -164,16 +164,25 @@ func (t *tally) add(o model.Object, sign int64) {
 		}
 		u[CPUs], u[Memory] = max(u[CPUs], run[CPUs]), max(u[Memory], run[Memory])
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
-			switch source := m.GetSource(); {
-			case m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || model.MountedImage(m) != "":
-			case source == "" || strings.Contains(source, "{{") || source != model.VolumeOrGroup(m): // each task may get its own
-				u[Volumes] += u[Tasks]
-			default:
-				before := t.mounts[source]
-				t.mounts[source] += sign
-				t.sum[Volumes] += min(t.mounts[source], 1) - min(before, 1)
+			t.addMount(m, "", u[Tasks], sign)
+			if model.HasStandby(o.GetSpec().GetAnnotations()) && model.IsNodeVolume(m) { // a standby has two directories
+				t.addMount(m, "/standby/0", u[Tasks], sign)
+				t.addMount(m, "/standby/1", u[Tasks], sign)
 			}
 		}
 		t.sum.add(u, sign)
+	}
+}
+
+// addMount counts the volumes of a mount that some tasks have. A suffix distinguishes further copies of them.
+func (t *tally) addMount(m *api.Mount, suffix string, tasks, sign int64) {
+	switch source := m.GetSource(); {
+	case m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || model.MountedImage(m) != "":
+	case source == "" || strings.Contains(source, "{{") || source != model.VolumeOrGroup(m): // each task may get its own
+		t.sum[Volumes] += sign * tasks
+	default:
+		before := t.mounts[source+suffix]
+		t.mounts[source+suffix] += sign
+		t.sum[Volumes] += min(before+sign, 1) - min(before, 1)
 	}
 }

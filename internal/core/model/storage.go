@@ -32,6 +32,23 @@ const (
 	CSILabel = "skep.csi"
 )
 
+const (
+	// StandbyIntervalLabel is the interval at which a service's volumes are copied to another node.
+	// On a task, the same key is StandbyLabel.
+	StandbyIntervalLabel = "skep.standby"
+	// StandbyPauseLabel limits for how long that may pause its tasks.
+	StandbyPauseLabel = StandbyIntervalLabel + ".pause"
+	// StandbyKind is the kind of the resources that describe those copies.
+	StandbyKind = "skep.standby"
+	// ReplicationAdvice is the next step for volumes that are too large or busy for a standby.
+	ReplicationAdvice = "let the database replicate itself, as PostgreSQL does in examples/postgres-ha"
+)
+
+// HasStandby reports whether a service's annotations have StandbyIntervalLabel.
+func HasStandby(service *api.Annotations) bool {
+	return service.GetLabels()[StandbyIntervalLabel] != ""
+}
+
 // The kinds of the resources for moves and restores of volumes, the backups of a slot, and where backups go.
 const (
 	TransferKind     = "skep.transfer"
@@ -44,9 +61,10 @@ func MovesData(service *api.Annotations) bool {
 	return !OptsOutOfStay(service) && service.GetLabels()[MoveDataLabel] == "true"
 }
 
-// GuardsData reports whether a service's labels ask for moves or backups, so that only a user may give up its data.
+// GuardsData reports whether a service's labels ask for moves, backups or a standby, so that only a user may give up its
+// data.
 func GuardsData(service *api.Annotations) bool {
-	return MovesData(service) || service.GetLabels()[BackupLabel] != ""
+	return MovesData(service) || HasStandby(service) || service.GetLabels()[BackupLabel] != ""
 }
 
 // KeepsUntilMoved reports whether a node is drained, but still runs a service's tasks until their data has moved.

@@ -125,6 +125,8 @@ func (d *deriver) transfer(old, t *skepv1.VolumeTransfer) {
 		verb, where = "restored", " on "+t.GetTo()
 	case skepv1.VolumeTransfer_REVERT:
 		verb, where = "reverted", " to the copy on "+t.GetTo()
+	case skepv1.VolumeTransfer_FAILOVER:
+		verb, where = "switched", " from "+t.GetFrom()+" to the standby copy on "+t.GetTo()
 	}
 	switch {
 	case t.GetStep() == skepv1.VolumeTransfer_DONE:

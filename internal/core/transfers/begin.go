@@ -1,6 +1,7 @@
 package transfers
 
 import (
+	"cmp"
 	"io"
 	"slices"
 
@@ -82,10 +83,10 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		if err := CheckIdle(s, slot); err != nil {
 			return err
 		}
-		if why := volumes.Doubt(s, slot); why != "" && t.GetKind() == skepv1.VolumeTransfer_MOVE { // it would make that copy the current one
+		if why := volumes.Doubt(s, slot); why != "" && Relocates(t) { // it would make that copy the current one
 			return model.Errorf(model.Precondition, "%s", why)
 		}
-		if t.GetFromLost() && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
+		if t.GetFromLost() && !IsFailover(t) && MayRunOn(s.Whole(), slot, t.GetFromNodeId()) {
 			return model.Errorf(model.Precondition, "node %s is down, and %s may still run there: bring the node back, "+
 				"or make sure that it is off and run `skep nodes rm %[1]s`", t.GetFrom(), volumes.SlotName(slot))
 		}
@@ -120,7 +121,7 @@ func MayRunOn(s *store.Snapshot, slot volumes.Slot, nodeID string) bool {
 // Begin stores a new transfer, in place of the failed ones of its slots. Slots without a usable copy are held at once, so
 // that they do not start on an empty one.
 func Begin(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	if err := CheckStart(tx.Snapshot(), t); err != nil {
+	if err := cmp.Or(CheckStart(tx.Snapshot(), t), checkFailover(tx.Snapshot().Whole(), t)); err != nil {
 		return err
 	}
 	if err := replaceFailed(tx, t); err != nil {

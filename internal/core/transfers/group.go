@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// Gather sets the slots of a transfer to those that use its volumes on the source node, after the first. For a move, it
-// also adds the other volumes of those slots. It returns why they cannot all take part.
+// Gather sets the slots of a transfer to those that use its volumes on the source node, after the first. For a move or a
+// failover, it also adds the other volumes of those slots. It returns why they cannot all take part.
 func Gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	s = s.Whole()
 	if t.GetFromNodeId() == "" || len(t.GetSlots()) == 0 {
@@ -53,7 +53,7 @@ func addVolumes(t *skepv1.VolumeTransfer, r *skepv1.SlotVolumes) error {
 	for _, v := range r.GetCurrent().GetVolumes() {
 		switch {
 		case slices.Contains(Names(t), v.GetName()):
-		case t.GetKind() == skepv1.VolumeTransfer_MOVE:
+		case Relocates(t):
 			t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
 		case t.GetToNodeId() != t.GetFromNodeId():
 			return model.Errorf(model.Precondition, "%s also uses volume %s on node %s, which would stay behind: "+
@@ -67,9 +67,9 @@ func addVolumes(t *skepv1.VolumeTransfer, r *skepv1.SlotVolumes) error {
 func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolumes) error {
 	spec, slot := volumes.Service(s, r).GetSpec(), volumes.SlotName(r)
 	switch {
-	case t.GetKind() != skepv1.VolumeTransfer_MOVE:
+	case !Relocates(t):
 		return nil
-	case r.GetCurrent().GetLost():
+	case r.GetCurrent().GetLost() && HasSource(t):
 		return model.Errorf(model.Precondition, "the volumes of %s were deleted or replaced on node %s: `skep explain %s` says what to do",
 			slot, t.GetFrom(), r.GetService())
 	}

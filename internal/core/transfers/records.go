@@ -66,6 +66,11 @@ func Proceeding(t *skepv1.VolumeTransfer) bool {
 	return t != nil && t.GetStep() < skepv1.VolumeTransfer_DONE
 }
 
+// Relocates reports whether a transfer takes all volumes of its slots to another node, with data from the old copy.
+func Relocates(t *skepv1.VolumeTransfer) bool {
+	return t.GetKind() == skepv1.VolumeTransfer_MOVE || IsFailover(t)
+}
+
 // HasSource reports whether a node has an old copy to lock and retire.
 func HasSource(t *skepv1.VolumeTransfer) bool { return t.GetFromNodeId() != "" && !t.GetFromLost() }
 
@@ -110,7 +115,7 @@ func Title(t *skepv1.VolumeTransfer) string {
 	if len(t.GetVolumes()) == 0 && len(t.GetSlots()) > 0 {
 		what = "the data of " + volumes.SlotName(t.GetSlots()[0])
 	}
-	if t.GetKind() == skepv1.VolumeTransfer_MOVE {
+	if Relocates(t) {
 		where = " to node "
 	}
 	if t.GetTo() == "" {

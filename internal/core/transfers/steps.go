@@ -27,6 +27,8 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	switch {
 	case to == nil:
 		return "node " + t.GetTo() + " was removed"
+	case IsFailover(t) && sourceUsable(s, t):
+		return "node " + t.GetFrom() + " is back, with newer data"
 	case t.GetStep() == skepv1.VolumeTransfer_INSTALLING: // the copy is verified, and needs its source no more
 		return ""
 	case HasSource(t) && from == nil:
@@ -57,6 +59,9 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 
 // Obstacle returns why the tasks of a transfer must not stop yet, or "".
 func Obstacle(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
+	if IsFailover(t) && stillRuns(s, t) {
+		return "waiting for the tasks on node " + t.GetFrom() + " to stop"
+	}
 	if !HasSource(t) {
 		return ""
 	}
@@ -132,6 +137,9 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	if err := volumes.Switch(tx, random, t); err != nil {
 		return err
 	}
+	if err := consumeStandby(tx, random, t); err != nil {
+		return err
+	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()
 	for _, other := range List(tx.Snapshot()) {
 		if other.GetId() == t.GetReverts() { // its copy is in use again
@@ -160,7 +168,7 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 	locked := t.GetStep() > skepv1.VolumeTransfer_COPYING && HasSource(t)
 	// A verified copy is deleted only if Undone finds its source still in the swarm.
 	t.Cleanup = t.GetStep() != skepv1.VolumeTransfer_INSTALLING || !HasSource(t)
-	t.Step, t.Error, t.Canceled = skepv1.VolumeTransfer_UNDOING, strings.ToValidUTF8(why[:min(len(why), maxError)], ""), why == Canceled
+	t.Step, t.Error, t.Canceled = skepv1.VolumeTransfer_UNDOING, shortError(why), why == Canceled
 	if err := Put(tx, random, t); err != nil || locked {
 		return err
 	}
@@ -169,6 +177,8 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 
 // maxError bounds the error of a transfer, which may come from a node.
 const maxError = 1000
+
+func shortError(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxError)], "") }
 
 // Undone ends a failed transfer whose old copy is not locked, and lets its slots start again.
 func Undone(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {

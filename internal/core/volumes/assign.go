@@ -124,6 +124,7 @@ func (a *assignment) anticipateWriting(u use) {
 // assign binds a consumer to the copy on the node.
 func (a *assignment) assign(u use) {
 	r, from, home, to := u.record, u.current(), homeOf(u.record), a.target(u)
+	reinstate(r, to)
 	// A user who chooses between copies that status has shown needs no reminder of the others.
 	unites := a.shares(u.consumer) && anyOn(r, to, writes)
 	shown := unites || u.hasLeft(a.node) || hasData(to) && u.GetUnconfirmed()

@@ -40,7 +40,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 	c := &claim{recordSet: rs, service: service, task: t, node: node, now: tx.Now()}
 	mounts, ids := c.identify(claimed)
 	for _, m := range mounts {
-		wait = cmp.Or(wait, c.compare(m, ids[m.name]))
+		wait = cmp.Or(wait, c.compare(m, ids[m.name]), c.refuseSuperseded(m, ids[m.name]))
 	}
 	if c.foundReplaced && wait == "" { // the home may be another one now
 		if at = rs.locate(service.GetSpec(), t); at.excludes(node.GetId()) {

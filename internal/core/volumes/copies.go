@@ -144,3 +144,9 @@ func CopiesIn(resp *skepv1.SlotVolumesResponse) []*skepv1.ListedCopy {
 	}
 	return list
 }
+
+// BoundCopy returns the copy of a volume that has an ID, if that is the data of some slot; otherwise nil.
+func BoundCopy(s *store.Snapshot, name, id string) *skepv1.RecordedCopy {
+	r := open(s).get(name)
+	return first(r.GetCopies(), func(c *nodeCopy) bool { return c.GetId() == id && len(consumersOn(r, c.GetNodeId())) > 0 })
+}

@@ -84,6 +84,9 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 			u.Protected = u.GetProtected() || Service(rs.s, u) == nil
 		}
 		rs.switchCopy(u, t, v, tx.Now())
+		if t.GetKind() == skepv1.VolumeTransfer_FAILOVER {
+			supersede(u.record, v.GetOldId())
+		}
 	}
 	for _, u := range uses {
 		u.Hold = nil

@@ -95,6 +95,7 @@ func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 			at.Shared, at.Avoid = append(at.Shared, m.name), append(at.Avoid, q.avoid(r, c.copy)...)
 			at.WithReplicas = at.WithReplicas || q.keepsReplicasTogether(m)
 		}
+		at.Avoid = append(at.Avoid, supersededNodes(r)...)
 		at.Known = at.Known || q.knows(r)
 	}
 	if best.copy == nil && q.staysWithUnmounted(uses) {

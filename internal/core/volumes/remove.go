@@ -137,7 +137,7 @@ func Forget(tx *store.Tx, random io.Reader, name string) error {
 		named.forget()
 	}
 	r := rs.get(name)
-	r.Users, r.Copies = nil, nil
+	r.Users, r.Copies, r.SupersededIds = nil, nil, nil
 	return rs.save(tx, random)
 }
 

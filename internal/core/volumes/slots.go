@@ -44,13 +44,14 @@ func Service(s *store.Snapshot, slot Slot) *api.Service {
 	return s.Service(s.IDByName(model.Services, slot.GetService()))
 }
 
-// ServiceOf returns the name of the service that a slot's index, record, transfer or backup status, or a primary slot,
-// belongs to, and "" for other resources.
+// ServiceOf returns the name of the service that a slot's index, record, transfer, standby or backup status, or a
+// primary slot, belongs to, and "" for other resources.
 func ServiceOf(r *api.Resource) string {
 	if r.GetKind() == model.PrimarySlotKind {
 		return primaries().Decode(r).GetService()
 	}
-	if !slices.Contains([]string{model.VolumeIndexKind, model.SlotVolumesKind, model.TransferKind, model.BackupKind}, r.GetKind()) {
+	kinds := []string{model.VolumeIndexKind, model.SlotVolumesKind, model.TransferKind, model.StandbyKind, model.BackupKind}
+	if !slices.Contains(kinds, r.GetKind()) {
 		return ""
 	}
 	if parts := strings.Split(r.GetAnnotations().GetName(), "/"); len(parts) == 3 {
@@ -169,6 +170,11 @@ func Writes(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) bool {
 	return slices.ContainsFunc(open(s).uses(slot), func(u use) bool {
 		return hasWritten(u.consumer) && u.GetNodeId() == c.GetNodeId() && Has(c, u.current().GetName())
 	})
+}
+
+// HasWritten reports whether a slot has written to a copy on a node, even one that its service no longer mounts.
+func HasWritten(s *store.Snapshot, slot Slot, nodeID string) bool {
+	return slices.ContainsFunc(open(s).uses(slot), func(u use) bool { return writes(u.consumer) && u.GetNodeId() == nodeID })
 }
 
 // NodeInUse returns the name of the node on which a slot uses one of the volumes of a copy, or "". That is the node of

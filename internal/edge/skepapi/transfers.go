@@ -34,6 +34,12 @@ func (a *API) transferEndpoints() []Endpoint {
 			Summary: "reverted volume", Doc: "Starts to return to the copy that the last move or restore replaced.",
 		}, client, skepv1.TransfersClient.RevertVolume, auditVolume),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/failover", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
+			Summary: "failed over volume", Doc: "Starts to replace the volumes of a lost node with their standby copy.",
+		}, client, skepv1.TransfersClient.FailOverVolume, func(r *http.Request, req *skepv1.FailOverVolumeRequest) {
+			authz.SetObject(r, req.GetName())
+		}),
+		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/cancel", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled the transfer of volume", Doc: "Cancels a move, restore or revert that has not completed.",
 		}, client, skepv1.TransfersClient.CancelTransfer, auditVolume),

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/timeline"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // nodeTabs returns the section that switches between the forms of the list of nodes.
@@ -99,7 +98,7 @@ func nodePage(v *view) []section {
 	head.Facts.add("Role", text(capitalized(v.roleOf(o))))
 	head.Facts.add("Address", text(o.GetAddress()))
 	head.Facts.add("Disk", used.node(n.GetId(), true)[2]...)
-	copies := slices.DeleteFunc(volumes.Copies(v.s, ""), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.GetId() })
+	copies := slices.DeleteFunc(v.volumeCopies(nil), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.GetId() })
 	data := card("volumes-card", "")
 	if len(copies) > 0 {
 		data = card("volumes-card", "Volumes", v.volumeTable(copies[:min(len(copies), pageSize)], nil).block("volumes"))

@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/timeline"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // stack is the services of a stack.
@@ -119,7 +118,7 @@ func stackPage(v *view) []section {
 			}
 		}
 	}
-	copies := volumes.CopiesOf(v.s, func(service string) bool {
+	copies := v.volumeCopies(func(service string) bool {
 		return slices.ContainsFunc(s, func(o *skepv1.ServiceOverview) bool { return o.GetName() == service })
 	})
 	head.Facts.add("Nodes", linksTo("node", sortedSet(nodes))...)

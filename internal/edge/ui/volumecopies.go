@@ -7,8 +7,14 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
+
+// volumeCopies is volumes.CopiesOf with the standby copies.
+func (v *view) volumeCopies(match func(service string) bool) []*skepv1.ListedCopy {
+	return standby.AddCopies(v.s, volumes.CopiesOf(v.s, match))
+}
 
 // volumeTable lists copies of volumes, with their sizes and restore tests if found is set.
 func (v *view) volumeTable(copies []*skepv1.ListedCopy, found *result[*skepv1.ListNodeVolumesResponse]) table {
@@ -24,6 +30,8 @@ func (v *view) volumeTable(copies []*skepv1.ListedCopy, found *result[*skepv1.Li
 		b := backups.OfCopy(c, v.slotWithBackups)
 		if b != nil {
 			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
+		} else if c.GetRole() == skepv1.ListedCopy_STANDBY {
+			backup = cell{dim("Copied "), ago(c.GetCopiedAt().AsTime())}
 		}
 		cells := []cell{copyName(c, b), {v.copyBadge(c)}, v.copyConsumers(c), {v.nodeLink(c.GetNodeId(), c.GetHostname())}, backup}
 		if found != nil {
@@ -63,6 +71,8 @@ func copyName(c *skepv1.ListedCopy, backup *skepv1.BackupStatus) cell {
 		return cell{name, text(" "), tag("separate copy")}
 	case c.GetRole() == skepv1.ListedCopy_UNUSED:
 		return cell{name, text(" "), tag("unused copy")}
+	case c.GetRole() == skepv1.ListedCopy_STANDBY:
+		return cell{name, text(" "), tag("standby copy")}
 	case c.GetShared():
 		return cell{name, text(" "), tag("shared")}
 	default:

@@ -33,7 +33,7 @@ func (v *view) nodeVolumes() result[*skepv1.ListNodeVolumesResponse] {
 }
 
 func volumesPage(v *view) []section {
-	copies, found := volumes.Copies(v.s, ""), v.nodeVolumes()
+	copies, found := v.volumeCopies(nil), v.nodeVolumes()
 	list, pager := paged(v, "page", copies)
 	t := v.volumeTable(list, &found)
 	t.Pager = pager

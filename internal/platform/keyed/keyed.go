@@ -4,6 +4,7 @@ package keyed
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -39,4 +40,23 @@ func (l *Locks) Lock(ctx context.Context, key string) (unlock func(), err error)
 			return nil, ctx.Err()
 		}
 	}
+}
+
+// LockAll locks several keys, in an order in which two callers never wait for each other.
+func (l *Locks) LockAll(ctx context.Context, keys []string) (unlock func(), _ error) {
+	var held []func()
+	unlock = func() {
+		for _, release := range held {
+			release()
+		}
+	}
+	for _, key := range slices.Compact(slices.Sorted(slices.Values(keys))) {
+		release, err := l.Lock(ctx, key)
+		if err != nil {
+			unlock()
+			return nil, err
+		}
+		held = append(held, release)
+	}
+	return unlock, nil
 }

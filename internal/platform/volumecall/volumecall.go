@@ -55,6 +55,14 @@ func (c *Conn) Send(m proto.Message) error {
 	return c.explain(c.out.Flush())
 }
 
+// SendRecorded sends what another Conn has written to a file.
+func (c *Conn) SendRecorded(recorded io.Reader) error {
+	if _, err := io.Copy(c.out, recorded); err != nil {
+		return c.explain(err)
+	}
+	return c.explain(c.out.Flush())
+}
+
 // explain replaces the error of a write to a closed tunnel with the error of the other end.
 func (c *Conn) explain(err error) error {
 	if errors.Is(err, io.ErrClosedPipe) {

@@ -19,10 +19,11 @@ import (
 
 var (
 	// advisedStep matches a command or a label, with the words that make it depend on another step.
-	advisedStep = regexp.MustCompile("( and run )?`skep (volume (?:assign|dismiss|release|move|rm) [^`]+|drain [^`]+)`|" +
+	advisedStep = regexp.MustCompile("( and run )?`skep (volume (?:assign|dismiss|release|move|failover|rm) [^`]+|drain [^`]+)`|" +
 		`label skep\.copies=(\w+)`)
-	namedNode   = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced| \(no longer in the swarm)?`)
-	namedVolume = regexp.MustCompile(`volume (data|logs|own-)`)
+	namedNode    = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced| \(no longer in the swarm)?`)
+	replacesCopy = regexp.MustCompile(`^volume (move|failover|rm)`)
+	namedVolume  = regexp.MustCompile(`volume (data|logs|own-)`)
 )
 
 // volumeMessages returns the problems and notes of status about volumes.
@@ -60,7 +61,7 @@ func (u *user) followAdvice() error {
 	case err != nil:
 		u.oracle.fail("the advice %s fails: %v", step[0], err)
 	}
-	if !strings.HasPrefix(step[2], "volume move") && !strings.HasPrefix(step[2], "volume rm") {
+	if !replacesCopy.MatchString(step[2]) {
 		u.checkHidden(text, written)
 	}
 	if u.settle(); slices.Contains(u.volumeMessages(), text) {
@@ -87,6 +88,8 @@ func (u *user) takeStep(text string, step []string) error {
 	switch words[1] {
 	case "rm":
 		return u.removeVolume(words[2])
+	case "failover":
+		return u.failOverAsAdvised(words[2], len(words) > 3)
 	case "move":
 		return u.moveAsAdvised(words[2:])
 	}
@@ -150,6 +153,28 @@ func (u *user) moveAsAdvised(args []string) error {
 	}
 	u.settle()
 	if transfers.Record(u.state.View(), slot).GetCurrent().GetNodeId() != t.GetToNodeId() { // another volume was in the way
+		return errSkipped
+	}
+	return nil
+}
+
+// failOverAsAdvised fails over. As with a move, whether the node still takes the tasks is not for status to know.
+func (u *user) failOverAsAdvised(name string, nodeIsOff bool) error {
+	slot, err := volumes.Resolve(u.state.View(), name)
+	if err != nil {
+		return err
+	}
+	t, err := transfers.NewFailover(u.state.View(), slot)
+	if err != nil {
+		return err
+	}
+	if transfers.NeedsConfirmation(u.state.View(), t) != nodeIsOff {
+		u.oracle.fail("the advice is wrong about the confirmation")
+	}
+	if u.failOver(slot, nodeIsOff) != nil {
+		return errSkipped
+	}
+	if u.settle(); transfers.Record(u.state.View(), slot).GetCurrent().GetNodeId() != t.GetToNodeId() {
 		return errSkipped
 	}
 	return nil

@@ -30,16 +30,25 @@ var sequences = sequence.Flags(60)
 
 const commandsPerSequence = 30
 
+// commandSet selects the commands of a sequence. Each set includes the earlier ones.
+type commandSet int
+
+const (
+	basicSet commandSet = iota
+	extraSet
+	standbySet
+)
+
 // TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
 func TestRandomVolumes(t *testing.T) {
 	sequences.Run(t, func(t *testing.T, seed, n uint64, counts map[string]int) {
 		t.Helper()
-		playWith(t, seed, n, counts, true)
+		playWith(t, seed, n, counts, []commandSet{extraSet, standbySet}[n%2])
 	})
 }
 
-// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so have only
-// the basic ones.
+// TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so keep the
+// set that they had.
 func TestFoundSequences(t *testing.T) {
 	// A restored state held a task that had started, and an update replaced its successor again and again.
 	playSequence(t, 202612350001, 5, map[string]int{})
@@ -66,60 +75,60 @@ func TestFoundSequences(t *testing.T) {
 	// A protected service followed an unprotected one to an empty copy, instead of taking over a removed service's data.
 	playSequence(t, 1798732243, 9738, map[string]int{})
 	// Only a reader was left to choose between the copies of a shared volume, and its choice did not move the home.
-	playWith(t, 20270101, 689, map[string]int{}, true)
+	playWith(t, 20270101, 689, map[string]int{}, extraSet)
 	// A moved reader became a writer while an extra replica wrote to its copy, and started empty on another node.
-	playWith(t, 20270101, 1770, map[string]int{}, true)
+	playWith(t, 20270101, 1770, map[string]int{}, extraSet)
 	// The choice for a job that had become a writer did not count, and one for a shared volume left its writer behind.
-	playWith(t, 20270101, 925, map[string]int{}, true)
-	playWith(t, 20270101, 3502, map[string]int{}, true)
+	playWith(t, 20270101, 925, map[string]int{}, extraSet)
+	playWith(t, 20270101, 3502, map[string]int{}, extraSet)
 	// After a state restore, an extra replica mounted the data before its node reported, and a protected task started empty.
-	playWith(t, 20270104, 804, map[string]int{}, true)
-	playWith(t, 20270107, 5576, map[string]int{}, true) // and then moved it
+	playWith(t, 20270104, 804, map[string]int{}, extraSet)
+	playWith(t, 20270107, 5576, map[string]int{}, extraSet) // and then moved it
 	// A task of an earlier revision waited because of a label that its service no longer had.
-	playWith(t, 20270102, 682, map[string]int{}, true)
+	playWith(t, 20270102, 682, map[string]int{}, extraSet)
 	// A writer that failed over took the home from a job that shared the volume.
-	playWith(t, 20270101, 1213, map[string]int{}, true)
+	playWith(t, 20270101, 1213, map[string]int{}, extraSet)
 	// Status named the wrong node for a slot whose volumes were apart, and advised a release that was refused.
-	playWith(t, 20270104, 180, map[string]int{}, true)
-	playWith(t, 20270104, 670, map[string]int{}, true)
+	playWith(t, 20270104, 180, map[string]int{}, extraSet)
+	playWith(t, 20270104, 670, map[string]int{}, extraSet)
 	// Status did not name separate copies beside a home that had been deleted.
-	playWith(t, 20270105, 1933, map[string]int{}, true)
-	playWith(t, 20270105, 3167, map[string]int{}, true)
+	playWith(t, 20270105, 1933, map[string]int{}, extraSet)
+	playWith(t, 20270105, 3167, map[string]int{}, extraSet)
 	// A reader that was assigned to the home did not stay there, or was asked again.
-	playWith(t, 20270106, 551, map[string]int{}, true)
-	playWith(t, 20270106, 16014, map[string]int{}, true)
+	playWith(t, 20270106, 551, map[string]int{}, extraSet)
+	playWith(t, 20270106, 16014, map[string]int{}, extraSet)
 	// Status advised a move to a removed node, a release of a running task, and a choice for a volume that was no longer mounted.
-	playWith(t, 20270106, 2688, map[string]int{}, true)
-	playWith(t, 20270105, 4704, map[string]int{}, true)
-	playWith(t, 20270106, 18678, map[string]int{}, true)
+	playWith(t, 20270106, 2688, map[string]int{}, extraSet)
+	playWith(t, 20270105, 4704, map[string]int{}, extraSet)
+	playWith(t, 20270106, 18678, map[string]int{}, extraSet)
 	// A volume became shared between the placement and the start of its replicas, which then took its data for their own files.
-	playWith(t, 20270107, 9461, map[string]int{}, true)
+	playWith(t, 20270107, 9461, map[string]int{}, extraSet)
 	// The assignment of a removed service took the home from services that used it.
-	playWith(t, 20270107, 11819, map[string]int{}, true)
+	playWith(t, 20270107, 11819, map[string]int{}, extraSet)
 	// A job ran during a move, and its completed task later bound it to the old node again.
-	playWith(t, 20270108, 34367, map[string]int{}, true)
+	playWith(t, 20270108, 34367, map[string]int{}, extraSet)
 	// Status advised an assignment for a volume that a removed service had unmounted, and one to a lost copy.
-	playWith(t, 20270108, 47169, map[string]int{}, true)
-	playWith(t, 20270108, 33561, map[string]int{}, true)
+	playWith(t, 20270108, 47169, map[string]int{}, extraSet)
+	playWith(t, 20270108, 33561, map[string]int{}, extraSet)
 	// The backups of a replica passed to another one when their volume became shared.
-	playWith(t, 20270108, 43582, map[string]int{}, true)
+	playWith(t, 20270108, 43582, map[string]int{}, extraSet)
 	// Status advised the return to a copy that had been deleted since.
-	playWith(t, 20270109, 6777, map[string]int{}, true)
+	playWith(t, 20270109, 6777, map[string]int{}, extraSet)
 	// A reader claimed a copy that a restored state knew under another ID, and a new writer then ignored that data.
-	playWith(t, 20270109, 15038, map[string]int{}, true)
+	playWith(t, 20270109, 15038, map[string]int{}, extraSet)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()
-	playWith(t, seed, n, counts, false)
+	playWith(t, seed, n, counts, basicSet)
 }
 
-func playWith(t *testing.T, seed, n uint64, counts map[string]int, allCommands bool) {
+func playWith(t *testing.T, seed, n uint64, counts map[string]int, set commandSet) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUser(t)
-		u.random, u.counts, u.allCommands = random.New(random.NewPCG(seed, n)), counts, allCommands
-		if !allCommands || pick(u, false, true) {
+		u.random, u.counts, u.set = random.New(random.NewPCG(seed, n)), counts, set
+		if set == basicSet || pick(u, false, true) {
 			u.asUpgraded()
 		}
 		u.play()
@@ -137,8 +146,7 @@ type user struct {
 
 	random *random.Rand
 	counts map[string]int // of the commands that took effect
-	// allCommands adds those of extraCommands.
-	allCommands bool
+	set    commandSet
 	// saved is the last backup of the state, and backups are those of volumes: by snapshot, the writes of each volume.
 	saved   *store.Snapshot
 	backups map[string]map[string][]int
@@ -165,9 +173,13 @@ func (u *user) play() {
 	names := append(slices.Sorted(maps.Keys(commands)), slices.Repeat([]string{
 		"add a service", "rename a service", "scale", "change mounts", "redeploy", "move", "restore", "restore", "remove a node", "delete a volume", "heal",
 	}, 2)...)
-	if u.allCommands {
+	if u.set >= extraSet {
 		maps.Copy(commands, u.extraCommands())
 		names = append(names, slices.Repeat(slices.Sorted(maps.Keys(u.extraCommands())), 3)...)
+	}
+	if u.set >= standbySet {
+		maps.Copy(commands, u.standbyCommands())
+		names = append(names, slices.Repeat(append(slices.Sorted(maps.Keys(u.standbyCommands())), "fail over", "fail over"), 6)...)
 	}
 	for done := 0; done < commandsPerSequence; {
 		name := pick(u, names...)
@@ -209,6 +221,7 @@ func (u *user) pass(d time.Duration) {
 		}
 	}
 	u.must(u.stepBackups())
+	u.must(u.stepStandbys())
 	u.oracle.checkBackups()
 	u.oracle.checkSlots()
 	if len(u.oracle.failures) > 0 {
@@ -483,6 +496,9 @@ func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error {
 		if d := h.disks[name]; err == nil && d != nil && len(transfers.List(u.state.View())) == 0 {
 			d.locked = false
 		}
+		if d := h.disks[name]; err == nil && d != nil {
+			delete(u.oracle.superseded, d.id)
+		}
 	}
 	return u.decided("assign to "+h.name, slot, err)
 }
@@ -617,7 +633,8 @@ func (u *user) restoreSaved() error {
 		}
 	}
 	clear(u.oracle.only)
-	clear(u.oracle.last) // the state may not know which slots have used a volume
+	clear(u.oracle.superseded) // the state may not know of a failover
+	clear(u.oracle.last)       // the state may not know which slots have used a volume
 	u.oracle.restartPeriods(u.saved)
 	lost := u.state.View()
 	u.restoreTo(u.saved)

@@ -299,6 +299,9 @@ func (s *swarm) lock(h *host, t *skepv1.VolumeTransfer, locked bool) {
 
 func (s *swarm) proceed(tx *store.Tx, t *skepv1.VolumeTransfer, backup map[string][]int) error {
 	from, to := s.host(t.GetFromNodeId()), s.host(t.GetToNodeId())
+	if transfers.IsFailover(t) {
+		backup = s.sealed[t.GetStandby().GetId()].writes
+	}
 	for _, name := range transfers.Names(t) {
 		switch step := t.GetStep(); {
 		case step == skepv1.VolumeTransfer_STOPPING && transfers.HasSource(t) && len(from.users(name)) > 0:
@@ -317,6 +320,10 @@ func (s *swarm) proceed(tx *store.Tx, t *skepv1.VolumeTransfer, backup map[strin
 	for _, v := range t.GetVolumes() {
 		if t.GetStep() != skepv1.VolumeTransfer_INSTALLING {
 			break
+		}
+		if transfers.IsFailover(t) {
+			s.oracle.failedOver(t, v)
+			delete(s.sealed, t.GetStandby().GetId())
 		}
 		writes := backup[v.GetName()]
 		if backup == nil {

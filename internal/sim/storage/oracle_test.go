@@ -38,6 +38,8 @@ type oracle struct {
 	unknown map[string]bool
 	// replaced are the IDs of the tasks that got a replacement beside them while their service was not protected.
 	replaced map[string]bool
+	// superseded are the IDs of the copies that a failover has replaced, until a user assigns them.
+	superseded map[string]bool
 	// only has, by service, the slot that last wrote as its only replica, as long as scaling must keep that slot.
 	only map[string]uint64
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
@@ -57,7 +59,7 @@ func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
 		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{}, replaced: map[string]bool{},
-		only: map[string]uint64{}, disposable: map[int]string{},
+		only: map[string]uint64{}, disposable: map[int]string{}, superseded: map[string]bool{},
 	}
 }
 
@@ -92,6 +94,9 @@ func (o *oracle) starts(s *store.Snapshot, h *host, t *api.Task) {
 	for _, u := range usesOf(t) {
 		d := h.disks[u.name]
 		o.note("%s starts on %s with %v, which has %v", slot, h.name, u, d.writes)
+		if o.superseded[d.id] {
+			o.fail("%s starts on the data from before a failover", slot)
+		}
 		several := model.Replicas(spec) > 1 && !strings.HasPrefix(u.name, "own") && !isShared(spec, u.name)
 		further := several && t.GetSlot() != max(1, volumes.Primary(s, spec.GetAnnotations().GetName()))
 		// Constraints keep the writers of different services apart on purpose.

@@ -40,6 +40,8 @@ type swarm struct {
 	// seeded is set if the image has files at the paths of its volumes, so that a new volume is not empty.
 	seeded bool
 	serial int
+	// sealed are the copies of the standbys, by ID.
+	sealed map[string]sealedCopy
 	// restored is set once the state has been replaced by a backup.
 	restored bool
 	// jumped is how far the wall clock is ahead, and targetFails is set while no backup can be stored.
@@ -50,7 +52,7 @@ type swarm struct {
 // startSwarm starts a swarm that runs until the test ends.
 func startSwarm(t *testing.T) *swarm {
 	t.Helper()
-	s := &swarm{T: t}
+	s := &swarm{T: t, sealed: map[string]sealedCopy{}}
 	var objects []model.Object
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s.hosts = append(s.hosts, &host{name: name, id: name, disks: map[string]*disk{}, containers: map[string]*container{}})

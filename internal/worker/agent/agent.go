@@ -147,6 +147,8 @@ type Agent struct {
 	// backupLocks are those of lockBackup. unpacking is the size of the backups that restore tests are writing to disk.
 	backupLocks keyed.Locks
 	unpacking   atomic.Uint64
+	// pauses are the locks of package quiesce.
+	pauses keyed.Locks
 
 	mu           sync.Mutex
 	conn         grpc.ClientConnInterface // of the current session, or nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -40,7 +39,7 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 			}
 		}()
 	}
-	c := &volumebackup.Call{Engine: engine, Exec: a.worker.runCommand}
+	c := &volumebackup.Call{Engine: engine, Pauses: &a.pauses, Exec: a.worker.runCommand}
 	defer func() {
 		if err := c.Close(); err != nil {
 			a.cfg.Log.Warn("temporary files of a backup not removed", slog.Any("error", err))
@@ -107,20 +106,5 @@ func (a *Agent) lockBackup(ctx context.Context, call *skepv1.VolumeCall) (unlock
 			keys = append(keys, "volume/"+v.GetName())
 		}
 	}
-	slices.Sort(keys) // so that two calls never wait for each other
-	var held []func()
-	unlock = func() {
-		for _, release := range held {
-			release()
-		}
-	}
-	for _, key := range slices.Compact(keys) {
-		release, err := a.backupLocks.Lock(ctx, key)
-		if err != nil {
-			unlock()
-			return nil, err
-		}
-		held = append(held, release)
-	}
-	return unlock, nil
+	return a.backupLocks.LockAll(ctx, keys)
 }

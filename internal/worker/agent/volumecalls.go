@@ -69,6 +69,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		err = engine.PurgeTransfer(ctx, t)
 	case skepv1.VolumeCall_REMOVE:
 		err = a.removeVolumes(ctx, call.GetNames())
+	case skepv1.VolumeCall_DESCRIBE_STANDBY, skepv1.VolumeCall_CAPTURE, skepv1.VolumeCall_SEAL:
+		reply, err = a.serveStandby(ctx, call)
 	default:
 		reply, err = a.serveBackup(ctx, conn, call)
 	}

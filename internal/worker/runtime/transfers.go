@@ -32,15 +32,32 @@ type VolumeTransfers interface { //nolint:interfacebloat // one method for each 
 	PurgeTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error
 }
 
+// Standbys does a node's part of the rounds of standby copies, whose files SendVolume and ReceiveVolume copy. In a round,
+// the new ID of a volume identifies its connection.
+type Standbys interface {
+	// DescribeStandby returns the seal of a standby, or nil, and the space that its two directories may use.
+	DescribeStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, room uint64, _ error)
+	// CaptureVolumes reads what the senders have not sent yet, for their next round. If there is nothing, it returns false
+	// without calling pause.
+	CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pause PauseFunc) (captured bool, _ error)
+	// SealStandby makes the directory of a round the complete copy. It fails unless all its receivers are connected, and
+	// have completed their last round.
+	SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
+}
+
+// PauseFunc calls read while nothing writes to some volumes.
+type PauseFunc func(ctx context.Context, read func(context.Context) error) error
+
 // VolumeGuard protects the volumes of services from careless removal.
 type VolumeGuard interface {
 	// GuardVolume makes PruneVolumes spare a volume of a service. If strict is set, RemoveVolume needs force too.
 	GuardVolume(ctx context.Context, name, service string, strict bool) error
 }
 
-// Freezer pauses containers for a backup.
+// Freezer pauses containers for a backup or a standby copy.
 type Freezer interface {
-	// Freeze pauses running containers until thaw is called. They also resume if the daemon dies, or after limit.
+	// Freeze pauses running containers until thaw is called. They also resume if the daemon dies, or after limit. Execs
+	// wait for a short pause to end. thaw fails if a container was stopped or unpaused meanwhile.
 	Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, _ error)
 }
 

@@ -2,7 +2,7 @@
 // changed. A round after the last writer has stopped makes the copy exact: owners, modes, modification times, holes, hard
 // links, special files and extended attributes, which include ACLs. SELinux labels belong to the node, and are left out.
 //
-// Send and Receive each keep an index of the copy in memory, for one connection. A new connection begins with the
+// A Sender and Receive each keep an index of the copy in memory, for one connection. A new connection begins with the
 // receiver's index, which it builds from its disk, so an interrupted copy continues.
 //
 // Neither side trusts its input. A container may change the source tree at any time, so the sender follows no links. The

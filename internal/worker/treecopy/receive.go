@@ -16,12 +16,13 @@ import (
 
 // Receive serves the receiver's side of a copy into dir until the connection ends. The directory must exist, and have no
 // other writer. complete is called with true when a round is verified and on disk, and with false before the next change.
-func Receive(ctx context.Context, conn *volumecall.Conn, dir string, complete func(bool) error) error {
+// It fails with an error of kind Exhausted when less than reserve bytes are free.
+func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uint64, complete func(bool) error) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
-	w := &writer{root: root, index: index{}, buf: make([]byte, volumecall.BlockSize), touched: map[string]bool{}}
+	w := &writer{root: root, reserve: reserve, index: index{}, buf: make([]byte, volumecall.BlockSize), touched: map[string]bool{}}
 	defer w.close()
 	if err := w.list(ctx, conn); err != nil {
 		return err

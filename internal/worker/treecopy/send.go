@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
+	"os"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -14,10 +17,30 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
-// Send serves the sender's side of a copy of dir until the connection ends. check runs before and after each round, and
-// its error ends the copy.
-func Send(ctx context.Context, conn *volumecall.Conn, dir string, check func() error) error {
-	s := &sender{conn: conn, index: index{}, buf: make([]byte, volumecall.BlockSize)}
+// Sender is the sender's side of a copy, for one connection. It is safe for concurrent use.
+type Sender struct {
+	dir   string
+	check func() error
+
+	mu         sync.Mutex       // held for a whole round
+	out        *volumecall.Conn // takes the round that is being read
+	index      index
+	buf        []byte
+	round      int
+	checkpoint Checkpoint
+	captured   *os.File // has the next round; may be nil
+	failure    error    // set once the index may be wrong
+}
+
+// NewSender returns a Sender for a directory. check runs before and after each round, and its error ends the copy.
+func NewSender(dir string, check func() error) *Sender {
+	return &Sender{dir: dir, check: check, index: index{}, buf: make([]byte, volumecall.BlockSize)}
+}
+
+// Serve answers the requests for rounds until the connection ends.
+func (s *Sender) Serve(ctx context.Context, conn *volumecall.Conn) error {
+	defer s.end()
+	listed := index{}
 	var last *entry
 	for {
 		m := new(skepv1.TreeMessage)
@@ -29,36 +52,57 @@ func Send(ctx context.Context, conn *volumecall.Conn, dir string, check func() e
 		switch kind := m.GetType(); {
 		case kind == skepv1.TreeMessage_ENTRY:
 			last = &entry{attrs: m.GetAttributes()}
-			s.index[string(m.GetPath())] = last
+			listed[string(m.GetPath())] = last
 		case kind == skepv1.TreeMessage_HASH && last != nil && len(m.GetHash()) == len(block{}.hash):
 			last.setBlock(block{m.GetBlock(), [16]byte(m.GetHash())})
 		case kind == skepv1.TreeMessage_ROUND:
-			if err := s.sendRound(ctx, dir, check); err != nil {
+			if err := s.sendRound(ctx, conn, listed); err != nil {
 				return err
 			}
+			listed, last = index{}, nil
 		case kind != skepv1.TreeMessage_END:
 			return model.Errorf(model.Invalid, "unexpected message %s", kind)
 		}
 	}
 }
 
-type sender struct {
-	conn       *volumecall.Conn
-	index      index
-	buf        []byte
-	round      int
-	checkpoint Checkpoint
+func (s *Sender) end() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropCaptured()
+	s.failure = model.Errorf(model.Unavailable, "the connection ended")
 }
 
-func (s *sender) sendRound(ctx context.Context, dir string, check func() error) (err error) {
-	if err := check(); err != nil {
+// sendRound sends one round. listed is what the receiver has listed since the last.
+func (s *Sender) sendRound(ctx context.Context, conn *volumecall.Conn, listed index) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.Copy(s.index, listed)
+	switch {
+	case s.failure != nil:
+	case s.captured != nil:
+		s.failure = s.sendCaptured(conn)
+	default:
+		s.failure = s.sendChanges(ctx, conn)
+	}
+	return s.failure
+}
+
+func (s *Sender) sendChanges(ctx context.Context, conn *volumecall.Conn) (err error) {
+	if err := s.check(); err != nil {
 		return err
 	}
-	if s.checkpoint, err = NewCheckpoint(dir); err != nil {
+	if s.checkpoint, err = NewCheckpoint(s.dir); err != nil {
 		return err
 	}
+	return s.writeRound(ctx, conn)
+}
+
+// writeRound writes what has changed to out, and updates the index.
+func (s *Sender) writeRound(ctx context.Context, out *volumecall.Conn) error {
+	s.out = out
 	s.round++
-	if err := walk(ctx, dir, func(f *file) error { return s.sendFile(ctx, f) }); err != nil {
+	if err := walk(ctx, s.dir, func(f *file) error { return s.sendFile(ctx, f) }); err != nil {
 		return err
 	}
 	var gone []string
@@ -70,18 +114,18 @@ func (s *sender) sendRound(ctx context.Context, dir string, check func() error) 
 	slices.Sort(gone)
 	for _, path := range slices.Backward(gone) { // a directory after its entries
 		delete(s.index, path)
-		if err := s.conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_REMOVE, Path: []byte(path)}); err != nil {
+		if err := s.out.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_REMOVE, Path: []byte(path)}); err != nil {
 			return err
 		}
 	}
-	if err := check(); err != nil {
+	if err := s.check(); err != nil {
 		return err
 	}
-	return s.conn.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: s.index.digest()})
+	return s.out.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: s.index.digest()})
 }
 
 // sendFile sends what has changed about one file.
-func (s *sender) sendFile(ctx context.Context, f *file) error {
+func (s *Sender) sendFile(ctx context.Context, f *file) error {
 	e := s.index[f.Path]
 	if e != nil && e.stamp == f.stamp() && f.link == "" {
 		e.round = s.round
@@ -107,7 +151,7 @@ func (s *sender) sendFile(ctx context.Context, f *file) error {
 			return nil
 		}
 		begun = true
-		return s.conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.Path), Attributes: attrs, Replace: replace})
+		return s.out.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_ENTRY, Path: []byte(f.Path), Attributes: attrs, Replace: replace})
 	}
 	if changed {
 		err = begin()
@@ -122,12 +166,12 @@ func (s *sender) sendFile(ctx context.Context, f *file) error {
 }
 
 // sendBlocks sends the blocks that differ from those of the entry, after a call of begin.
-func (s *sender) sendBlocks(ctx context.Context, f *file, e *entry, begin func() error) error {
+func (s *Sender) sendBlocks(ctx context.Context, f *file, e *entry, begin func() error) error {
 	send := func(number uint64, extents []uint32) error {
 		if err := begin(); err != nil {
 			return err
 		}
-		return s.conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_BLOCK, Block: number, Extents: extents}, parts(s.buf, extents)...)
+		return s.out.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_BLOCK, Block: number, Extents: extents}, parts(s.buf, extents)...)
 	}
 	old := e.blocks
 	e.blocks = make([]block, 0, len(old))

@@ -66,10 +66,10 @@ func connect(t *testing.T, from, to string) *session {
 		return volumecall.New(near)
 	}
 	s.relay.From = serve(0, func(c *volumecall.Conn) error {
-		return treecopy.Send(t.Context(), c, from, func() error { return nil })
+		return treecopy.NewSender(from, func() error { return nil }).Serve(t.Context(), c)
 	})
 	s.relay.To = serve(1, func(c *volumecall.Conn) error {
-		return treecopy.Receive(t.Context(), c, to, func(bool) error { return nil })
+		return treecopy.Receive(t.Context(), c, to, 0, func(bool) error { return nil })
 	})
 	t.Cleanup(func() { _ = s.close() })
 	return s

@@ -26,6 +26,8 @@ type writer struct {
 	root  *os.Root
 	index index
 	buf   []byte
+	// reserve is the space that must stay free.
+	reserve uint64
 	// touched are the directories whose attributes must be set at the end of the round.
 	touched map[string]bool
 
@@ -120,6 +122,9 @@ func (w *writer) replace(at string, a *skepv1.TreeAttributes) error {
 	if err != nil {
 		return err
 	}
+	if err := checkReserve(w.parent, w.reserve); err != nil {
+		return err
+	}
 	switch kind, link := a.GetMode()&unix.S_IFMT, string(a.GetLink()); {
 	case link != "" && w.index[link].kind() == 0:
 		err = model.Errorf(model.Invalid, "the copy has no file %q to link to", link)
@@ -158,6 +163,9 @@ func (w *writer) writeBlock(conn *volumecall.Conn, m *skepv1.TreeMessage) error 
 	e, extents := w.index[w.filePath], m.GetExtents()
 	if w.file == nil || e.attrs.GetSize() == 0 || m.GetBlock() > uint64(e.attrs.GetSize()-1)/volumecall.BlockSize {
 		return model.Errorf(model.Invalid, "block %d is not in a file", m.GetBlock())
+	}
+	if err := checkReserve(w.file, w.reserve); err != nil {
+		return err
 	}
 	base := int64(m.GetBlock()) * volumecall.BlockSize
 	data := w.buf[:min(volumecall.BlockSize, e.attrs.GetSize()-base)]

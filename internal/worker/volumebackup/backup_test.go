@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
@@ -84,7 +85,7 @@ func newCall(tb testing.TB, files int) (*Call, *engine) {
 		must(tb, os.WriteFile(filepath.Join(e.dir, "data", "_data", dir, strconv.Itoa(i)), nil, 0o600))
 	}
 	time.Sleep(treecopy.SettleTime)
-	c := &Call{Engine: e}
+	c := &Call{Engine: e, Pauses: new(keyed.Locks)}
 	must(tb, c.Open(tb.Context(), &skepv1.BackupRepository{Location: e.dir, Path: backups.MarkerPath, Password: "hidden"}))
 	return c, e
 }

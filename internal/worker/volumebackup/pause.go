@@ -1,14 +1,13 @@
 package volumebackup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"sync"
 	"time"
 
+	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
@@ -76,30 +75,9 @@ func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ 
 
 // pause calls read while no container writes to the volumes.
 func (b *backup) pause(ctx context.Context, limit time.Duration, read func(context.Context) error) error {
-	list, err := b.writers(ctx)
-	if err != nil {
-		return err
+	paused, err := b.volumes().Pause(ctx, limit, read)
+	if b.paused = max(b.paused, paused); errors.Is(err, quiesce.ErrLimit) {
+		return fmt.Errorf("the changed files were not stored within %s of pausing: check the target, or use the mode dump, hooks or stop", limit)
 	}
-	var ids []string
-	for _, c := range list {
-		if writes(c) {
-			ids = append(ids, c.ID)
-		}
-	}
-	if len(ids) == 0 {
-		return b.undisturbed(ctx, read)
-	}
-	tooLong := fmt.Errorf("the changed files were not stored within %s of pausing: check the target, "+
-		"or use the mode dump, hooks or stop", limit)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, tooLong)
-	defer cancel()
-	began := time.Now()
-	thaw, err := b.Engine.Freeze(ctx, ids, limit+5*time.Second)
-	if err != nil {
-		return err
-	}
-	defer func() { b.paused = max(b.paused, time.Since(began)) }()
-	thaw = sync.OnceValue(thaw)
-	defer context.AfterFunc(ctx, func() { _ = thaw() })() // at once, while restic is still ending
-	return errors.Join(cmp.Or(b.undisturbed(ctx, read), context.Cause(ctx)), thaw())
+	return err
 }

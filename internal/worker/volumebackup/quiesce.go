@@ -10,11 +10,11 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/worker/quiesce"
 )
 
 const (
@@ -27,21 +27,18 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// writers returns the containers that mount a volume of the backup for writing, running or not.
-func (b *backup) writers(ctx context.Context) ([]*container.InspectResponse, error) {
-	all, err := b.Engine.List(ctx)
-	return slices.DeleteFunc(all, func(c *container.InspectResponse) bool {
-		return !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool {
-			return m.RW && slices.ContainsFunc(b.order.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return v.GetName() == m.Name })
-		})
-	}), err
+// volumes returns the volumes of the backup.
+func (b *backup) volumes() quiesce.Volumes {
+	list := quiesce.Volumes{Engine: b.Engine, Locks: b.Pauses}
+	for _, v := range b.order.GetVolumes() {
+		list.Names = append(list.Names, v.GetName())
+	}
+	return list
 }
-
-func writes(c *container.InspectResponse) bool { return c.State.Running && !c.State.Paused }
 
 // ownContainer returns the ID of the running container of the backup's slot, "" if there is none.
 func (b *backup) ownContainer(ctx context.Context) (string, error) {
-	list, err := b.writers(ctx)
+	list, err := b.volumes().Writers(ctx)
 	prefix := strings.ToLower(volumes.SlotName(b.order.GetSlot())) + "."
 	for _, c := range list {
 		if id := c.Config.Labels[model.TaskIDLabel]; id != "" && c.State.Running && strings.EqualFold(c.Name, "/"+prefix+id) {
@@ -78,44 +75,18 @@ func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (
 	return errors.Join(err, run(context.WithoutCancel(ctx), model.BackupAfterLabel, b.config.After))
 }
 
-// undisturbed calls read, and fails if a container has run on the volumes meanwhile.
-func (b *backup) undisturbed(ctx context.Context, read func(context.Context) error) error {
-	before, err := b.writers(ctx)
-	if err != nil {
-		return err
-	}
-	if err := read(ctx); err != nil {
-		return err
-	}
-	after, err := b.writers(ctx)
-	if err != nil {
-		return err
-	}
-	states := map[string]string{}
-	state := func(c *container.InspectResponse) string { return c.State.StartedAt + " " + c.State.FinishedAt }
-	for _, c := range before {
-		states[c.ID] = state(c)
-	}
-	for _, c := range slices.Concat(before, after) {
-		if writes(c) || c.State.Status != container.StateCreated && states[c.ID] != state(c) {
-			return fmt.Errorf("container %s started, stopped or resumed during the backup", strings.TrimPrefix(c.Name, "/"))
-		}
-	}
-	return nil
-}
-
 func (b *backup) whileStopped(ctx context.Context) error {
 	if err := b.holder.Stop(); err != nil {
 		return err
 	}
 	for began := time.Now(); ; {
-		list, err := b.writers(ctx)
+		list, err := b.volumes().Writers(ctx)
 		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(list, func(c *container.InspectResponse) bool { return c.State.Running })
 		if i < 0 {
-			return errors.Join(b.undisturbed(ctx, b.pass), b.holder.Resume())
+			return errors.Join(b.volumes().Undisturbed(ctx, b.pass), b.holder.Resume())
 		}
 		c, limit := list[i], stopTimeout
 		if grace := c.Config.StopTimeout; grace != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -59,6 +60,8 @@ type Engine interface {
 // Call is one order of the leader for one repository.
 type Call struct {
 	Engine Engine
+	// Pauses are the locks of package quiesce.
+	Pauses *keyed.Locks
 	// Exec runs a command in a container, and returns an error unless it exits with 0. stdout may be nil.
 	Exec func(ctx context.Context, what, containerID string, command containeropt.Hook, stdout io.Writer) error
 

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -63,7 +64,7 @@ func (o *Server) ListSlotVolumes(ctx context.Context, req *skepv1.ListSlotVolume
 		r.Removed = !volumes.Needed(s, r)
 	}
 	resp := forUsers(list)
-	resp.Copies = volumes.Copies(s, req.GetService())
+	resp.Copies = standby.AddCopies(s, volumes.Copies(s, req.GetService()))
 	return resp, nil
 }
 

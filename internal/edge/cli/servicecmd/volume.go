@@ -36,7 +36,7 @@ a replica are moved, backed up and restored together.`,
   skep volume restore shop_data`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a), volumeProtectCommand(a))
-	c.AddCommand(volumeRemoveCommand(a))
+	c.AddCommand(volumeRemoveCommand(a), volumeFailoverCommand(a))
 	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
 	c.AddCommand(volumeMoveCommand(a), volumeRevertCommand(a), volumeCancelCommand(a), volumeTargetCommand(a), volumeKeyCommand(a))
 	c.AddCommand(volumeBackupCommand(a), volumeTestCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a), volumeDumpCommand(a))

@@ -175,6 +175,9 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 	switch b := t.GetBackup(); t.GetKind() { //nolint:exhaustive // a move is the default
 	case skepv1.VolumeTransfer_RESTORE:
 		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), size)
+	case skepv1.VolumeTransfer_FAILOVER:
+		at := t.GetStandby().GetTime().AsTime()
+		from = fmt.Sprintf("without what was written after %s (%s)", at.Format(time.RFC3339), cmdutil.Ago(at))
 	case skepv1.VolumeTransfer_REVERT:
 		if from = "to its old copy there, without what was written since"; transfers.HasSource(t) {
 			from += "; another revert undoes this one"
@@ -187,6 +190,8 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 	}
 	if len(slots) > 0 && transfers.HasSource(t) {
 		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
+	} else if transfers.IsFailover(t) {
+		a.Infof("replicas that fail over: %s", cmdutil.ListSome(slots))
 	}
 }
 
@@ -200,6 +205,8 @@ func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
 	case transfers.Starting(t):
 		return fmt.Errorf("the %s is done, but the tasks are not ready after %s: `skep explain %s` says why",
 			transfers.Title(t), startTimeout, transfers.Owner(t))
+	case transfers.IsFailover(t):
+		a.Infof("done; what node %s has of the old data is kept, and no task starts on it", t.GetFrom())
 	case t.GetRetained():
 		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
 	default:

@@ -20,6 +20,10 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 	}
 	lookup := slotLookup(o)
 	for _, c := range o.GetCopies() {
+		if c.GetRole() == skepv1.ListedCopy_STANDBY { // its node does not list it
+			rows = append(rows, copyRow(c, nil, nil))
+			continue
+		}
 		at := place{c.GetNodeId(), c.GetVolume()}
 		rows, listed[at] = append(rows, copyRow(c, onNodes[at], backups.OfCopy(c, lookup))), true
 	}
@@ -83,6 +87,8 @@ func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.Back
 func copyState(c *skepv1.ListedCopy) string {
 	words := []string{strings.ToLower(c.GetRole().String())}
 	switch {
+	case c.GetRole() == skepv1.ListedCopy_STANDBY:
+		words = append(words, "copied "+cmdutil.Ago(c.GetCopiedAt().AsTime()))
 	case c.GetShared() && c.GetRole() == skepv1.ListedCopy_HOME:
 		words = append(words, "shared")
 	case slices.ContainsFunc(c.GetConsumers(), (*skepv1.CopyConsumer).GetProtected):

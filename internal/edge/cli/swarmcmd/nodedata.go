@@ -46,6 +46,12 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	if len(waiting) > 0 {
 		a.Infof("These keep waiting, until `skep volume restore` or `skep volume release`: %s.", joinSet(waiting))
 	}
+	for _, c := range records.GetCopies() {
+		isOfNode := func(o *skepv1.ListedCopy) bool { return o.GetVolume() == c.GetVolume() && len(o.GetConsumers()) > 0 }
+		if c.GetRole() == skepv1.ListedCopy_STANDBY && slices.ContainsFunc(copies, isOfNode) {
+			a.Infof("Node %s has a standby copy of %s, for `skep volume failover`.", c.GetHostname(), c.GetVolume())
+		}
+	}
 	if len(empty) > 0 {
 		a.Infof("These will start empty on another node: %s.", joinSet(empty))
 	}

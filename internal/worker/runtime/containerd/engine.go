@@ -126,6 +126,7 @@ type Engine struct {
 	runtime.VolumeTransfers
 	runtime.VolumeGuard
 	runtime.VolumeFiles
+	runtime.Standbys
 	runtime.Images // implemented by images, except Pull
 	runtime.ImageEditor
 	runtime.ImageCleaner
@@ -299,6 +300,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e.Volumes, e.VolumeIdentifier, e.VolumeTransfers, e.VolumeGuard, e.VolumeFiles = e.volumes, e.volumes, e.volumes, e.volumes, e.volumes
+	e.Standbys = e.volumes
 	e.VolumeContents = e.volumes
 	if err := e.load(); err != nil {
 		return nil, err

@@ -16,12 +16,12 @@ import (
 )
 
 // ExecCreate implements runtime.Streams.
-func (e *Engine) ExecCreate(_ context.Context, ref string, req *container.ExecCreateRequest) (string, error) {
+func (e *Engine) ExecCreate(ctx context.Context, ref string, req *container.ExecCreateRequest) (string, error) {
 	c, err := e.find(ref)
 	if err != nil {
 		return "", err
 	}
-	return e.execs.Create(execTarget{e, c}, req)
+	return e.execs.Create(ctx, execTarget{e, c}, req)
 }
 
 // ExecStart implements runtime.Streams.

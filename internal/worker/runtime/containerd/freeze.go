@@ -10,10 +10,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -24,6 +26,13 @@ const frozenDir = "frozen"
 // watchdog thaws cgroups when its input ends, which it does with the daemon, or after $1 seconds. The other arguments are
 // pairs of a file and its value.
 const watchdog = `timeout "$1" cat; shift; while [ $# -gt 0 ]; do echo "$2" >"$1"; shift 2; done`
+
+const (
+	// maxExecStarts is the size of record.execStarts.
+	maxExecStarts = 1 << 30
+	// thawTimeout is how long an exec waits for a container that Freeze has paused.
+	thawTimeout = standby.MaxPause + time.Second
+)
 
 var _ runtime.Freezer = (*Engine)(nil)
 
@@ -45,8 +54,50 @@ func (e *Engine) freezer(id string) (file, frozen, thawed string) {
 }
 
 // Freeze implements runtime.Freezer.
-func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, err error) {
-	args := []string{"-c", watchdog, "skep-thaw", strconv.Itoa(int(limit.Seconds()))}
+func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, _ error) {
+	var blocked []*record
+	unblock := func() {
+		for _, c := range blocked {
+			c.execStarts.Release(maxExecStarts)
+		}
+	}
+	waiting, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for _, id := range ids {
+		c, err := e.find(id)
+		if err == nil {
+			err = c.execStarts.Acquire(waiting, maxExecStarts)
+		}
+		if err != nil {
+			unblock()
+			return nil, fmt.Errorf("pause container %.12s: %w", id, err)
+		}
+		blocked = append(blocked, c)
+	}
+	resume, err := e.freeze(ctx, ids, limit)
+	if err != nil {
+		unblock()
+		return nil, err
+	}
+	return sync.OnceValue(func() error {
+		defer unblock()
+		return resume()
+	}), nil
+}
+
+// KeepThawed implements execs.Container.
+func (t execTarget) KeepThawed(ctx context.Context) (release func()) {
+	ctx, cancel := context.WithTimeout(ctx, thawTimeout)
+	defer cancel()
+	if t.c.execStarts.Acquire(ctx, 1) != nil { // the exec finds the container paused
+		return func() {}
+	}
+	return sync.OnceFunc(func() { t.c.execStarts.Release(1) })
+}
+
+// freeze starts the watchdog, and pauses the containers.
+func (e *Engine) freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, err error) {
+	args := []string{"-c", watchdog, "skep-thaw", strconv.FormatFloat(limit.Seconds(), 'f', 3, 64)}
 	for _, id := range ids {
 		file, _, thawed := e.freezer(id)
 		if file == "" {
@@ -66,40 +117,47 @@ func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) 
 	thaw = func() error {
 		var errs []error
 		for _, id := range ids {
-			errs = append(errs, e.thaw(context.WithoutCancel(ctx), id))
+			wasPaused, err := e.thaw(context.WithoutCancel(ctx), id)
+			if err == nil && !wasPaused {
+				err = fmt.Errorf("container %.12s did not stay paused", id)
+			}
+			errs = append(errs, err)
 		}
 		_, _ = input.Close(), cmd.Wait() // it fails for a container that has ended
 		return errors.Join(errs...)
 	}
 	for _, id := range ids {
-		if err := errors.Join(os.WriteFile(filepath.Join(e.stateDir(frozenDir), id), nil, 0o600), e.Pause(ctx, id)); err != nil {
+		marked := os.WriteFile(filepath.Join(e.stateDir(frozenDir), id), nil, 0o600)
+		// A canceled call could still freeze the container, after its thaw.
+		if err := errors.Join(marked, e.Pause(context.WithoutCancel(ctx), id)); err != nil {
 			return nil, errors.Join(err, thaw())
 		}
 	}
 	return thaw, nil
 }
 
-// thaw resumes a container that Freeze has paused, unless it has ended or resumed since.
-func (e *Engine) thaw(ctx context.Context, id string) error {
+// thaw resumes a container that Freeze has paused. wasPaused is false if that has ended or resumed since.
+func (e *Engine) thaw(ctx context.Context, id string) (wasPaused bool, _ error) {
 	err := e.Unpause(ctx, id)
-	if kind := model.KindOf(err); err != nil && kind != model.Conflict && kind != model.NotFound {
+	wasPaused = err == nil || model.KindOf(err) != model.Conflict && model.KindOf(err) != model.NotFound
+	if err != nil && wasPaused {
 		// The watchdog has thawed its cgroup, and runc resumes only what is frozen.
 		if file, frozen, thawed := e.freezer(id); os.WriteFile(file, []byte(frozen), 0) == nil {
 			err = errors.Join(e.Unpause(ctx, id), os.WriteFile(file, []byte(thawed), 0))
 		}
 		if err != nil {
-			return err
+			return true, err
 		}
 	}
-	return os.RemoveAll(filepath.Join(e.stateDir(frozenDir), id))
+	return wasPaused, os.RemoveAll(filepath.Join(e.stateDir(frozenDir), id))
 }
 
-// thawAll resumes the containers that an earlier daemon has paused for a backup.
+// thawAll resumes the containers that an earlier daemon has paused with Freeze.
 func (e *Engine) thawAll(ctx context.Context) {
 	files, _ := os.ReadDir(e.stateDir(frozenDir)) // it is missing on most nodes
 	for _, f := range files {
-		if err := e.thaw(ctx, f.Name()); err != nil {
-			e.log.Error("container still paused after an interrupted backup", slog.String("container_id", f.Name()), slog.Any("error", err))
+		if _, err := e.thaw(ctx, f.Name()); err != nil {
+			e.log.Error("container still paused after an interrupted copy", slog.String("container_id", f.Name()), slog.Any("error", err))
 		}
 	}
 }

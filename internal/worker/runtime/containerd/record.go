@@ -9,6 +9,7 @@ import (
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -84,10 +85,12 @@ type record struct {
 	retry    *backoff.Backoff   // delays of restarts; nil before the first run of this process
 	began    time.Time          // start of the current run, on the monotonic clock
 	watching context.CancelFunc // ends health checks
+
+	execStarts *semaphore.Weighted // an exec holds one unit while it starts, and Freeze holds all
 }
 
 func newRecord(s saved) *record {
-	c := &record{id: s.ID, sem: make(chan struct{}, 1), saved: s, ready: make(chan struct{})}
+	c := &record{id: s.ID, sem: make(chan struct{}, 1), saved: s, ready: make(chan struct{}), execStarts: semaphore.NewWeighted(maxExecStarts)}
 	c.sem <- struct{}{}
 	return c
 }

@@ -38,6 +38,8 @@ type Container interface {
 	ID() string
 	// Status returns its current state.
 	Status() container.ContainerState
+	// KeepThawed waits for a short pause by the daemon to end, and prevents the next until release is called, once or more.
+	KeepThawed(ctx context.Context) (release func())
 	// Prepare returns what is needed to start a process in it.
 	Prepare(ctx context.Context, req *container.ExecCreateRequest) (Launch, error)
 	// Emit publishes a container event. attributes are pairs of key and value.
@@ -93,10 +95,11 @@ func New(cfg Config) *Manager {
 }
 
 // Create registers an exec in a running container and returns its ID.
-func (m *Manager) Create(c Container, req *container.ExecCreateRequest) (string, error) {
+func (m *Manager) Create(ctx context.Context, c Container, req *container.ExecCreateRequest) (string, error) {
 	if len(req.Cmd) == 0 {
 		return "", model.Errorf(model.Invalid, "No exec command specified")
 	}
+	defer c.KeepThawed(ctx)()
 	if err := checkRunning(c); err != nil {
 		return "", err
 	}
@@ -154,6 +157,8 @@ func (m *Manager) Start(ctx context.Context, id string, stdio runtime.Stdio) err
 	if again {
 		return model.Errorf(model.Conflict, "exec command %s has already run", id)
 	}
+	allowPause := x.c.KeepThawed(ctx)
+	defer allowPause()
 	if err := checkRunning(x.c); err != nil {
 		return err
 	}
@@ -162,6 +167,7 @@ func (m *Manager) Start(ctx context.Context, id string, stdio runtime.Stdio) err
 	defer release()
 	stdio.Stdout, stdio.Stderr = out.Writer(stdio.Stdout), out.Writer(stdio.Stderr)
 	run, err := m.launch(ctx, x, stdio, attached)
+	allowPause()
 	if err != nil {
 		m.finish(x, docker.StartExitCode(err))
 		return err

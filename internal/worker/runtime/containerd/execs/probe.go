@@ -26,7 +26,9 @@ func (m *Manager) Probe(ctx context.Context, c Container, argv []string, timeout
 	}
 	out := &limitedBuffer{}
 	x := &exec{id: id, c: c, req: &container.ExecCreateRequest{Cmd: argv}, started: true}
+	allowPause := c.KeepThawed(ctx)
 	run, err := m.launch(ctx, x, runtime.Stdio{Stdout: out, Stderr: out}, true)
+	allowPause()
 	if err != nil {
 		return 0, "", err
 	}

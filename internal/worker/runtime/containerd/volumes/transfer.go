@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -44,10 +45,14 @@ func (s *Store) oldDir(transfer, name string) string {
 
 // incoming returns the directory that becomes a volume when a transfer is installed.
 func (s *Store) incoming(t *skepv1.VolumeTransfer, name string) string {
-	if t.GetKind() == skepv1.VolumeTransfer_REVERT {
+	switch t.GetKind() {
+	case skepv1.VolumeTransfer_REVERT:
 		return s.oldDir(t.GetReverts(), name)
+	case skepv1.VolumeTransfer_FAILOVER:
+		return s.standbyCopy(t, t.GetStandby().GetDirectory(), name)
+	default:
+		return s.newDir(t.GetId(), name)
 	}
-	return s.newDir(t.GetId(), name)
 }
 
 // eachVolume calls f for the volumes of a transfer that has not been undone, each under its lock.
@@ -84,7 +89,7 @@ func (s *Store) eachLocked(ctx context.Context, t *skepv1.VolumeTransfer, f func
 // there. No transfer takes over the lock of another: the volume may be outdated, and a move or an undo would
 // put it to use.
 func (s *Store) checkOld(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) error {
-	if t.GetKind() == skepv1.VolumeTransfer_MOVE {
+	if transfers.Relocates(t) {
 		if _, err := s.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
 			return err
 		}
@@ -115,7 +120,7 @@ func (s *Store) SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *
 		return model.Errorf(model.Invalid, "one volume is sent at a time")
 	}
 	v := t.GetVolumes()[0]
-	return treecopy.Send(ctx, conn, s.data(v.GetName()), func() error {
+	sender := treecopy.NewSender(s.data(v.GetName()), func() error {
 		if err := s.checkOld(ctx, t, v); err != nil {
 			return err
 		}
@@ -124,10 +129,16 @@ func (s *Store) SendVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *
 		}
 		return nil
 	})
+	s.senders.Store(v.GetNewId(), sender)
+	defer s.senders.CompareAndDelete(v.GetNewId(), sender)
+	return sender.Serve(ctx, conn)
 }
 
 // ReceiveVolume implements runtime.VolumeTransfers.
 func (s *Store) ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error {
+	if transfers.IsFailover(t) {
+		return s.receiveStandby(ctx, t, conn)
+	}
 	return s.eachVolume(ctx, t, func(v *skepv1.TransferredVolume) error {
 		dir := s.newDir(t.GetId(), v.GetName())
 		if err := s.checkVacant(t, v.GetName()); err != nil {
@@ -136,7 +147,7 @@ func (s *Store) ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, con
 		if err := s.makeHidden(filepath.Join(dir, "_data")); err != nil {
 			return err
 		}
-		return treecopy.Receive(ctx, conn, filepath.Join(dir, "_data"), func(complete bool) error {
+		return treecopy.Receive(ctx, conn, filepath.Join(dir, "_data"), 0, func(complete bool) error {
 			if !complete {
 				return errors.Join(s.checkVacant(t, v.GetName()), os.RemoveAll(filepath.Join(dir, idFile)))
 			}
@@ -203,6 +214,11 @@ func (s *Store) fillHidden(ctx context.Context, t *skepv1.VolumeTransfer, fill f
 
 // InstallVolumes implements runtime.VolumeTransfers.
 func (s *Store) InstallVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	t, unlock, err := s.lockSealed(ctx, t)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	return s.eachVolume(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
 		if stashed(s.incoming(t, v.GetName())) {
 			err = s.installOnDisk(ctx, t, v)
@@ -226,7 +242,7 @@ func (s *Store) install(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1
 		return model.Errorf(model.Precondition, "the new copy of volume %s is not on the disk that is mounted for it at %s: unmount that",
 			name, s.data(name))
 	}
-	if t.GetKind() == skepv1.VolumeTransfer_REVERT {
+	if t.GetKind() == skepv1.VolumeTransfer_REVERT || transfers.IsFailover(t) {
 		if err := s.wrote(writeID(from, v.GetNewId())); err != nil {
 			return err
 		}
@@ -322,7 +338,14 @@ func (s *Store) register(name string, labels map[string]string) error {
 // UndoTransfer implements runtime.VolumeTransfers.
 func (s *Store) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	s.undone.Store(t.GetId(), true)
-	err := s.eachLocked(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
+	t, unlock, err := s.lockSealed(ctx, t)
+	if model.KindOf(err) == model.NotFound { // so nothing was installed
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer unlock()
+	err = s.eachLocked(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
 		if stashed(s.incoming(t, v.GetName())) {
 			err = s.undoOnDisk(t, v)
 		} else {

@@ -81,6 +81,8 @@ type Store struct {
 
 	transferring keyed.Locks // by transfer and volume
 	undone       sync.Map    // the IDs of the transfers that were undone
+	senders      sync.Map    // the connected *treecopy.Sender of a volume, by its new ID
+	received     sync.Map    // the new ID whose connected receiver has completed a round, by the standby's directory
 
 	afterWrite func() error // nil except in tests
 }

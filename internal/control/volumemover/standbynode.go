@@ -1,0 +1,124 @@
+package volumemover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/docker/go-units"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+// This file chooses the node of a standby, and keeps it ready for a failover.
+
+// minPullTime is how long an image may delay the next round, if the interval is shorter.
+const minPullTime = 2 * time.Minute
+
+// describeSource returns the transfer that the calls of the rounds are based on.
+func (r *replication) describeSource(ctx context.Context) (*skepv1.VolumeTransfer, error) {
+	t, b := proto.CloneOf(r.group.Failover), r.group.Current
+	t.Id, t.ToNodeId, t.To, t.Standby = b.GetId(), b.GetNodeId(), b.GetNode(), &skepv1.StandbyLocator{Id: b.GetId()}
+	if err := cmp.Or(r.group.Refusal, standby.CheckNode(r.cfg.State.View().Node(t.GetFromNodeId()))); err != nil {
+		return nil, err
+	}
+	source, err := r.call(ctx, t.GetFromNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)})
+	if err != nil {
+		return nil, err
+	}
+	return t, cmp.Or(checkSource(t, source.GetVolumes()), r.fillIn(t, source.GetVolumes()))
+}
+
+// checkCurrent returns why a failover to the standby's node would be refused, or else the result of check.
+func (r *replication) checkCurrent(ctx context.Context, t *skepv1.VolumeTransfer, check targetCheck) error {
+	s := r.cfg.State.View()
+	to := s.Node(t.GetToNodeId())
+	if to == nil || to.GetId() == t.GetFromNodeId() {
+		return errNoStandbyNode
+	}
+	if err := cmp.Or(standby.CheckNode(to), gather(s, t)); err != nil {
+		return err
+	}
+	return chooseTarget(ctx, s, t, nil, check)
+}
+
+var errNoStandbyNode = &model.Error{Kind: model.NotFound, Text: "the standby needs another node"}
+
+// checkStandbyNode fails if the volumes could not take their names on the target node.
+func (r *replication) checkStandbyNode(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	if err := standby.CheckNode(r.cfg.State.View().Node(t.GetToNodeId())); err != nil {
+		return model.Errorf(model.Denied, "%w", err) // so that chooseTarget tries the next
+	}
+	_, err := r.describeTarget(ctx, t)
+	return err
+}
+
+// checkStandbyRoom is checkStandbyNode, and also checks the space. It notes which directory is not sealed.
+func (r *replication) checkStandbyRoom(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	if err := r.checkStandbyNode(ctx, t); err != nil {
+		return err
+	}
+	reply, err := r.call(ctx, t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE_STANDBY, Transfer: t})
+	if err != nil {
+		return err
+	}
+	if need := uint64(len(r.directories)) * t.GetBytes(); need > reply.GetFreeBytes() {
+		return model.Errorf(model.Exhausted, "node %s has room for %s, and a standby needs %s, twice the size of the volumes: "+
+			"free some space, add a node, or %s", t.GetTo(), units.HumanSizeWithPrecision(float64(reply.GetFreeBytes()), 3),
+			units.HumanSizeWithPrecision(float64(need), 3), model.ReplicationAdvice)
+	}
+	r.next = 1 - min(reply.GetSeal().GetDirectory(), 1)
+	return nil
+}
+
+// relocate replaces a standby whose node is unsuitable for a cause. It waits for an unreachable node until the copy is
+// stale.
+func (r *replication) relocate(ctx context.Context, t *skepv1.VolumeTransfer, cause error) error {
+	s := r.cfg.State.View()
+	if volumecall.Transient(cause) && r.cfg.Clock().Sub(r.group.Refreshed(s)) < r.group.StaleAfter() {
+		return cause
+	}
+	avoid := []string{t.GetToNodeId()}
+	t.ToNodeId, t.To = "", ""
+	switch err := chooseTarget(ctx, s, t, avoid, r.checkStandbyRoom); {
+	case err == nil:
+		return r.update(ctx, func(tx *store.Tx) error {
+			if b := transfers.ReloadStandby(tx.Snapshot(), r.group.Current); b == nil || b.GetState() != skepv1.Standby_CURRENT {
+				return nil
+			}
+			return standby.Replace(tx, r.cfg.Random, r.group, s.Node(t.GetToNodeId()))
+		})
+	case errors.Is(cause, errNoStandbyNode):
+		return fmt.Errorf("it needs a second node that can run the service: %w", err)
+	default:
+		return fmt.Errorf("no other node is suitable, and %w", cause)
+	}
+}
+
+// pullImages has the standby's node fetch the images of the services that have changed. The lost node may be the only
+// other one that has them.
+func (r *replication) pullImages(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	pulling, cancel := context.WithTimeout(ctx, max(r.group.Interval, minPullTime))
+	defer cancel()
+	s, failure := r.cfg.State.View(), ""
+	for _, task := range transfers.Arriving(s, t) {
+		version := s.Service(task.GetServiceId()).GetMeta().GetVersion().GetIndex()
+		if r.pulled[task.GetServiceId()] == version {
+			continue
+		}
+		if err := r.pullFor(pulling, s, t.GetToNodeId(), task); err != nil {
+			failure = err.Error()
+		} else {
+			r.pulled[task.GetServiceId()] = version
+		}
+	}
+	return r.record(ctx, func(b *skepv1.Standby) { b.ImageError = failure })
+}

@@ -1,0 +1,172 @@
+package volumemover
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/standby"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+	"github.com/skep-dev/skep/internal/platform/volumecall"
+)
+
+const (
+	// maxLivePasses bounds the passes of a round before its capture.
+	maxLivePasses = 3
+	// After quickCaptures failed captures in a row, each of which may have paused the writers, the delay doubles.
+	quickCaptures = 3
+)
+
+// replication runs the rounds of one standby, for as long as its volumes and its nodes stay the same. One goroutine owns it.
+type replication struct {
+	*Mover
+
+	group standby.Group
+	// directories has the connections of each directory, and next is the one that is not sealed.
+	directories [2]*run
+	next        uint32
+	// failures counts the failed rounds in a row, and failedCaptures those of them that failed in their capture.
+	failures, failedCaptures int
+	// pulled has the versions of the services whose images the node has, by ID.
+	pulled map[string]uint64
+}
+
+// run repeats rounds until ctx ends.
+func (r *replication) run(ctx context.Context) {
+	defer r.forgetProgress(r.group.Current.GetId())
+	for {
+		err := r.session(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if r.failures++; r.failures == 1 { // the direct connection gets another try, as it may only have been interrupted
+			r.forgetProgress(r.group.Current.GetId())
+		}
+		if err != nil {
+			r.recordFailure(ctx, err)
+		}
+		if backoff.Sleep(ctx, r.retryDelay()) != nil {
+			return
+		}
+	}
+}
+
+func (r *replication) recordFailure(ctx context.Context, cause error) {
+	log := r.cfg.Log.With(slog.String("slot", volumes.SlotName(r.group.Slot())))
+	if transfers.ReloadStandby(r.cfg.State.View(), r.group.Current).GetError() != cause.Error() {
+		log.Warn("round of a standby copy failed, trying again", slog.Any("error", cause))
+	}
+	if err := r.record(ctx, func(b *skepv1.Standby) { b.Error = cause.Error() }); err != nil && ctx.Err() == nil {
+		log.Warn("failure of a standby copy not recorded", slog.Any("error", err))
+	}
+}
+
+func (r *replication) retryDelay() time.Duration {
+	interval := r.group.Interval
+	switch {
+	case r.failedCaptures >= quickCaptures:
+		return backoff.Policy{First: interval, Max: max(interval, time.Hour)}.Delay(r.failedCaptures - quickCaptures + 1)
+	case r.failedCaptures > 0:
+		return min(interval, time.Minute) / 2
+	default:
+		return backoff.Policy{First: retryDelay, Max: min(interval, time.Minute)}.Delay(r.failures)
+	}
+}
+
+func (r *replication) record(ctx context.Context, change func(*skepv1.Standby)) error {
+	return r.update(ctx, func(tx *store.Tx) error { return standby.Edit(tx, r.cfg.Random, r.group.Current, change) })
+}
+
+// session runs rounds over one set of connections, until one fails. It returns nil if it has replaced the standby.
+func (r *replication) session(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t, err := r.describeSource(ctx)
+	if err != nil {
+		return err
+	}
+	if err := r.checkCurrent(ctx, t, r.checkStandbyRoom); err != nil {
+		return r.relocate(ctx, t, err)
+	}
+	for i := range r.directories {
+		d := &run{Mover: r.Mover, t: proto.CloneOf(t)}
+		d.t.Standby.Directory, r.directories[i] = uint32(i), d
+		if err := r.assignNewIDs(d.t); err != nil {
+			return err
+		}
+	}
+	defer func() {
+		cancel()
+		r.directories[0].disconnect()
+		r.directories[1].disconnect()
+	}()
+	return r.rounds(ctx, t)
+}
+
+func (r *replication) rounds(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	for {
+		began := time.Now()
+		if err := r.round(ctx, r.directories[r.next]); err != nil {
+			return err
+		}
+		r.next, r.failures = 1-r.next, 0
+		if err := r.pullImages(ctx, t); err != nil {
+			return err
+		}
+		// The writers always run for at least as long as they may be paused.
+		if err := backoff.Sleep(ctx, max(r.group.Interval-time.Since(began), r.group.Pause)); err != nil {
+			return err
+		}
+		if err := r.checkCurrent(ctx, t, r.checkStandbyNode); err != nil {
+			return err
+		}
+	}
+}
+
+// round makes one directory a copy from one instant, and seals it.
+func (r *replication) round(ctx context.Context, d *run) error {
+	copied, err := d.catchUp(ctx)
+	if err != nil {
+		return err
+	}
+	d.t.Standby.Time = timestamppb.New(r.cfg.Clock())
+	capture, err := r.call(ctx, d.t.GetFromNodeId(), &skepv1.VolumeCall{
+		Action: skepv1.VolumeCall_CAPTURE, Transfer: d.t, PauseMillis: uint64(r.group.Pause.Milliseconds()),
+	})
+	if err != nil {
+		if !volumecall.Transient(err) {
+			r.failedCaptures++
+		}
+		return err
+	}
+	if r.failedCaptures = 0; capture.GetCaptured() {
+		rest, err := d.round(ctx, defaultRate)
+		if copied += rest; err != nil {
+			return err
+		}
+	}
+	if _, err := r.call(ctx, d.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_SEAL, Transfer: d.t}); err != nil {
+		return err
+	}
+	return r.record(ctx, func(b *skepv1.Standby) {
+		b.Seal = &skepv1.StandbySeal{Directory: r.next, Time: d.t.GetStandby().GetTime(), Volumes: d.t.GetVolumes()}
+		b.PausedMillis, b.CopiedBytes, b.Error = capture.GetPausedMillis(), copied, ""
+	})
+}
+
+// catchUp copies while the writers run, until little changes, and returns the bytes that it has sent.
+func (r *run) catchUp(ctx context.Context) (total uint64, _ error) {
+	for pass := 1; ; pass++ {
+		bytes, err := r.round(ctx, defaultRate)
+		if total += bytes; err != nil || bytes < smallRound || pass == maxLivePasses {
+			return total, err
+		}
+	}
+}

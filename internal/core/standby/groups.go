@@ -1,0 +1,117 @@
+package standby
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// Group is a set of volumes that are copied at one instant, and fail over together.
+type Group struct {
+	Config
+
+	// Failover has the slots, the volumes and their node.
+	Failover *skepv1.VolumeTransfer
+	// Current is the standby that rounds update, or nil.
+	Current *skepv1.Standby
+	// Refusal is why the volumes cannot be copied, or nil.
+	Refusal error
+}
+
+// Slot returns the slot after which the group is named. Its service has the label.
+func (g Group) Slot() *skepv1.Slot { return g.Failover.GetSlots()[0] }
+
+// Groups returns the groups of the services that have the label, within a snapshot's scope.
+func Groups(s *store.Snapshot) []Group {
+	services := s.ServicesWithLabel(model.StandbyIntervalLabel)
+	if len(services) == 0 || !s.Allows(feature.LevelStandby) {
+		return nil
+	}
+	slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
+	var groups []Group
+	records := transfers.Standbys(s.Whole())
+	for _, service := range services {
+		config, _ := ConfigOf(service.GetSpec().GetAnnotations().GetLabels()) // zero for a label that predates its check
+		for _, slot := range volumes.Replicas(s, model.NameOf(service)) {
+			if config.Interval == 0 || len(slot.GetCurrent().GetVolumes()) == 0 || volumes.Surplus(s, slot) {
+				continue
+			}
+			if i := slices.IndexFunc(groups, func(g Group) bool { return transfers.Involves(g.Failover, slot) }); i >= 0 {
+				groups[i].Config = Config{Interval: min(groups[i].Interval, config.Interval), Pause: min(groups[i].Pause, config.Pause)}
+			} else {
+				groups = append(groups, newGroup(s, slot, config, records))
+			}
+		}
+	}
+	return groups
+}
+
+func newGroup(s *store.Snapshot, slot *skepv1.SlotVolumes, config Config, records []*skepv1.Standby) Group {
+	g := Group{Config: config, Failover: transfers.FailoverOf(slot)}
+	if g.Refusal = transfers.Gather(s, g.Failover); g.Refusal == nil {
+		g.Refusal = checkIdentity(s, g.Failover)
+	}
+	for _, b := range records {
+		if g.Current == nil && b.GetState() == skepv1.Standby_CURRENT && transfers.Involves(g.Failover, b.GetSlot()) {
+			g.Current = b
+		}
+	}
+	return g
+}
+
+// checkIdentity returns an error unless it is certain which data the slots use. A round would otherwise replace a good
+// copy with outdated data.
+func checkIdentity(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	for _, slot := range t.GetSlots() {
+		if why := volumes.Doubt(s, slot); why != "" {
+			return model.Errorf(model.Precondition, "%s", why)
+		}
+	}
+	for _, v := range t.GetVolumes() {
+		if v.GetOldId() == "" {
+			return model.Errorf(model.Unavailable, "node %s has not reported volume %s yet", t.GetFrom(), v.GetName())
+		}
+	}
+	return nil
+}
+
+// SourceReady reports whether the node of the group's volumes is reachable.
+func (g Group) SourceReady(s *store.Snapshot) bool {
+	return isReady(s.Node(g.Failover.GetFromNodeId()))
+}
+
+// Suspended reports whether no round may run: the volumes are unreachable, or a transfer is replacing them.
+func (g Group) Suspended(s *store.Snapshot) bool {
+	t := transfers.Active(s, g.Slot())
+	isSwitching := t != nil && (t.GetStep() != skepv1.VolumeTransfer_COPYING || !transfers.HasSource(t))
+	return !g.SourceReady(s) || isSwitching || transfers.StandbyInUse(s, g.Current.GetId())
+}
+
+// Refreshed returns the time from which the age of the group's standby counts: that of its newest copy or, without
+// one, since when it has been waiting for a round. It is zero if the group has no record yet.
+func (g Group) Refreshed(s *store.Snapshot) time.Time {
+	at := cmp.Or(transfers.NewestStandby(s, g.Failover).GetSeal().GetTime(), g.Current.GetSeal().GetTime(), g.Current.GetCreatedAt())
+	if at == nil {
+		return time.Time{}
+	}
+	return at.AsTime()
+}
+
+// CheckNode returns why a node cannot take part in a round now.
+func CheckNode(n *api.Node) error {
+	if feature.LevelOf(n.GetDescription()) < feature.LevelStandby {
+		return model.Errorf(model.Precondition, "node %s runs Docker Engine or a version of Skep before %s: upgrade it",
+			model.NodeName(n), feature.SinceVersion(feature.LevelStandby))
+	}
+	return transfers.CheckNode(n)
+}
+
+func isReady(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_READY }

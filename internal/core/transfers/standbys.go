@@ -1,0 +1,95 @@
+package transfers
+
+import (
+	"io"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file stores the records of standby copies. Package standby decides which ones exist.
+
+func standbys() store.Collection[*skepv1.Standby] {
+	return store.Collection[*skepv1.Standby]{Kind: model.StandbyKind, Description: "a standby copy of volumes"}
+}
+
+func standbyKey(b *skepv1.Standby) string { return b.GetSlot().GetService() + "/" + b.GetId() }
+
+// Standbys returns the standbys within a snapshot's scope. The caller owns them.
+func Standbys(s *store.Snapshot) []*skepv1.Standby { return standbys().List(s, "") }
+
+// ReloadStandby returns the stored version of a standby, or nil.
+func ReloadStandby(s *store.Snapshot, b *skepv1.Standby) *skepv1.Standby {
+	return standbys().Get(s.Whole(), standbyKey(b))
+}
+
+// PutStandby stores a standby.
+func PutStandby(tx *store.Tx, random io.Reader, b *skepv1.Standby) error {
+	b.Error, b.ImageError = shortError(b.GetError()), shortError(b.GetImageError())
+	return standbys().Put(tx, random, standbyKey(b), b)
+}
+
+// RemoveStandby deletes the record of a standby, if it is stored.
+func RemoveStandby(tx *store.Tx, b *skepv1.Standby) error {
+	if r := standbys().Resource(tx.Snapshot().Whole(), standbyKey(b)); r != nil {
+		return tx.Remove(model.Resources, r.GetId())
+	}
+	return nil
+}
+
+// CopyOf returns the entry of a list that describes the same old copy as v, or nil.
+func CopyOf(list []*skepv1.TransferredVolume, v *skepv1.TransferredVolume) *skepv1.TransferredVolume {
+	for _, o := range list {
+		if o.GetName() == v.GetName() && o.GetOldId() == v.GetOldId() {
+			return o
+		}
+	}
+	return nil
+}
+
+// Unsealed returns the names of a transfer's volumes that a seal, which may be nil, lacks.
+func Unsealed(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) (names []string) {
+	for _, v := range t.GetVolumes() {
+		if CopyOf(seal.GetVolumes(), v) == nil {
+			names = append(names, v.GetName())
+		}
+	}
+	return names
+}
+
+// Covers reports whether a seal, which may be nil, has all volumes of a transfer.
+func Covers(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) bool {
+	return len(t.GetVolumes()) > 0 && len(Unsealed(seal, t)) == 0
+}
+
+// NewestStandby returns the standby with the newest copy of all volumes of a transfer, on a node of the swarm, or nil.
+func NewestStandby(s *store.Snapshot, t *skepv1.VolumeTransfer) (newest *skepv1.Standby) {
+	for _, b := range Standbys(s.Whole()) {
+		isNewer := newest == nil || b.GetSeal().GetTime().AsTime().After(newest.GetSeal().GetTime().AsTime())
+		if isNewer && Covers(b.GetSeal(), t) && s.Node(b.GetNodeId()) != nil {
+			newest = b
+		}
+	}
+	return newest
+}
+
+// StandbyInUse reports whether a failover may have renamed the directories of a standby, and has not put them back.
+func StandbyInUse(s *store.Snapshot, id string) bool {
+	return slices.ContainsFunc(List(s.Whole()), func(t *skepv1.VolumeTransfer) bool {
+		return IsFailover(t) && t.GetStandby().GetId() == id && (!Ended(t) || t.GetCleanup())
+	})
+}
+
+// consumeStandby takes the volumes of a completed failover out of its standby.
+func consumeStandby(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	for _, b := range Standbys(tx.Snapshot().Whole()) {
+		if b.GetId() == t.GetStandby().GetId() && b.GetSeal() != nil {
+			b.State = skepv1.Standby_FORMER
+			b.Seal.Volumes = slices.DeleteFunc(b.Seal.Volumes, func(v *skepv1.TransferredVolume) bool { return CopyOf(t.GetVolumes(), v) != nil })
+			return PutStandby(tx, random, b)
+		}
+	}
+	return nil
+}
