@@ -81,9 +81,7 @@ func TestGuestKernel(t *testing.T) {
 	if err := writeInitrd(image, root); err != nil {
 		t.Fatal(err)
 	}
-	out, err := harness.Try(t, guestTimeout, qemu, "-machine", "microvm,acpi=off", "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2560",
-		"-no-reboot", "-nographic", "-nodefaults", "-serial", "stdio", "-kernel", filepath.Join(kernel, "vmlinuz"), "-initrd", image,
-		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet "+fastKernel)
+	out, err := harness.Try(t, guestTimeout, qemu, guestArguments("microvm,acpi=off", kernel, image)...)
 	out = strings.ReplaceAll(out, "\r", "")
 	if err != nil || strings.Count(out, "guest: exit 0 of") != len(programs) {
 		t.Fatalf("guest: %v\n%s", err, out)
@@ -94,6 +92,15 @@ func TestGuestKernel(t *testing.T) {
 	if strings.Contains(out, "--- SKIP") || !strings.Contains(out, "by the kernel's WireGuard") ||
 		!strings.Contains(out, "by the kernel's ESP") {
 		t.Errorf("the guest skipped tests or did not use the kernel's encryption:\n%s", out)
+	}
+}
+
+// guestArguments returns QEMU's arguments for a guest that guestRoot has made.
+func guestArguments(machine, kernel, initrd string) []string {
+	return []string{
+		"-machine", machine, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "2560", "-no-reboot", "-nographic", "-nodefaults",
+		"-serial", "stdio", "-kernel", filepath.Join(kernel, "vmlinuz"), "-initrd", initrd,
+		"-append", "console=ttyS0 reboot=t panic=-1 rdinit=/init quiet " + fastKernel,
 	}
 }
 

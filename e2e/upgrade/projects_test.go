@@ -15,7 +15,7 @@ const level15Commit = "a6cec995"
 
 // TestUpgradeToProjects upgrades a swarm in which the old program has deployed relative bind mounts that the nodes have.
 // At each step, deploying the unchanged file changes nothing. Directories are created only once all nodes are upgraded.
-// Single sign-on needs only the managers.
+// Single sign-on needs only the managers, and a standby copy its two nodes too.
 func TestUpgradeToProjects(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Setenv("NO_PROXY", "*") // the managers contact an identity provider
@@ -58,7 +58,9 @@ volumes: {rows: {}}
 	}
 	wantUnchanged()
 	signIn := newSignInUpgrade(t, u, old)
+	standby := newStandbyUpgrade(t, u)
 	u.upgradeNode("m1")
+	standby.wantRefused(t)
 	u.lead("m2")
 	signIn.wantRefused()
 	wantUnchanged()
@@ -76,6 +78,7 @@ volumes: {rows: {}}
 		})
 	}
 	wantOutput("deploy --resolve-image never --copy-files --plan", "did not answer may have it (w1)")
+	standby.wantWaiting(t)
 	u.upgradeNode("w1")
 	// The old scheduler has spread the two services.
 	home := u.WantRunning(t, "m1", "old_db", 1, time.Minute)[0].Node
@@ -87,4 +90,5 @@ volumes: {rows: {}}
 		t.Errorf("the worker runs on %s, not on %s", node, home)
 	}
 	u.wantSameStates()
+	standby.wantFailover(t)
 }
