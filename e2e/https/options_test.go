@@ -136,6 +136,12 @@ func (o *optionSwarm) example(t *testing.T) {
 }
 
 func (o *optionSwarm) missingServer(t *testing.T) {
+	o.WantRefused(t, "m1", "write skep.https.auth", "service", "update", "-d", "--label-add", "skep.http.auth=login.test", "shop_web")
+	typo := o.NewProject(t, "typo", "services: {web: {image: IMAGE, command: [site], deploy: {labels: {skep.https: typo.test, skep.https.auth: logn.test}}}}")
+	if out, err := typo.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "logn.test") {
+		t.Errorf("a deployment without its server: %v\n%s", err, out)
+	}
+	typo.Must(t, "", "rm typo")
 	o.label(t, "shop_web", "--label-add", "skep.https.auth=login.test/check", "--label-add", "skep.https.auth.headers=Remote-User")
 	o.await(t, shopPage, "503 ")
 	o.Must(t, "", "https ls", "login.test/check is missing")

@@ -84,7 +84,7 @@ test -s events
 kill -0 $!
 skep user renew devs --revoke
 wait $! || test $? != 124`)
-	s.run("! docker --context devs service ls", "sign in again with `skep login`")
+	s.run("! docker --context devs service ls", "sign in again with `skep login FILE`")
 }
 
 // signInPeople has a member of the group and another person sign in with Chromium.

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -45,7 +46,7 @@ func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 			return nil
 		}
 		old, _ := e.Old.(*api.Service)
-		return checkServiceLabels(old.GetSpec(), now.GetSpec())
+		return cmp.Or(checkServiceLabels(old.GetSpec(), now.GetSpec()), checkAuthSpelling(old.GetSpec(), now.GetSpec()))
 	case *api.Cluster:
 		old, _ := e.Old.(*api.Cluster)
 		if bad := labels.NewBadValues(labels.Swarm, old.GetSpec().GetAnnotations(), now.GetSpec().GetAnnotations()); len(bad) > 0 {
@@ -95,6 +96,21 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 			if !had || stored != a.GetLabels()[key] && storedErr == nil {
 				return model.Invalidf("service %s: to set label %s, also correct or remove %v", a.GetName(), key, unreadable)
 			}
+		}
+	}
+	return nil
+}
+
+// checkAuthSpelling refuses a new label that would leave a route open by mistake. Other unknown labels only draw a warning.
+func checkAuthSpelling(old, spec *api.ServiceSpec) error {
+	a := spec.GetAnnotations()
+	if a.GetLabels()[routes.Label] == "" || a.GetLabels()[routes.AuthLabel] != "" {
+		return nil
+	}
+	for _, key := range labels.Misspellings(a.GetLabels(), routes.AuthLabel) {
+		if _, had := old.GetAnnotations().GetLabels()[key]; !had {
+			return model.Invalidf("service %s: label %.80s is unknown, so its routes would need no sign-in: write %s, or remove it",
+				a.GetName(), key, routes.AuthLabel)
 		}
 	}
 	return nil

@@ -147,11 +147,20 @@ func mountName(m *api.Mount) string {
 	return "volume " + m.GetSource()
 }
 
-// authWarnings warns of a change that opens a protected route.
+// authWarnings warns of a change that opens a protected route, or that affects the users of an authentication server.
 func authWarnings(old, spec *api.ServiceSpec) []string {
-	if !model.LosesAuth(old, spec) {
+	before, after := old.GetAnnotations().GetLabels(), spec.GetAnnotations().GetLabels()
+	loses := func(label, effect string) []string {
+		return []string{fmt.Sprintf("service %s loses the label %s, so %s", spec.GetAnnotations().GetName(), label, effect)}
+	}
+	switch {
+	case model.LosesAuth(old, spec):
+		return loses(routes.AuthLabel, "its routes no longer need a sign-in")
+	case before[routes.AuthServerLabel] == "true" && after[routes.AuthServerLabel] != "true":
+		return loses(routes.AuthServerLabel, "the routes that it protects refuse all requests")
+	case before[routes.SessionCookiesLabel] != "" && after[routes.SessionCookiesLabel] == "":
+		return loses(routes.SessionCookiesLabel, "other services receive its sessions, and the routes of other owners cannot use it")
+	default:
 		return nil
 	}
-	return []string{fmt.Sprintf("service %s loses the label %s, so its routes no longer need a sign-in",
-		spec.GetAnnotations().GetName(), routes.AuthLabel)}
 }

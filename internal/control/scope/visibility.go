@@ -141,7 +141,8 @@ func (v *Visibility) OutsideError(kind, name string) error {
 			kind, name, v.User, strings.Join(v.Scope.Stacks(), "_ or "))
 	}
 	return model.Errorf(model.Denied,
-		"%s %s: the scope of user %s refuses the name: begin it with %s_, or have an admin add its stack to the scope (skep user set %s)",
+		"%s %s: the scope of user %s refuses the name: begin it with %s_, or have an admin add its stack to the scope (skep user set %s). "+
+			"`skep deploy` takes the name of the stack from --name",
 		kind, name, v.User, strings.Join(v.Scope.Stacks(), "_ or "), v.User)
 }
 

@@ -155,3 +155,11 @@ func nearest(key string) string {
 	}
 	return ""
 }
+
+// Misspellings returns the unknown keys among some labels that are closest to a known one.
+func Misspellings(labels map[string]string, of string) []string {
+	return slices.DeleteFunc(ownKeys(labels), func(key string) bool {
+		_, known := find(key)
+		return known || nearest(key) != of
+	})
+}

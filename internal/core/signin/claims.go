@@ -81,7 +81,8 @@ func (c Claims) match(u *skepv1.User) error {
 func (c Claims) matchOne(user, name, want string) error {
 	switch values := c.values(name); {
 	case len(values) == 0:
-		return denyf("the token lacks the claim %s, which user %s requires: have the provider add it to ID tokens", name, user)
+		return denyf("the token lacks the claim %s, which user %s requires: check its spelling in `skep user ls`, "+
+			"or have the provider add it to ID tokens", name, user)
 	case !slices.Contains(values, want):
 		return denyf("the token's claim %s is %.200q, but user %s requires another value: an admin sees it with `skep user ls`",
 			name, strings.Join(values, ", "), user)

@@ -41,7 +41,8 @@ func Identify(s *store.Snapshot, p *skepv1.Person) (_ Access, identity string, _
 	}
 	session := SessionOf(s, u, p.GetCertificate())
 	if u.GetSso() != nil && session == nil {
-		return Access{}, "", model.Errorf(model.Denied, "this certificate of user %s was revoked: sign in again with `skep login`", u.GetName())
+		return Access{}, "", model.Errorf(model.Denied,
+			"this certificate of user %s was revoked: sign in again with `skep login FILE`", u.GetName())
 	}
 	if u.GetSso() == nil && CertificateOf(u, p.GetCertificate()) == nil {
 		return Access{}, "", model.Errorf(model.Denied,

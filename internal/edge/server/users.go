@@ -166,7 +166,7 @@ func (u *userServer) Identify(cert *x509.Certificate) (authz.User, bool) {
 
 func errExpired(s *store.Snapshot, user string, at time.Time) error {
 	if users.Find(s, user).GetSso() != nil {
-		return model.Errorf(model.Denied, "the certificate of user %s expired at %s: sign in again with `skep login`",
+		return model.Errorf(model.Denied, "the certificate of user %s expired at %s: sign in again with `skep login FILE`",
 			user, at.Format(time.RFC3339))
 	}
 	return model.Errorf(model.Denied, "the certificate of user %s expired on %s: ask an admin for a new file (skep user renew %[1]s)",

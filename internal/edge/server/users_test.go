@@ -43,7 +43,7 @@ func TestSessionExpires(t *testing.T) {
 		t.Errorf("the caller is %+v", u)
 	}
 	now = now.Add(61 * time.Minute)
-	if u, _ := server.Identify(cert); !strings.Contains(fmt.Sprint(u.Err), "sign in again with `skep login`") {
+	if u, _ := server.Identify(cert); !strings.Contains(fmt.Sprint(u.Err), "sign in again with `skep login FILE`") {
 		t.Errorf("after an hour, the caller is %+v", u)
 	}
 }

@@ -145,7 +145,8 @@ func printLoginFile(a *cmdutil.App, path string, file *loginfile.File, answer *s
 // printRule reports the rule that a user has been given.
 func printRule(a *cmdutil.App, u *skepv1.User) {
 	printWarnings(a, signin.Warnings(u.GetSso()))
-	a.Infof("The user signs in with %s\nA change revokes all earlier certificates. `skep user renew %s` writes the login file.",
+	a.Infof("The user signs in with %s\nA change revokes all earlier certificates. "+
+		"For another provider, `skep user renew %s` writes a login file.",
 		signin.DescribeRule(u.GetSso()), u.GetName())
 }
 

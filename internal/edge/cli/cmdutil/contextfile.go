@@ -99,7 +99,7 @@ func fileEndpoint(path string) (Endpoint, error) {
 		return Endpoint{}, fmt.Errorf("%s is a login file, which has no certificate: get one with `skep login %[1]s`", path)
 	}
 	if err != nil {
-		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add`, or was damaged by a copy as text: %w", path, err)
+		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add` or `skep login -o`, or was damaged by a copy as text: %w", path, err)
 	}
 	e := Endpoint{Host: f.Meta.Endpoints["docker"].Host, file: f, path: path}
 	return e, CheckClientHost(e.Host)

@@ -3,6 +3,7 @@
 package loginfile
 
 import (
+	"archive/tar"
 	"bytes"
 	"crypto/x509"
 	"encoding/pem"
@@ -75,6 +76,9 @@ func (f *File) Encode() ([]byte, error) {
 
 // Parse reads a login file. Its errors begin with name.
 func Parse(name string, data []byte) (*File, error) {
+	if _, err := tar.NewReader(bytes.NewReader(data)).Next(); err == nil {
+		return nil, fmt.Errorf("%s is not a login file: a file with a certificate belongs in SKEP_HOST, and needs no sign-in", name)
+	}
 	text, err := textfile.Decode(name, data)
 	if err != nil {
 		return nil, err

@@ -16,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -202,13 +201,19 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		err = dep.Wait(ctx)
 	}
 	err = dep.ExplainMixed(ctx, err)
+	var routes deployedRoutes
+	if err == nil {
+		if routes = routesOf(ctx, skepclient.New(d), stack); o.Waits {
+			err = errors.Join(routes.refusals...)
+		}
+	}
 	if a.JSON && (err == nil || o.Waits) {
 		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.Waits, err)))
 	}
 	if err != nil {
 		return err
 	}
-	printRoutes(ctx, a, skepclient.New(d), stack)
+	routes.print(a)
 	return nil
 }
 
@@ -244,28 +249,6 @@ func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error
 		result.Error, result.Transient = cmdutil.ErrorText(err.Error()), deploy.Transient(err)
 	}
 	return result
-}
-
-// printRoutes prints the HTTPS routes of a stack that was deployed.
-func printRoutes(ctx context.Context, a *cmdutil.App, api *skepclient.Client, stack *compose.Stack) {
-	routed := map[string]bool{}
-	for _, s := range stack.Services {
-		if s.Spec.Labels[routes.Label] != "" {
-			routed[s.Spec.Name] = true
-		}
-	}
-	if len(routed) == 0 {
-		return
-	}
-	list, _ := api.ListRoutesOfStack(ctx, stack.Name) // the deployment has succeeded all the same
-	for _, r := range list.GetRoutes() {
-		if routed[r.GetService()] {
-			a.Infof("route https://%s%s: %s, certificate %s", r.GetHost(), r.GetPath(), cmdutil.RouteTarget(r), r.GetCertificate().GetState())
-		}
-		if routed[r.GetService()] && r.GetFailing() {
-			a.Infof("warning: most responses of https://%s%s have a status 5xx: see `skep status`", r.GetHost(), r.GetPath())
-		}
-	}
 }
 
 // printPlan prints the changes of a plan and how to apply it. It fails if the swarm rejects a step.
