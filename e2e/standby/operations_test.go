@@ -1,9 +1,13 @@
 package standby
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +24,30 @@ func (r *rig) addBackups(t *testing.T, service string) {
 func (r *rig) update(t *testing.T, service string, flags ...string) {
 	t.Helper()
 	r.Docker(t, r.manager, append([]string{"service", "update", "-d", "--no-resolve-image", service}, flags...)...)
+}
+
+// listenFor adds a target for notifications on m1. The result fails until that has received a text.
+func (r *rig) listenFor(t *testing.T, text string) func() error {
+	t.Helper()
+	listener, err := harness.ListenIn(t.Context(), r.Node(t, "m1").PID, "127.0.0.1:8099")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var received atomic.Bool
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, q *http.Request) {
+		if body, _ := io.ReadAll(q.Body); strings.Contains(string(body), text) {
+			received.Store(true)
+		}
+	})}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { _ = server.Close() })
+	r.must(t, "notify add ops http://127.0.0.1:8099/")
+	return func() error {
+		if !received.Load() {
+			return errors.New("no notification has " + text)
+		}
+		return nil
+	}
 }
 
 // TestStandbyBesideOperations checks that the writer loses nothing and the rounds resume, whatever else happens.
@@ -66,8 +94,10 @@ func TestStandbyBesideOperations(t *testing.T) {
 	step("a drain", func() { r.must(t, "drain "+drained) })
 	lost := standby
 	step("the loss of the standby's node", func() {
+		notified := r.listenFor(t, "standby-stale")
 		r.Dev(t, "kill", lost, "--containers")
 		r.WantProblem(t, "m1", 2*time.Minute, "has not been updated since", "no other node is suitable")
+		harness.Eventually(t, 2*time.Minute, "the notification arrives", notified)
 		r.must(t, "drain --undo "+drained)
 		r.wantStandby(t, db, time.Now())
 		r.Dev(t, "start", lost)

@@ -86,6 +86,10 @@ func TestStandby(t *testing.T) {
 	lastWrite := oldWrites()
 	s.WantProblem(t, "m1", time.Minute, "`skep volume failover shop_db.1 --node-is-off`", "standby copy on node "+other)
 	wantRefused(owner, "volume failover shop_db", "--node-is-off")
+	wantRefused(owner, "volume move shop_db", "volume failover shop_db.1")
+	if out, _ := p.Skep(t, "", "nodes", "rm", home); !strings.Contains(out, "`skep volume failover shop_data`") { // which is not confirmed
+		t.Errorf("skep nodes rm prints:\n%s", out)
+	}
 	wantRefused(stranger, "volume failover shop_db --node-is-off", "no such service")
 	p.Must(t, "", "volume failover shop_db --plan", "shop_data, shop_index to node "+other, "shop_reader.1")
 	if out, err := owner.Skep("volume", "failover", "shop_db.1", "--node-is-off"); err != nil {
@@ -103,6 +107,10 @@ func TestStandby(t *testing.T) {
 	s.WantProblem(t, "m1", time.Minute, "has no standby copy", "`skep volume rm --node "+home+" shop_data`")
 	if got := oldWrites(); got != lastWrite {
 		t.Errorf("the old copy has %d writes, want %d", got, lastWrite)
+	}
+	p.Must(t, "", "cp --node "+home+" shop_data:/ old-data")
+	if data, err := os.ReadFile(filepath.Join(p.Dir, "old-data", "log")); strings.Count(string(data), "\n") != lastWrite {
+		t.Errorf("the copy of the old data has %d bytes: %v", len(data), err)
 	}
 	p.Must(t, "", "volume dismiss shop_db")
 	p.Must(t, "", "volume rm -y --node "+home+" shop_data")

@@ -118,7 +118,8 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 	mounts := spec.GetTask().GetContainer().GetMounts()
 	list := backups.EndWarnings(old, spec)
 	if model.HasStandby(old.GetAnnotations()) && !model.HasStandby(spec.GetAnnotations()) {
-		list = append(list, fmt.Sprintf("service %s loses the label %s, which deletes its standby copy", name, model.StandbyIntervalLabel))
+		list = append(list,
+			fmt.Sprintf("service %s loses the label %s, so its volumes are no longer copied to another node", name, model.StandbyIntervalLabel))
 	}
 	if model.Stays(old.GetAnnotations()) && !stays {
 		list = append(list,

@@ -94,6 +94,7 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		list = append(list, copyProblem(record, code, c, fmt.Sprintf(format, args...)))
 	}
 	for _, c := range record.GetOthers() {
+		failedOver := volumes.FailBackVolumes(s, record, c.GetNodeId())
 		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
 		case current == nil: // released with its node; there is one copy until a task starts
 		case c.GetLost() || isLostSince(s, c):
@@ -112,6 +113,11 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), node, c.GetHostname(), revert, volumes.Absence(s, c))
+		case len(failedOver) > 0:
+			add("volume-left-behind", c, "%s has failed over to node %s. Node %s keeps the old data of volume %s, with the writes that the "+
+				"standby missed. If the data in use is right, run `skep volume dismiss %s`. To go back with all its users, %s%s",
+				slot, node, c.GetHostname(), strings.Join(failedOver, ", "), record.GetService(), volumes.AssignAdvice(s, record, c.GetNodeId()),
+				volumes.AssignRemark(s, record, failedOver...))
 		default:
 			add("volume-left-behind", c,
 				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+

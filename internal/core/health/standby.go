@@ -24,7 +24,7 @@ func standbyProblems(e *evaluation) (list []*skepv1.Problem) {
 		if code, text := e.standbyFault(g); text != "" {
 			service := g.Slot().GetService()
 			list = append(list, &skepv1.Problem{
-				Code: code, Severity: Soon, Kind: OfServices, Names: []string{service}, Text: text, Command: "skep volume ls " + service,
+				Code: code, Severity: Soon, Kind: OfServices, Names: []string{service}, Text: text, Command: "skep explain " + service,
 			})
 		}
 	}

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -47,5 +48,6 @@ func transferNotes(s *store.Snapshot, service string) []string {
 			notes = append(notes, transfers.Title(t)+": "+transfers.State(t))
 		}
 	}
+	notes = slices.Compact(notes) // replicas can share a transfer
 	return notes[:min(len(notes), MaxNamed)]
 }

@@ -92,6 +92,9 @@ func family(code string) string {
 	if slices.Contains([]string{"crash-loop", "gave-up", "job-failed"}, code) {
 		return "tasks-missing"
 	}
+	if code == "standby-missing" {
+		return "standby-stale"
+	}
 	return code
 }
 

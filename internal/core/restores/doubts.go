@@ -19,11 +19,18 @@ import (
 const recoveryPeriod = 7 * 24 * time.Hour
 
 // Check returns the warnings about a backup that was selected from the annotated backups of a slot. It fails instead if
-// the swarm may be recovering from the loss of another one, and the user has not named the backup.
+// the swarm may be recovering from the loss of another one or has a newer standby copy, and the user has not named the
+// backup.
 func Check(
 	s *store.Snapshot, list *skepv1.ListVolumeBackupsResponse, b *skepv1.VolumeBackup, req *skepv1.RestoreVolumeRequest,
 ) (warnings []string, _ error) {
 	named, a := req.GetBackup().GetSnapshot() != "", advice{list.GetSlot(), req}
+	if text := newerStandby(s, list.GetSlot(), b); text != "" && req.GetAs() == "" {
+		if !named {
+			return nil, model.Errorf(model.Precondition, "%s, or select the backup with `%s`", text, a.selecting(b))
+		}
+		warnings = append(warnings, text)
+	}
 	if b.GetSuperseded() {
 		text := a.superseded(b)
 		if b.GetForeign() && !named && req.GetBackup().GetAt() == nil {
@@ -39,6 +46,17 @@ func Check(
 		warnings = append(warnings, text)
 	}
 	return warnings, nil
+}
+
+// newerStandby describes the standby that has the last copy of writes which a backup lacks, or returns "".
+func newerStandby(s *store.Snapshot, slot *skepv1.Slot, b *skepv1.VolumeBackup) string {
+	t, err := transfers.NewFailover(s, slot)
+	at := t.GetStandby().GetTime().AsTime()
+	if err != nil || backups.IsDump(b) || !at.After(b.GetTime().AsTime()) {
+		return ""
+	}
+	return "node " + t.GetTo() + " has a newer standby copy, from " + at.Format(time.RFC3339) + ", which a restore discards: to use it, " +
+		transfers.FailoverCommand(s, t)
 }
 
 // unrecovered returns the last backup of the swarm that backed up a slot before this one, if b is a backup of this swarm

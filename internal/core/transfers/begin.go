@@ -26,7 +26,7 @@ func New(s *store.Snapshot, kind skepv1.VolumeTransfer_Kind, slot volumes.Slot) 
 		return t, model.Errorf(model.Precondition, "%s was released, and has no data to move", name)
 	case kind == skepv1.VolumeTransfer_MOVE && (from == nil || down):
 		return t, model.Errorf(model.Precondition, "the data of %s is on node %s, which is down or not in the swarm: "+
-			"bring it back, or, if it has a backup, run `skep volume restore %[1]s`", name, c.GetHostname())
+			"bring it back, or%s", name, c.GetHostname(), recoveryAdvice(s, slot))
 	case from == nil:
 		t.FromLost = c != nil
 		return t, nil
@@ -55,6 +55,10 @@ func Revertible(s *store.Snapshot, slot volumes.Slot) (last *skepv1.VolumeTransf
 // NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
 func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
 	earlier := Revertible(s, slot)
+	if last := lastFailover(s, slot); earlier == nil && last != nil {
+		return nil, model.Errorf(model.NotFound, "a failover is not reverted: when node %s is back, return to its data with "+
+			"`skep volume assign %s %[1]s`", last.GetFrom(), volumes.SlotName(slot))
+	}
 	if earlier == nil {
 		return nil, model.Errorf(model.NotFound, "%s has no earlier copy: a move or a restore keeps one for a day, on a node of the swarm",
 			volumes.SlotName(slot))

@@ -26,11 +26,14 @@ func FailoverOf(record *skepv1.SlotVolumes) *skepv1.VolumeTransfer {
 // slots that the error may name.
 func NewFailover(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
 	t := FailoverOf(Record(s, slot))
-	t.FromLost = true
+	t.Slots, t.FromLost = []*skepv1.Slot{volumes.SlotOf(slot)}, true // the slot may have no record
 	if err := Gather(s, t); err != nil {
 		return t, err
 	}
 	if sourceUsable(s.Whole(), t) {
+		if last := lastFailover(s, slot); last != nil {
+			return t, model.Errorf(model.Precondition, "the %s is done already, and that node is not down", Title(last))
+		}
 		return t, model.Errorf(model.Precondition, "node %s has the data of %s and is not down, so a failover would lose writes needlessly: "+
 			"use `skep volume move %[2]s`, or try again when `skep nodes` shows the node as down", t.GetFrom(), volumes.SlotName(slot))
 	}
@@ -41,6 +44,23 @@ func NewFailover(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, 
 	t.ToNodeId, t.To = b.GetNodeId(), b.GetNode()
 	t.Standby = &skepv1.StandbyLocator{Id: b.GetId(), Time: b.GetSeal().GetTime()}
 	return t, nil
+}
+
+// lastFailover returns the failover that has brought a slot's data to its node, while that is on record; otherwise nil.
+func lastFailover(s *store.Snapshot, slot volumes.Slot) *skepv1.VolumeTransfer {
+	t := Last(List(s), slot)
+	if !IsFailover(t) || t.GetStep() != skepv1.VolumeTransfer_DONE || t.GetToNodeId() != Record(s, slot).GetCurrent().GetNodeId() {
+		return nil
+	}
+	return t
+}
+
+// recoveryAdvice says how to replace the data of a slot whose node is lost. It follows the word "or".
+func recoveryAdvice(s *store.Snapshot, slot volumes.Slot) string {
+	if t, err := NewFailover(s, slot); err == nil {
+		return ", to use its standby copy, " + FailoverCommand(s, t)
+	}
+	return ", if it has a backup, run `skep volume restore " + volumes.SlotName(slot) + "`"
 }
 
 // noStandby returns the error for a failover whose volumes have no complete copy.

@@ -98,6 +98,9 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 	switch {
 	case id != "":
 		return s.Node(id), nil
+	case IsFailover(t) && t.GetFromLost():
+		return nil, model.Errorf(model.Precondition, "node %s has the standby copy, but does not accept the tasks: %s. "+
+			"Change the constraints, reservations or team rules that exclude it, and try again", t.GetTo(), why)
 	case t.GetToNodeId() != "":
 		return nil, model.Errorf(model.Precondition, "node %s does not accept the tasks: %s", t.GetTo(), why)
 	}

@@ -31,9 +31,11 @@ func Assign(tx *store.Tx, random io.Reader, slot Slot, node *api.Node) (Assignme
 		u.Hold = nil
 	}
 	a := &assignment{recordSet: rs, node: node, now: tx.Now()}
+	returned := a.failBack(slot, slot)
 	for _, u := range uses {
-		a.anticipateWriting(u)
-		a.assign(u)
+		if a.anticipateWriting(u); !slices.Contains(returned, u.record.GetName()) {
+			a.assign(u)
+		}
 	}
 	slots := []Slot{slot}
 	for _, u := range a.switched {

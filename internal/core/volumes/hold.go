@@ -122,7 +122,8 @@ func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Trans
 		if isOtherReplica || !isMember && !replaced {
 			continue
 		}
-		if mayReturn && rs.isServiceWriter(o) {
+		missesWrites := t.GetKind() == skepv1.VolumeTransfer_FAILOVER && rs.isMainWriter(o) // even if its service was removed
+		if mayReturn && (rs.isServiceWriter(o) || missesWrites) {
 			leave(o, from, now, false)
 		}
 		assigned := o.GetAssigned()

@@ -3,6 +3,8 @@ package volumes
 import (
 	"fmt"
 	"slices"
+
+	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // This file keeps tasks away from the data that a failover has left behind. That is known by its ID, which stays the
@@ -39,4 +41,37 @@ func (c *claim) refuseSuperseded(m mount, id string) string {
 	here := c.copyFor(c.task, m, c.node)
 	return fmt.Sprintf("volume %s on node %s has the data from before a failover, so the task does not start: "+
 		"to use that data, run `skep volume assign %s %[2]s`", here.GetName(), here.GetHostname(), SlotName(slotOfTask(c.task)))
+}
+
+// failBack returns the volumes of a slot to the node's superseded copies. All their consumers go along, with their own
+// volumes, as they did in the failover. It returns the names of the volumes. assigned is the slot that a user has named.
+func (a *assignment) failBack(slot, assigned Slot) (names []string) {
+	for _, u := range inUse(a.uses(slot)) {
+		r, from, old := u.record, u.current(), copyOn(u.record, a.node.GetId())
+		canReturn := old != nil && !old.GetLost() && isSuperseded(r, old.GetId())
+		if !canReturn || from == nil || from == old {
+			continue
+		}
+		if reinstate(r, old); !u.hasLeft(a.node) { // so status has not shown both copies
+			leave(u.consumer, from, a.now, false)
+		}
+		moved := rebind(r, from, old, func(*consumer) bool { return true })
+		if names = append(names, r.GetName()); from == homeOf(r) {
+			setHome(r, old)
+		}
+		for _, o := range moved {
+			if !sameSlot(o, assigned) {
+				a.switched = append(a.switched, o)
+			}
+			names = append(names, a.failBack(o, assigned)...)
+		}
+	}
+	return names
+}
+
+// FailBackVolumes returns the sorted names of the volumes that an assignment of a slot to a node would return to their
+// data from before a failover.
+func FailBackVolumes(s *store.Snapshot, slot Slot, nodeID string) []string {
+	a := &assignment{recordSet: open(s), node: s.Node(nodeID)}
+	return slices.Sorted(slices.Values(a.failBack(slot, slot)))
 }

@@ -491,13 +491,14 @@ func (u *user) decided(what string, slot *skepv1.SlotVolumes, err error) error {
 func (u *user) assign(slot *skepv1.SlotVolumes) error { return u.assignOn(slot, pick(u, u.hosts...)) }
 
 func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error {
+	returning := volumes.FailBackVolumes(u.state.View(), slot, h.id) // which status names
 	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: selector(slot), Node: h.id})
+	if err == nil {
+		u.oracle.chose(h, append(returning, u.namesOf(slot)...))
+	}
 	for _, name := range u.namesOf(slot) {
 		if d := h.disks[name]; err == nil && d != nil && len(transfers.List(u.state.View())) == 0 {
 			d.locked = false
-		}
-		if d := h.disks[name]; err == nil && d != nil {
-			delete(u.oracle.superseded, d.id)
 		}
 	}
 	return u.decided("assign to "+h.name, slot, err)

@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // standbyScenario is scenario with a standby of db on n2.
@@ -58,6 +61,42 @@ func TestFailover(t *testing.T) {
 		u.completeFailover(true)
 		u.wantOn("web", "n2")
 		u.wantStandbys("n3")
+		u.wantFailoverRefused(true, "is done already")
+	})
+	standbyScenario(t, "all users go back together", func(u *user) {
+		u.deploy(serviceSpec("web", 1, nil, "data", "logs"), serviceSpec("app", 1, nil, "logs"))
+		u.change("n1", cut)
+		u.completeFailover(true)
+		u.change("n1", reconnect)
+		u.wantStatus("Node n1 keeps the old data of volume data, logs")
+		u.must(u.assignOn(u.slot("db"), u.host("n1")))
+		u.settle()
+		for _, service := range []string{"db", "web", "app"} {
+			u.wantOn(service, "n1")
+		}
+		u.wantNoProblem()
+	})
+	standbyScenario(t, "the restore of an older backup must name it", func(u *user) {
+		restore := func(snapshot string) error {
+			b := &skepv1.VolumeBackup{Snapshot: "b1", Volumes: []string{"data"}}
+			list := &skepv1.ListVolumeBackupsResponse{Slot: volumes.SlotOf(u.slot("db")), Backups: []*skepv1.VolumeBackup{b}}
+			_, err := restores.Check(u.state.View(), list, b, &skepv1.RestoreVolumeRequest{Backup: &skepv1.BackupSelector{Snapshot: snapshot}})
+			return err
+		}
+		u.must(restore(""))
+		u.change("n1", cut)
+		if err := restore(""); err == nil || !strings.Contains(err.Error(), "has a newer standby copy") {
+			u.Errorf("the restore: %v", err)
+		}
+		u.must(restore("b1"))
+	})
+	standbyScenario(t, "the old data of a removed service is reported", func(u *user) {
+		u.change("n1", cut)
+		u.must(u.remove(u.service("db")))
+		u.must(u.failOver(u.slot("db"), true))
+		u.settle()
+		u.deploy(serviceSpec("db", 1, nil, "data"))
+		u.wantStatus("Node n1 keeps the old data")
 	})
 	standbyScenario(t, "removing the node confirms nothing, and releases nothing", func(u *user) {
 		u.asUpgraded()

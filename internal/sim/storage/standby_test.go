@@ -156,3 +156,13 @@ func (o *oracle) failedOver(t *skepv1.VolumeTransfer, v *skepv1.TransferredVolum
 		}
 	}
 }
+
+// chose notes that a user has chosen the copies of some volumes on a host.
+func (o *oracle) chose(h *host, names []string) {
+	for _, name := range names {
+		o.forget(name)
+		if o.split[name] = true; h.disks[name] != nil {
+			delete(o.superseded, h.disks[name].id)
+		}
+	}
+}

@@ -21,7 +21,8 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	if err != nil {
 		return err
 	}
-	copies := slices.DeleteFunc(volumes.CopiesIn(records), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.ID || c.GetLost() })
+	all := volumes.CopiesIn(records)
+	copies := slices.DeleteFunc(slices.Clone(all), func(c *skepv1.ListedCopy) bool { return c.GetNodeId() != n.ID || c.GetLost() })
 	if len(copies) == 0 {
 		a.Infof("The swarm knows of no volume on node %s.", n.Description.Hostname)
 		return nil
@@ -46,10 +47,10 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	if len(waiting) > 0 {
 		a.Infof("These keep waiting, until `skep volume restore` or `skep volume release`: %s.", joinSet(waiting))
 	}
-	for _, c := range records.GetCopies() {
+	for _, c := range all {
 		isOfNode := func(o *skepv1.ListedCopy) bool { return o.GetVolume() == c.GetVolume() && len(o.GetConsumers()) > 0 }
 		if c.GetRole() == skepv1.ListedCopy_STANDBY && slices.ContainsFunc(copies, isOfNode) {
-			a.Infof("Node %s has a standby copy of %s, for `skep volume failover`.", c.GetHostname(), c.GetVolume())
+			a.Infof("Node %s has a standby copy of %s: `skep volume failover %[2]s` ends the wait with the least loss.", c.GetHostname(), c.GetVolume())
 		}
 	}
 	if len(empty) > 0 {
