@@ -148,7 +148,7 @@ func (b *Broker) notifyAll(s *subscription) {
 			if !follow {
 				s.problems = append(s.problems, fmt.Sprintf("task %s has not been scheduled", task.GetId()))
 			}
-		case !follow && byService && task.GetStatus().GetState() < api.TaskState_RUNNING:
+		case !follow && byService && task.GetStatus().GetState() < api.TaskState_STARTING:
 		default:
 			b.notify(s, task.GetNodeId())
 		}

@@ -162,6 +162,8 @@ var (
 func TestLogsEndWhenAllNodesHavePublished(t *testing.T) {
 	for name, sel := range map[string]*api.LogSelector{"service": byService, "task": byTask} {
 		t.Run(name, func(t *testing.T) {
+			starting := task("t1", "s", "n1")
+			starting.Status.State = api.TaskState_STARTING
 			inTerm(t, func(r *rig) {
 				one, stop1 := r.listen("n1")
 				defer stop1()
@@ -184,7 +186,7 @@ func TestLogsEndWhenAllNodesHavePublished(t *testing.T) {
 				if got, err := rest(client); got != want || err != nil {
 					t.Errorf("got %q, %v, want %q", got, err, want)
 				}
-			}, task("t1", "s", "n1"), task("t2", "s", "n2"))
+			}, starting, task("t2", "s", "n2"))
 		})
 	}
 }

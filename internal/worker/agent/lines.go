@@ -91,8 +91,8 @@ func (r *lineReader) tasks(ctx context.Context, send logflow.SendFunc) error {
 	for first := true; ; first = false {
 		tasks, changed := r.agent.worker.selected(selector)
 		for _, m := range tasks {
-			task, _ := m.current()
-			if began[m.id] || task.GetStatus().GetState() < api.TaskState_RUNNING || task.GetStatus().GetContainer().GetContainerId() == "" {
+			task, readable := m.logged()
+			if began[m.id] || !readable || task.GetStatus().GetContainer().GetContainerId() == "" {
 				continue
 			}
 			began[m.id] = true

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/logs"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -141,4 +142,35 @@ func TestLogQueries(t *testing.T) {
 	if got, _ := readLogs(t, e, &skepv1.LogQuery{Stdout: true, Stderr: true, Places: places}); got != "b3 a6" {
 		t.Errorf("what came meanwhile: %q", got)
 	}
+}
+
+func TestLogsOfTaskThatIsNotReadyYet(t *testing.T) {
+	inBubble(t, func(r *rig) {
+		find, err := logs.NewFinder(nil)
+		if err != nil {
+			r.Fatal(err)
+		}
+		query := &skepv1.LogQuery{All: true, Stdout: true, Follow: true}
+		reader := &lineReader{agent: r.agent, query: query, find: find, merger: logflow.NewMerger(0)}
+		var got []byte
+		reader.tell = func(m *skepv1.LogLines) error {
+			for _, line := range m.GetLines() {
+				got = append(got, line.GetData()...)
+			}
+			return nil
+		}
+		reader.merger.Add(reader.tasks)
+		ctx, cancel := context.WithTimeout(r.Context(), time.Minute)
+		defer cancel()
+		ended := make(chan error)
+		go func() { ended <- reader.merger.Run(ctx, reader.tell) }()
+
+		unready := hooked("t1", api.TaskState_RUNNING, map[string]string{model.ReadyLabel: `["exit 1"]`})
+		unready.Spec.GetContainer().Command = []string{"print recovering"}
+		r.assign(unready)
+		if err := <-ended; strings.TrimSpace(string(got)) != "recovering" {
+			r.Errorf("got %q, %v", got, err)
+		}
+		r.want("t1", api.TaskState_STARTING, 1, 1)
+	})
 }

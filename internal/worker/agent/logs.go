@@ -119,9 +119,8 @@ func (a *Agent) readAll(ctx context.Context, sub *api.SubscriptionMessage, reade
 	for {
 		tasks, changed := a.worker.selected(sub.GetSelector())
 		for _, m := range tasks {
-			task, _ := m.current()
-			state := task.GetStatus().GetState()
-			if began[m.id] || state < api.TaskState_RUNNING {
+			task, readable := m.logged()
+			if began[m.id] || !readable {
 				continue
 			}
 			began[m.id] = true
@@ -142,6 +141,21 @@ func (a *Agent) readAll(ctx context.Context, sub *api.SubscriptionMessage, reade
 			return
 		}
 	}
+}
+
+// announceLog lets readers begin with the log of a task that is not healthy or ready yet.
+func (m *managed) announceLog() {
+	m.launched.Store(true)
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.w.notify()
+}
+
+// logged returns the task, and whether its log can be read. Following a container before its start would end at once.
+func (m *managed) logged() (task *api.Task, readable bool) {
+	launched := m.launched.Load() // first, so that the task names the container that was started
+	task, _ = m.current()
+	return task, launched || task.GetStatus().GetState() >= api.TaskState_RUNNING
 }
 
 // selected returns the tasks that a selector names, and a channel that closes when that

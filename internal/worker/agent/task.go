@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -37,6 +38,8 @@ type managed struct {
 	log   *slog.Logger
 	wake  chan struct{} // signaled when task or removed changes
 	local localPaths
+	// launched is set once the container has started, which can be long before the task is running.
+	launched atomic.Bool
 
 	// retry, like the next eleven fields, is owned by run's goroutine.
 	retry *backoff.Backoff
@@ -422,6 +425,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 			return nil, err
 		}
 	}
+	m.announceLog()
 	if err := m.postStart(ctx, task, c.ID); err != nil {
 		return nil, err
 	}
