@@ -21,7 +21,7 @@ type readiness struct {
 	// results is nil if the task has no probe.
 	results chan error
 	verdict lifecycle.Readiness
-	// nextReport is the earliest time at which a starting task reports why it is not ready.
+	// nextReport is the earliest time at which a task reports another reason why it is not ready.
 	nextReport time.Time
 }
 
@@ -63,9 +63,13 @@ func (r *readiness) observe(task *api.Task, failure error) (started bool) {
 		return false
 	}
 	was := r.verdict.Ready
-	if r.verdict = r.verdict.Next(failure == nil, now); r.verdict.Ready == was {
+	r.verdict = r.verdict.Next(failure == nil, now)
+	stillFails := !was && failure != nil
+	hasNewReason := stillFails && now.After(r.nextReport) && r.describe(task, failure) != status.GetErr()
+	if r.verdict.Ready == was && !hasNewReason {
 		return false
 	}
+	r.nextReport = now.Add(nextProgress)
 	status = proto.CloneOf(status) // keep the timestamp: the state has not changed
 	text, why := "", reason.OfStatus(status).Without(reason.NotReady)
 	if failure != nil {

@@ -63,6 +63,8 @@ func TestReadinessProbe(t *testing.T) {
 		after(0, 0, api.TaskState_RUNNING, unready)
 		after(200, 5*time.Second, api.TaskState_RUNNING, "")
 		after(0, 5*time.Second, api.TaskState_RUNNING, "not ready: port 80: connection refused")
+		after(503, 2*time.Second, api.TaskState_RUNNING, "not ready: port 80: connection refused")
+		after(503, nextProgress, api.TaskState_RUNNING, unready)
 		r.assign(hooked("t1", api.TaskState_SHUTDOWN, nil))
 		r.want("t1", api.TaskState_SHUTDOWN, 0, 1)
 	})
