@@ -8,7 +8,7 @@ BIN := bin
 COMMIT := $(shell git describe --always --dirty --abbrev=7 --exclude '*' 2>/dev/null)
 RUN ?= .
 # The packages below e2e that `make e2e` runs, longest first.
-E2E ?= install storage machines faults git network services https workloads cluster security runtime cli images hosts compat upgrade failover ui
+E2E ?= install storage machines faults git network services https workloads cluster security runtime cli images hosts compat upgrade failover standby ui
 export PATH := $(PATH):/usr/local/go/bin:/usr/sbin:/sbin:$(abspath $(BIN))/docker-engine/usr/bin
 export CGO_ENABLED ?= 0
 # Builds, tests and linters use the same flags, so that they share the build cache. Nothing here needs debug information.
@@ -162,7 +162,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
-	full-git full-sso full-failover full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -199,6 +199,10 @@ full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on with a real pro
 
 full-failover: deps-full-failover e2e-programs ## examples/postgres-ha and examples/keepalived while nodes fail (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/failover
+
+full-standby: deps-full-standby build $(BIN)/gotestsum ## standby copies of real databases under kills and power loss, and their figures (root)
+	SKEP_FULL=1 $(E2ETEST) ./e2e/standby
+	SKEP_FULL=1 $(E2ETEST) -run '^TestStandbyPowerLoss$$' ./e2e/machines
 
 full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
