@@ -15,13 +15,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
 // This file chooses the node of a standby, and keeps it ready for a failover.
-
-// minPullTime is how long an image may delay the next round, if the interval is shorter.
-const minPullTime = 2 * time.Minute
 
 // describeSource returns the transfer that the calls of the rounds are based on.
 func (r *replication) describeSource(ctx context.Context) (*skepv1.VolumeTransfer, error) {
@@ -79,12 +77,15 @@ func (r *replication) checkStandbyRoom(ctx context.Context, t *skepv1.VolumeTran
 	return nil
 }
 
-// relocate replaces a standby whose node is unsuitable for a cause. It waits for an unreachable node until the copy is
-// stale.
+// relocate replaces a standby whose node is unsuitable for a cause. It waits for an unreachable node for as long as a
+// copy takes to become stale.
 func (r *replication) relocate(ctx context.Context, t *skepv1.VolumeTransfer, cause error) error {
 	s := r.cfg.State.View()
-	if volumecall.Transient(cause) && r.cfg.Clock().Sub(r.group.Refreshed(s)) < r.group.StaleAfter() {
-		return cause
+	if volumecall.Transient(cause) {
+		r.unreachableSince = cmp.Or(r.unreachableSince, time.Now())
+		if time.Since(r.unreachableSince) < r.group.StaleAfter() {
+			return cause
+		}
 	}
 	avoid := []string{t.GetToNodeId()}
 	t.ToNodeId, t.To = "", ""
@@ -103,22 +104,41 @@ func (r *replication) relocate(ctx context.Context, t *skepv1.VolumeTransfer, ca
 	}
 }
 
-// pullImages has the standby's node fetch the images of the services that have changed. The lost node may be the only
-// other one that has them.
-func (r *replication) pullImages(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	pulling, cancel := context.WithTimeout(ctx, max(r.group.Interval, minPullTime))
-	defer cancel()
-	s, failure := r.cfg.State.View(), ""
-	for _, task := range transfers.Arriving(s, t) {
-		version := s.Service(task.GetServiceId()).GetMeta().GetVersion().GetIndex()
-		if r.pulled[task.GetServiceId()] == version {
-			continue
+// keepImages has the standby's node fetch the images of the services whenever those change, until ctx ends. The lost node
+// may be the only other one that has them. It reads only the fields of r that never change, and owns t.
+func (r *replication) keepImages(ctx context.Context, t *skepv1.VolumeTransfer) {
+	pulled := map[string]uint64{} // the versions of the services, by ID
+	for failures := 0; ; {
+		failure := r.pullChanged(ctx, t, pulled)
+		if failures++; failure == "" {
+			failures = 0
 		}
-		if err := r.pullFor(pulling, s, t.GetToNodeId(), task); err != nil {
-			failure = err.Error()
-		} else {
-			r.pulled[task.GetServiceId()] = version
+		if ctx.Err() == nil {
+			_ = r.record(ctx, func(b *skepv1.Standby) { b.ImageError = failure }) // the next pass repeats it
+		}
+		if backoff.Sleep(ctx, backoff.Policy{First: min(r.group.Interval, time.Minute), Max: maxPullDelay}.Delay(max(failures, 1))) != nil {
+			return
 		}
 	}
-	return r.record(ctx, func(b *skepv1.Standby) { b.ImageError = failure })
+}
+
+// maxPullDelay is the longest delay before a failed pull is repeated.
+const maxPullDelay = 5 * time.Minute
+
+// pullChanged is one pass of keepImages. It returns why an image is missing, or "".
+func (r *replication) pullChanged(ctx context.Context, t *skepv1.VolumeTransfer, pulled map[string]uint64) (failure string) {
+	s := r.cfg.State.View()
+	_ = transfers.Gather(s, t) // it adds new services, and the rounds report its error
+	for _, task := range transfers.Arriving(s, t) {
+		version := s.Service(task.GetServiceId()).GetMeta().GetVersion().GetIndex()
+		if pulled[task.GetServiceId()] == version {
+			continue
+		}
+		if err := r.pullFor(ctx, s, t.GetToNodeId(), task); err != nil {
+			failure = err.Error()
+		} else {
+			pulled[task.GetServiceId()] = version
+		}
+	}
+	return failure
 }

@@ -3,6 +3,7 @@ package volumemover
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -20,8 +21,8 @@ import (
 const (
 	// maxLivePasses bounds the passes of a round before its capture.
 	maxLivePasses = 3
-	// After quickCaptures failed captures in a row, each of which may have paused the writers, the delay doubles.
-	quickCaptures = 3
+	// After quickRetries wasted rounds in a row, the delay doubles. Each may have paused the writers, or copied much.
+	quickRetries = 3
 )
 
 // replication runs the rounds of one standby, for as long as its volumes and its nodes stay the same. One goroutine owns it.
@@ -32,10 +33,10 @@ type replication struct {
 	// directories has the connections of each directory, and next is the one that is not sealed.
 	directories [2]*run
 	next        uint32
-	// failures counts the failed rounds in a row, and failedCaptures those of them that failed in their capture.
-	failures, failedCaptures int
-	// pulled has the versions of the services whose images the node has, by ID.
-	pulled map[string]uint64
+	// failures counts the failed attempts in a row, and wastedRounds those that began to copy, and were not just interrupted.
+	failures, wastedRounds int
+	// unreachableSince is when the node first failed to answer its checks; zero while it answers.
+	unreachableSince time.Time
 }
 
 // run repeats rounds until ctx ends.
@@ -71,9 +72,9 @@ func (r *replication) recordFailure(ctx context.Context, cause error) {
 func (r *replication) retryDelay() time.Duration {
 	interval := r.group.Interval
 	switch {
-	case r.failedCaptures >= quickCaptures:
-		return backoff.Policy{First: interval, Max: max(interval, time.Hour)}.Delay(r.failedCaptures - quickCaptures + 1)
-	case r.failedCaptures > 0:
+	case r.wastedRounds >= quickRetries:
+		return backoff.Policy{First: interval, Max: max(interval, time.Hour)}.Delay(r.wastedRounds - quickRetries + 1)
+	case r.wastedRounds > 0:
 		return min(interval, time.Minute) / 2
 	default:
 		return backoff.Policy{First: retryDelay, Max: min(interval, time.Minute)}.Delay(r.failures)
@@ -95,6 +96,7 @@ func (r *replication) session(ctx context.Context) error {
 	if err := r.checkCurrent(ctx, t, r.checkStandbyRoom); err != nil {
 		return r.relocate(ctx, t, err)
 	}
+	r.unreachableSince = time.Time{}
 	for i := range r.directories {
 		d := &run{Mover: r.Mover, t: proto.CloneOf(t)}
 		d.t.Standby.Directory, r.directories[i] = uint32(i), d
@@ -102,8 +104,12 @@ func (r *replication) session(ctx context.Context) error {
 			return err
 		}
 	}
+	var pulling sync.WaitGroup
+	images := proto.CloneOf(t)
+	pulling.Go(func() { r.keepImages(ctx, images) })
 	defer func() {
 		cancel()
+		pulling.Wait()
 		r.directories[0].disconnect()
 		r.directories[1].disconnect()
 	}()
@@ -114,12 +120,12 @@ func (r *replication) rounds(ctx context.Context, t *skepv1.VolumeTransfer) erro
 	for {
 		began := time.Now()
 		if err := r.round(ctx, r.directories[r.next]); err != nil {
+			if !volumecall.Transient(err) {
+				r.wastedRounds++
+			}
 			return err
 		}
-		r.next, r.failures = 1-r.next, 0
-		if err := r.pullImages(ctx, t); err != nil {
-			return err
-		}
+		r.next, r.failures, r.wastedRounds = 1-r.next, 0, 0
 		// The writers always run for at least as long as they may be paused.
 		if err := backoff.Sleep(ctx, max(r.group.Interval-time.Since(began), r.group.Pause)); err != nil {
 			return err
@@ -141,12 +147,9 @@ func (r *replication) round(ctx context.Context, d *run) error {
 		Action: skepv1.VolumeCall_CAPTURE, Transfer: d.t, PauseMillis: uint64(r.group.Pause.Milliseconds()),
 	})
 	if err != nil {
-		if !volumecall.Transient(err) {
-			r.failedCaptures++
-		}
 		return err
 	}
-	if r.failedCaptures = 0; capture.GetCaptured() {
+	if capture.GetCaptured() {
 		rest, err := d.round(ctx, defaultRate)
 		if copied += rest; err != nil {
 			return err

@@ -74,7 +74,7 @@ func (m *Mover) standbyJobs(s *store.Snapshot) map[string]func(context.Context) 
 				return m.update(ctx, func(tx *store.Tx) error { return standby.Replace(tx, m.cfg.Random, g, nil) })
 			})
 		default:
-			jobs[replicationKey(s, g)] = (&replication{Mover: m, group: g, pulled: map[string]uint64{}}).run
+			jobs[replicationKey(s, g)] = (&replication{Mover: m, group: g}).run
 		}
 	}
 	for _, b := range standby.Obsolete(s, groups) {

@@ -41,7 +41,7 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 		return "standby-available", fmt.Sprintf("node %s no longer has the data of %s. If you cannot put it back, %s",
 			g.Failover.GetFrom(), name, advice)
 	}
-	why := cmp.Or(g.Current.GetError(), "a round is still running. If the volumes are too large or busy for the interval, raise "+
+	why := cmp.Or(g.Failure(e.State), "a round is still running. If the volumes are too large or busy for the interval, raise "+
 		model.StandbyIntervalLabel+", or "+model.ReplicationAdvice)
 	switch isStale := e.lasted(g.Refreshed(e.State), g.StaleAfter()); {
 	case newest == nil && (isStale || g.Current.GetError() != "" && e.lasted(g.Refreshed(e.State), Grace)):
@@ -94,7 +94,7 @@ func standbyNotes(s *store.Snapshot, service *api.Service) (notes []string) {
 				volumes.SlotName(g.Slot()), b.GetNode(), b.GetSeal().GetTime().AsTime().Format(time.RFC3339), b.GetPausedMillis(),
 				units.HumanSizeWithPrecision(float64(b.GetCopiedBytes()), 3))
 		}
-		if why := g.Current.GetError(); why != "" {
+		if why := g.Failure(s); why != "" {
 			note += "; the last round failed: " + why
 		}
 		notes = append(notes, note)

@@ -51,7 +51,17 @@ func Groups(s *store.Snapshot) []Group {
 			}
 		}
 	}
+	for i, g := range groups { // after a group has split, the next round of one part would drop the volumes of the other
+		if slices.ContainsFunc(groups, func(other Group) bool { return other.dependsOn(g.Current) }) {
+			groups[i].Current = nil
+		}
+	}
 	return groups
+}
+
+// dependsOn reports whether a standby, which may be nil, has a copy of the group while its current one has none.
+func (g Group) dependsOn(b *skepv1.Standby) bool {
+	return transfers.Covers(b.GetSeal(), g.Failover) && !transfers.Covers(g.Current.GetSeal(), g.Failover)
 }
 
 func newGroup(s *store.Snapshot, slot *skepv1.SlotVolumes, config Config, records []*skepv1.Standby) Group {
@@ -81,6 +91,15 @@ func checkIdentity(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		}
 	}
 	return nil
+}
+
+// Failure returns why the last round has failed, or "". It names nothing outside the snapshot's scope.
+func (g Group) Failure(s *store.Snapshot) string {
+	isHidden := func(slot *skepv1.Slot) bool { return transfers.Record(s, slot) == nil }
+	if g.Current.GetError() != "" && slices.ContainsFunc(g.Failover.GetSlots(), isHidden) {
+		return "a service outside your scope shares its volumes: an admin can see the cause"
+	}
+	return g.Current.GetError()
 }
 
 // SourceReady reports whether the node of the group's volumes is reachable.

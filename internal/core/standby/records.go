@@ -53,9 +53,7 @@ func Edit(tx *store.Tx, random io.Reader, seen *skepv1.Standby, change func(*ske
 // Obsolete returns the standbys that may be deleted, as far as the state can tell. groups are those of the snapshot.
 func Obsolete(s *store.Snapshot, groups []Group) []*skepv1.Standby {
 	return slices.DeleteFunc(transfers.Standbys(s), func(b *skepv1.Standby) bool {
-		servesGroup := slices.ContainsFunc(groups, func(g Group) bool {
-			return g.Current.GetId() == b.GetId() || transfers.Covers(b.GetSeal(), g.Failover) && !transfers.Covers(g.Current.GetSeal(), g.Failover)
-		})
+		servesGroup := slices.ContainsFunc(groups, func(g Group) bool { return g.Current.GetId() == b.GetId() || g.dependsOn(b) })
 		mayBeLastCopy := s.Node(b.GetNodeId()) != nil && slices.ContainsFunc(Sources(s, b), func(c *skepv1.RecordedCopy) bool {
 			return c.GetLost() || !isReady(s.Node(c.GetNodeId()))
 		})

@@ -161,6 +161,12 @@ func TestStandbyFollowsItsService(t *testing.T) {
 		u.change("n3", reconnect)
 		u.wantStandbys("n3")
 	})
+	standbyScenario(t, "a group that splits keeps its copy until both parts have one", func(u *user) {
+		u.deploy(serviceSpec("web", 1, withStandby(nil), "data:ro", "logs"))
+		u.deploy(pinned(serviceSpec("web", 1, withStandby(nil), "logs"), "n1")) // which leaves it no node for a standby
+		u.change("n1", cut)
+		u.wantStatus("skep volume failover db.1", "skep volume failover web.1")
+	})
 	standbyScenario(t, "it ends with the label", func(u *user) {
 		u.deploy(serviceSpec("db", 1, nil, "data"))
 		u.wantStandbys()

@@ -88,9 +88,7 @@ func (v Volumes) Pause(ctx context.Context, limit time.Duration, read func(conte
 func (v Volumes) whileFrozen(
 	ctx context.Context, ids []string, limit time.Duration, read func(context.Context) error,
 ) (paused time.Duration, _ error) {
-	began := time.Now()
-	deadline := began.Add(limit - thawTime)
-	resume, err := v.Engine.Freeze(ctx, ids, limit)
+	began, resume, err := v.Engine.Freeze(ctx, ids, limit)
 	if err != nil {
 		return 0, err
 	}
@@ -98,6 +96,7 @@ func (v Volumes) whileFrozen(
 		defer func() { paused = time.Since(began) }()
 		return resume()
 	})
+	deadline := began.Add(limit - thawTime)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = thaw() })() // at once, while read is still ending

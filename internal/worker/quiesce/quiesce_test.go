@@ -28,9 +28,9 @@ func (e *engine) List(context.Context) ([]*container.InspectResponse, error) {
 	}}, nil
 }
 
-func (e *engine) Freeze(context.Context, []string, time.Duration) (func() error, error) {
+func (e *engine) Freeze(context.Context, []string, time.Duration) (time.Time, func() error, error) {
 	e.paused.Store(true)
-	return func() error { e.paused.Store(false); return nil }, nil
+	return time.Now(), func() error { e.paused.Store(false); return nil }, nil
 }
 
 func newVolumes() (*engine, quiesce.Volumes) {

@@ -56,9 +56,10 @@ type VolumeGuard interface {
 
 // Freezer pauses containers for a backup or a standby copy.
 type Freezer interface {
-	// Freeze pauses running containers until thaw is called. They also resume if the daemon dies, or after limit. Execs
-	// wait for a short pause to end. thaw fails if a container was stopped or unpaused meanwhile.
-	Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, _ error)
+	// Freeze pauses running containers until thaw is called. They also resume if the daemon dies, or when limit has
+	// passed after since. Execs wait for a short pause to end.
+	// thaw fails if a container was stopped or unpaused meanwhile.
+	Freeze(ctx context.Context, ids []string, limit time.Duration) (since time.Time, thaw func() error, _ error)
 }
 
 // VolumeFiles gives access to the directories of volumes, for backups.

@@ -50,7 +50,7 @@ func (e *engine) List(context.Context) ([]*container.InspectResponse, error) {
 	}}, nil
 }
 
-func (e *engine) Freeze(context.Context, []string, time.Duration) (func() error, error) {
+func (e *engine) Freeze(context.Context, []string, time.Duration) (time.Time, func() error, error) {
 	snapshots := func() int {
 		list, _ := os.ReadDir(filepath.Join(e.dir, backups.MarkerPath, "snapshots"))
 		return len(list)
@@ -58,7 +58,7 @@ func (e *engine) Freeze(context.Context, []string, time.Duration) (func() error,
 	had := snapshots()
 	e.pauses, e.paused = e.pauses+1, true
 	e.before(e.pauses)
-	return func() error {
+	return time.Now(), func() error {
 		e.paused, e.frozenPasses = false, e.frozenPasses+snapshots()-had
 		e.after(e.pauses)
 		return nil

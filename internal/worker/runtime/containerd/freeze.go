@@ -23,14 +23,15 @@ import (
 // frozenDir, in the state directory, has an empty file for each container that Freeze has paused.
 const frozenDir = "frozen"
 
-// watchdog thaws cgroups when its input ends, which it does with the daemon, or after $1 seconds. The other arguments are
+// watchdog thaws cgroups after $1 seconds, and when its input ends, which it does with the daemon. The other arguments are
 // pairs of a file and its value.
-const watchdog = `timeout "$1" cat; shift; while [ $# -gt 0 ]; do echo "$2" >"$1"; shift 2; done`
+const watchdog = `thaw() { shift; while [ $# -gt 0 ]; do echo "$2" >"$1"; shift 2; done; }
+timeout "$1" cat || { thaw "$@"; cat; }; thaw "$@"`
 
 const (
 	// maxExecStarts is the size of record.execStarts.
 	maxExecStarts = 1 << 30
-	// thawTimeout is how long an exec waits for a container that Freeze has paused.
+	// thawTimeout is how long an exec waits for a container that Freeze has paused, and Freeze for execs to start.
 	thawTimeout = standby.MaxPause + time.Second
 )
 
@@ -54,14 +55,14 @@ func (e *Engine) freezer(id string) (file, frozen, thawed string) {
 }
 
 // Freeze implements runtime.Freezer.
-func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) (thaw func() error, _ error) {
+func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) (since time.Time, thaw func() error, _ error) {
 	var blocked []*record
 	unblock := func() {
 		for _, c := range blocked {
 			c.execStarts.Release(maxExecStarts)
 		}
 	}
-	waiting, cancel := context.WithTimeout(ctx, limit)
+	waiting, cancel := context.WithTimeout(ctx, thawTimeout)
 	defer cancel()
 	for _, id := range ids {
 		c, err := e.find(id)
@@ -70,16 +71,18 @@ func (e *Engine) Freeze(ctx context.Context, ids []string, limit time.Duration) 
 		}
 		if err != nil {
 			unblock()
-			return nil, fmt.Errorf("pause container %.12s: %w", id, err)
+			return since, nil, fmt.Errorf("pause container %.12s: %w", id, err)
 		}
 		blocked = append(blocked, c)
+		c.freezes.Add(1)
 	}
+	since = time.Now()
 	resume, err := e.freeze(ctx, ids, limit)
 	if err != nil {
 		unblock()
-		return nil, err
+		return since, nil, err
 	}
-	return sync.OnceValue(func() error {
+	return since, sync.OnceValue(func() error {
 		defer unblock()
 		return resume()
 	}), nil

@@ -50,7 +50,7 @@ func (e *Engine) stopHealth(c *record) {
 
 // checkHealth probes until ctx is done. Periods are measured from started on the monotonic clock.
 func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check, started time.Time) {
-	for {
+	for excused := false; ; {
 		h := e.view(c).Health
 		if h == nil {
 			return
@@ -62,12 +62,18 @@ func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check,
 			t.Stop()
 			return
 		}
-		if e.view(c).Status == container.StatePaused {
+		release := execTarget{e, c}.KeepThawed(ctx) // or a check with the period of a standby's rounds could always be skipped
+		paused, freezes := e.view(c).Status == container.StatePaused, c.freezes.Load()
+		if release(); paused {
 			continue
 		}
 		result := e.probe(ctx, c, check)
 		if ctx.Err() != nil {
 			return
+		}
+		// The pause may have caused a failure. Only one in a row is excused, or a slow check might never count.
+		if excused = !excused && result.ExitCode != 0 && c.freezes.Load() != freezes; excused {
+			continue
 		}
 		e.applyProbeResult(ctx, c, check, result, time.Since(started))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	ctd "github.com/containerd/containerd/v2/client"
@@ -87,6 +88,7 @@ type record struct {
 	watching context.CancelFunc // ends health checks
 
 	execStarts *semaphore.Weighted // an exec holds one unit while it starts, and Freeze holds all
+	freezes    atomic.Uint64       // counts the calls of Freeze
 }
 
 func newRecord(s saved) *record {
