@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 )
@@ -133,10 +134,10 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 	return resp, nil
 }
 
-// tasksOf returns the tasks that a node has or is about to get.
+// tasksOf returns the tasks that a node has, is about to get, or would get in a failover.
 func tasksOf(s *store.Snapshot, nodeID string) []*api.Task {
 	reserved := slices.DeleteFunc(slices.Clone(transfers.Reservations(s, "")), func(t *api.Task) bool { return t.GetNodeId() != nodeID })
-	return slices.AppendSeq(reserved, s.TasksByNode(nodeID))
+	return slices.AppendSeq(append(reserved, standby.TasksOn(s, nodeID)...), s.TasksByNode(nodeID))
 }
 
 // access returns the name under which a node asks for an image, if that is private.

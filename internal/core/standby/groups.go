@@ -124,6 +124,21 @@ func (g Group) Refreshed(s *store.Snapshot) time.Time {
 	return at.AsTime()
 }
 
+// TasksOn returns stand-ins for the tasks that failovers to the current standbys on a node would start.
+func TasksOn(s *store.Snapshot, nodeID string) (tasks []*api.Task) {
+	isHere := func(b *skepv1.Standby) bool { return b.GetNodeId() == nodeID }
+	if !slices.ContainsFunc(transfers.Standbys(s), isHere) { // which is much faster than Groups
+		return nil
+	}
+	for _, g := range Groups(s) {
+		if isHere(g.Current) {
+			g.Failover.ToNodeId = nodeID
+			tasks = append(tasks, transfers.Arriving(s, g.Failover)...)
+		}
+	}
+	return tasks
+}
+
 // CheckNode returns why a node cannot take part in a round now.
 func CheckNode(n *api.Node) error {
 	if feature.LevelOf(n.GetDescription()) < feature.LevelStandby {
