@@ -55,7 +55,8 @@ func Revertible(s *store.Snapshot, slot volumes.Slot) (last *skepv1.VolumeTransf
 // NewRevert returns a transfer to the copy that the last move or restore of a slot has replaced.
 func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, error) {
 	earlier := Revertible(s, slot)
-	if last := lastFailover(s, slot); earlier == nil && last != nil {
+	// The copy of a transfer before a failover is only a last resort.
+	if last := lastFailover(s, slot); last != nil && (earlier == nil || up(s.Node(last.GetToNodeId()))) {
 		return nil, model.Errorf(model.NotFound, "a failover is not reverted: when node %s is back, return to its data with "+
 			"`skep volume assign %s %[1]s`", last.GetFrom(), volumes.SlotName(slot))
 	}
@@ -172,6 +173,9 @@ func replaceFailed(tx *store.Tx, t *skepv1.VolumeTransfer) error {
 func CheckAssignment(s *store.Snapshot, record *skepv1.SlotVolumes, n *api.Node) error {
 	if err := CheckIdle(s, record); err != nil {
 		return err
+	}
+	if len(volumes.FailBackVolumes(s, record, n.GetId())) > 0 { // they have returned there since any earlier move
+		return nil
 	}
 	for _, t := range List(s.Whole()) {
 		if Involves(t, record) && Retains(s, t) && t.GetFromNodeId() == n.GetId() && record.GetCurrent().GetNodeId() != n.GetId() {
