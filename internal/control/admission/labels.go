@@ -101,7 +101,8 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	return nil
 }
 
-// checkAuthSpelling refuses a new label that would leave a route open by mistake. Other unknown labels only draw a warning.
+// checkAuthSpelling refuses a new label that would leave a route open by mistake. Other unknown labels only draw a
+// warning.
 func checkAuthSpelling(old, spec *api.ServiceSpec) error {
 	a := spec.GetAnnotations()
 	if a.GetLabels()[routes.Label] == "" || a.GetLabels()[routes.AuthLabel] != "" {

@@ -25,7 +25,8 @@ const (
 	quickRetries = 3
 )
 
-// replication runs the rounds of one standby, for as long as its volumes and its nodes stay the same. One goroutine owns it.
+// replication runs the rounds of one standby, for as long as its volumes and its nodes stay the same.
+// One goroutine owns it.
 type replication struct {
 	*Mover
 

@@ -50,7 +50,8 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 		return "standby-stale", fmt.Sprintf("the standby copy of %s on node %s has not been updated since %s: %s",
 			name, newest.GetNode(), g.Refreshed(e.State).Format(time.RFC3339), why)
 	case g.Current.GetImageError() != "":
-		return "standby-image", fmt.Sprintf("%s may not start after a failover, because an image is missing on %s", name, g.Current.GetImageError())
+		return "standby-image", fmt.Sprintf("%s may not start after a failover, because an image is missing on %s",
+			name, g.Current.GetImageError())
 	default:
 		return "", ""
 	}

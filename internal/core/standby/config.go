@@ -32,7 +32,8 @@ func (c Config) StaleAfter() time.Duration { return max(staleIntervals*c.Interva
 func ConfigOf(labels map[string]string) (Config, error) {
 	if labels[model.StandbyIntervalLabel] == "" {
 		if labels[model.StandbyPauseLabel] != "" {
-			return Config{}, model.Invalidf("label %s needs the label %s: add that, as in %[2]s=1m", model.StandbyPauseLabel, model.StandbyIntervalLabel)
+			return Config{}, model.Invalidf("label %s needs the label %s: add that, as in %[2]s=1m",
+				model.StandbyPauseLabel, model.StandbyIntervalLabel)
 		}
 		return Config{}, nil
 	}

@@ -50,7 +50,8 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	for _, c := range all {
 		isOfNode := func(o *skepv1.ListedCopy) bool { return o.GetVolume() == c.GetVolume() && len(o.GetConsumers()) > 0 }
 		if c.GetRole() == skepv1.ListedCopy_STANDBY && slices.ContainsFunc(copies, isOfNode) {
-			a.Infof("Node %s has a standby copy of %s: `skep volume failover %[2]s` ends the wait with the least loss.", c.GetHostname(), c.GetVolume())
+			a.Infof("Node %s has a standby copy of %s: `skep volume failover %[2]s` ends the wait with the least loss.",
+				c.GetHostname(), c.GetVolume())
 		}
 	}
 	if len(empty) > 0 {

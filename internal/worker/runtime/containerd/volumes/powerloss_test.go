@@ -21,7 +21,9 @@ func TestRoundsUntilPowerLoss(t *testing.T) {
 	}
 	r := newStandbyRig(t)
 	succeed(t, unix.Mount(*standbyDisk, r.to.cfg.Dir, "ext4", 0, ""))
-	report := func(what, content string) { fmt.Fprintf(t.Output(), "%s %d %x.\n", what, r.clock, xxh3.HashString(content)) }
+	report := func(what, content string) {
+		fmt.Fprintf(t.Output(), "%s %d %x.\n", what, r.clock, xxh3.HashString(content))
+	}
 	if isDir(r.to.standbyDir(r.VolumeTransfer)) {
 		var content string
 		r.clock, content = r.sealed(t)
