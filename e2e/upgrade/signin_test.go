@@ -22,6 +22,7 @@ type signInUpgrade struct {
 func newSignInUpgrade(t *testing.T, u *upgrade, old string) *signInUpgrade {
 	t.Helper()
 	s := &signInUpgrade{u: u, old: old, dir: t.TempDir(), host: u.NewExternalHost(t)}
+	harness.Run(t, "nsenter", "--net="+s.host.NetNS, "ip", "link", "set", "lo", "up") // the job runs beside the provider
 	s.provider = s.host.NewProvider(t, filepath.Join(s.dir, "ca.pem"))
 	harness.Run(t, old, "-H", "unix://"+u.Node(t, "m1").Socket, "user", "add", "keyed", "-o", filepath.Join(s.dir, "keyed"))
 	return s

@@ -77,7 +77,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 	for _, path := range slices.Concat(tests, examples) {
 		t.Run(filepath.Base(filepath.Dir(path)), func(t *testing.T) {
-			original, err := compose.Load(t.Context(), compose.Options{Files: []string{path}, Env: []string{"TOKEN=x"}})
+			original, err := compose.Load(t.Context(), compose.Options{Files: []string{path}, Env: []string{"TOKEN=x", "ADDRESS=192.0.2.1"}})
 			if err != nil {
 				t.Fatal(err)
 			}
