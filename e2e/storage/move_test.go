@@ -225,7 +225,7 @@ func (s *moving) daemonRestart(t *testing.T) {
 	restartDaemon(t, s.Swarm, other)
 	s.Docker(t, "m1", "service", "update", "-d", "--env-add", "RELEASE=2", "shop_db")
 	restartDaemon(t, s.Swarm, home)
-	s.Docker(t, "m1", "service", "rollback", "-d", "shop_db")
+	s.project.Must(t, "", "rollback --detach shop_db") // Docker's client reads and then writes, which races with the rollout
 	s.wantWrites(t, home, 2*time.Minute)
 }
 
