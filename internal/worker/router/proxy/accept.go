@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,7 @@ func (p *Proxy) Accept(l net.Listener) {
 			continue
 		}
 		t := p.table.Load()
-		c := &conn{Conn: raw, clients: p.clients}
+		c := &conn{Conn: newSocket(raw), clients: p.clients}
 		peer := addrPort(raw.RemoteAddr()).Addr()
 		trusted := contains(t.TrustedProxies, peer)
 		switch {
@@ -89,6 +90,19 @@ type conn struct {
 	client      *client
 	// extraPause is the time by which a route has extended progressTimeout for an HTTP/2 connection.
 	extraPause atomic.Int64
+	// multiplexed is set by the first HTTP/2 request.
+	multiplexed atomic.Bool
+}
+
+// Write lets the handlers of an HTTP/2 connection run after a short write. The server then sends their frames together,
+// where it would otherwise make a system call for each.
+func (c *conn) Write(p []byte) (int, error) {
+	const short = 4 << 10 // the size of the server's buffer
+	n, err := c.Conn.Write(p)
+	if n < short && c.multiplexed.Load() {
+		runtime.Gosched()
+	}
+	return n, err
 }
 
 // allowPause lets the client of an HTTP/2 connection stop reading for a time. Some clients pause a download that way,

@@ -24,6 +24,7 @@ type client struct {
 	addresses netip.Prefix
 	conns     int // guarded by the mutex of clients
 	requests  atomic.Int64
+	encoders  atomic.Int64
 	checking  chan struct{} // holds a value while one of its passwords is checked
 }
 

@@ -35,7 +35,7 @@ func (x *exchange) startCompression(h http.Header, response *http.Response) *enc
 	if !wantsGzip(x.r) {
 		return nil
 	}
-	e := x.proxy.encoders.acquire()
+	e := x.proxy.encoders.acquire(x.conn.client, x.trusted)
 	if e != nil {
 		h.Set("Content-Encoding", "gzip")
 		delete(h, "Content-Length")
@@ -106,8 +106,9 @@ func wantsGzip(r *http.Request) bool {
 
 // encoder compresses one body at a time.
 type encoder struct {
-	gzip *gzip.Writer
-	out  bytes.Buffer
+	gzip   *gzip.Writer
+	out    bytes.Buffer
+	client *client
 }
 
 // encode returns the next part of the body in a form that the client can decode at once. The result is valid until the
@@ -129,9 +130,11 @@ type encoders struct {
 	idle  sync.Pool // of *encoder
 }
 
-// acquire returns an encoder, or nil if maxEncoders are in use.
-func (s *encoders) acquire() *encoder {
-	if s.inUse.Add(1) > maxEncoders {
+// acquire returns an encoder, or nil if too many are in use, in total or for the client.
+func (s *encoders) acquire(c *client, trusted bool) *encoder {
+	total, own := s.inUse.Add(1), c.encoders.Add(1)
+	if total > maxEncoders || own > maxClientEncoders && !trusted {
+		c.encoders.Add(-1)
 		s.inUse.Add(-1)
 		return nil
 	}
@@ -139,6 +142,7 @@ func (s *encoders) acquire() *encoder {
 	if e == nil {
 		e = &encoder{gzip: gzip.NewWriter(nil)}
 	}
+	e.client = c
 	e.gzip.Reset(&e.out)
 	return e
 }
@@ -146,6 +150,7 @@ func (s *encoders) acquire() *encoder {
 // release returns an encoder, which may be nil.
 func (s *encoders) release(e *encoder) {
 	if e != nil {
+		e.client.encoders.Add(-1)
 		s.idle.Put(e)
 		s.inUse.Add(-1)
 	}

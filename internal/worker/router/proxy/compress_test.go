@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -59,14 +60,13 @@ func TestCompression(t *testing.T) {
 // Slow responses arrive part by part, use a bounded number of encoders, and return them even if they break off.
 func TestCompressionOfSlowResponses(t *testing.T) {
 	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
-		c.Transport.(*http.Transport).DisableCompression = false
 		r.route("web", Service{Compress: true, Tasks: []Task{r.task("web", 1, func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, "first")
 			w.(http.Flusher).Flush()
 			time.Sleep(time.Minute)
 			panic(http.ErrAbortHandler)
 		})}}, "shop.test")
-		open := func(compressed bool) io.Reader {
+		open := func(c *http.Client, compressed bool) io.Reader {
 			start := time.Now()
 			response, err := c.Get("https://shop.test/")
 			must(t, err)
@@ -77,16 +77,25 @@ func TestCompressionOfSlowResponses(t *testing.T) {
 			wantElapsed(t, "the first part", start, 0)
 			return response.Body
 		}
-		var last io.Reader
-		for range maxEncoders {
-			last = open(true)
+		c.Transport.(*http.Transport).DisableCompression = false
+		other := func(i int) *http.Client {
+			c := r.client("198.51.100."+strconv.Itoa(i), 1)
+			c.Transport.(*http.Transport).DisableCompression = false
+			return c
 		}
-		open(false)
+		var last io.Reader
+		for range maxClientEncoders {
+			last = open(c, true)
+		}
+		open(c, false)
+		for i := maxClientEncoders; i <= maxEncoders; i++ {
+			open(other(i), i < maxEncoders)
+		}
 		if _, err := io.ReadAll(last); err == nil {
 			t.Error("a response that broke off looks complete")
 		}
 		synctest.Wait()
-		open(true)
+		open(c, true)
 	})
 }
 
@@ -96,7 +105,7 @@ func TestMemoryOfEncoders(t *testing.T) {
 	part := []byte(strings.Repeat("text", len(buffer{})/4))
 	runtime.ReadMemStats(&before)
 	for range maxEncoders {
-		all.acquire().encode(part, false)
+		all.acquire(new(client), false).encode(part, false)
 	}
 	runtime.ReadMemStats(&after)
 	megabytes := (after.TotalAlloc - before.TotalAlloc) / 1e6

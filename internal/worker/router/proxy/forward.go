@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -94,9 +93,6 @@ func (x *exchange) attempt(t *task, out *http.Request, upgrade bool) (err error)
 	}()
 	if upgrade {
 		return x.upgrade(t, out)
-	}
-	if x.shortBody != nil {
-		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
 	}
 	response, err := x.roundTrip(t, out)
 	if err != nil {

@@ -47,8 +47,9 @@ const (
 	maxCheckBody = 64 << 10
 	// minCompressed is the size from which a response is compressed.
 	minCompressed = 1024
-	// maxEncoders is the number of responses that are compressed at once. Further ones are sent as they are.
-	maxEncoders = 64
+	// maxEncoders is the number of responses that are compressed at once, and maxClientEncoders that for one client
+	// other than a trusted proxy. Further ones are sent as they are.
+	maxEncoders, maxClientEncoders = 64, 16
 	// maxBuckets is the number of clients that the rate limit of one service tracks. A further one replaces another.
 	maxBuckets = 10_000
 	// maxLogBytes is the size of one service's access log entries that wait for the daemon. Further ones are dropped.

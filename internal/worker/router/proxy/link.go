@@ -43,7 +43,7 @@ func (l *link) add(c net.Conn) net.Conn {
 		Enable: true, Idle: keepAliveIdle, Interval: checkInterval, Count: int(progressTimeout / checkInterval),
 	})
 	raw, _ := tcp.SyscallConn() // fails only for the zero value
-	watched := &taskConn{c, raw, l}
+	watched := &taskConn{newSocket(c), raw, l}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.conns[watched] = struct{}{}; !l.watching {

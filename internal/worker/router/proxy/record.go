@@ -34,6 +34,7 @@ func DurationBounds() [11]time.Duration {
 type recorder struct {
 	mu        sync.Mutex
 	activity  *Activity // nil if no request has ended since take
+	logBytes  int       // the size of the last log, as an estimate for the next
 	responses responses
 }
 
@@ -41,7 +42,9 @@ func (r *recorder) take() *Activity {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a := r.activity
-	r.activity = nil
+	if r.activity = nil; a != nil {
+		r.logBytes = len(a.Log)
+	}
 	return a
 }
 
@@ -63,7 +66,7 @@ func (x *exchange) record() {
 	r.mu.Lock()
 	first := r.activity == nil
 	if first {
-		r.activity = &Activity{Name: x.route.service.Name}
+		r.activity = &Activity{Name: x.route.service.Name, Log: make([]byte, 0, r.logBytes)}
 	}
 	a := r.activity
 	a.Responses[min(max(x.status/100, 1), len(a.Responses))-1]++

@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -68,8 +70,14 @@ func (x *exchange) repeatable(err error) bool {
 }
 
 // roundTrip sends a request to a task. A safe one fails with errUnreachable if the task's node stops responding before the
-// response begins, and another task can take it. It replaces the context of out, which ends with the client's request.
+// response begins, and another task can take it. It may replace the context of out, which ends with the client's request.
 func (x *exchange) roundTrip(t *task, out *http.Request) (*http.Response, error) {
+	if x.direct(t, out) {
+		return x.sendDirect(t, out)
+	}
+	if x.shortBody != nil {
+		out.Body = io.NopCloser(bytes.NewReader(x.shortBody))
+	}
 	if !x.safe() {
 		return t.transport.RoundTrip(out)
 	}

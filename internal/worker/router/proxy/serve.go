@@ -52,6 +52,10 @@ type exchange struct {
 
 func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	c, _ := r.Context().Value(connKey{}).(*conn)
+	if r.ProtoMajor == 2 {
+		growStack(0)
+		c.multiplexed.Store(true)
+	}
 	x := &exchange{proxy: p, table: p.table.Load(), conn: c, w: w, control: http.NewResponseController(w), r: r, start: time.Now()}
 	x.host, x.port = splitHost(r.Host)
 	x.path = originalPath(r.URL)
@@ -69,6 +73,15 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	if rest, ok := x.selectRoute(); ok && x.admit(requests, rest) {
 		x.forward(rest)
 	}
+}
+
+// growStack gives a new goroutine the stack that a request needs. Growing it later costs more, since the runtime
+// adjusts every call in progress. The argument and the result keep the compiler from removing the array.
+//
+//go:noinline
+func growStack(i int) byte {
+	var frame [4 << 10]byte
+	return frame[i]
 }
 
 // selectRoute sets the route and returns the path after its prefix. If ok is false, it has responded.

@@ -29,6 +29,7 @@ type task struct {
 	proxy      *Proxy
 	session    string // the value of the cookie of its sticky sessions
 	transport  *http.Transport
+	direct     directPools
 	link       *link
 	removed    atomic.Bool
 	avoidUntil atomic.Pointer[time.Time] // nil unless a connection failed
@@ -151,6 +152,7 @@ func (t *task) finish(start time.Time, status int) {
 // remove stops new requests. The last request in flight closes the remaining connections.
 func (t *task) remove() {
 	t.removed.Store(true)
+	t.direct.closeIdle()
 	t.transport.CloseIdleConnections()
 }
 

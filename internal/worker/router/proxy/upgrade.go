@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -98,16 +97,11 @@ func exchangeHeaders(c net.Conn, out *http.Request, timeout time.Duration) (*htt
 	}
 	limit := &io.LimitedReader{R: c, N: maxHeaderBytes}
 	reader := bufio.NewReader(limit)
-	for {
-		response, err := http.ReadResponse(reader, out)
-		if err != nil {
-			return nil, nil, err
-		}
-		if response.StatusCode >= http.StatusOK || response.StatusCode == http.StatusSwitchingProtocols {
-			limit.N = math.MaxInt64
-			return response, reader, c.SetReadDeadline(time.Time{})
-		}
+	response, err := readResponse(reader, limit, out)
+	if err != nil {
+		return nil, nil, err
 	}
+	return response, reader, c.SetReadDeadline(time.Time{})
 }
 
 // buffered returns a copy of what a reader has read ahead.
