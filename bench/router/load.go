@@ -31,10 +31,10 @@ const (
 	upgradeHead = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
 )
 
-// runBackend responds with bodyBytes, admits every check, and echoes after an upgrade.
-func runBackend() error {
+// backend responds with bodyBytes, admits every check, and echoes after an upgrade.
+func backend() http.Handler {
 	body := bytes.Repeat([]byte("x"), bodyBytes)
-	return http.ListenAndServe(fmt.Sprint("127.0.0.1:", backendPort), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == checkPath {
 			w.Header().Set("Remote-User", "bench")
 			return
@@ -49,7 +49,7 @@ func runBackend() error {
 			io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\n"+upgradeHead+"\r\n")
 			in.WriteTo(struct{ io.Writer }{c})
 		}
-	}))
+	})
 }
 
 // tlsConfig fixes the key exchange, for which the proxies have different preferences. Sessions are not resumed.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -19,6 +20,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/platform/memory"
 )
 
 // bench is one run of the program.
@@ -32,6 +35,8 @@ type bench struct {
 	// websockets is the number to open; 0 skips the measurements of memory.
 	websockets int
 	peerLogs   bool
+	// figures selects the rates and latencies whose names contain it.
+	figures string
 	// proxyCPU runs the proxies, and otherCPUs the clients and the backend.
 	proxyCPU, otherCPUs unix.CPUSet
 }
@@ -49,14 +54,16 @@ func main() {
 func run(ctx context.Context) error {
 	b := new(bench)
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built programs")
-	only := flag.String("only", "skep,traefik,caddy,nginx", "comma-separated proxies to measure; skep-auth adds forward authentication")
+	only := flag.String("only", "skep,traefik,caddy,nginx",
+		"comma-separated proxies to measure; skep-auth adds forward authentication, and bare is a net/http server that forwards nothing")
 	flag.StringVar(&b.baseline, "baseline", "", "directory of another build of skep-router to compare with")
 	port := flag.Uint("port", skepPort, "for the program itself: the daemon's HTTPS port")
 	flag.IntVar(&b.rounds, "rounds", 9, "number of turns that each proxy gets for each figure")
 	flag.DurationVar(&b.turn, "turn", time.Second, "length of a turn")
 	flag.IntVar(&b.websockets, "websockets", 10_000, "number of websockets; 0 skips the measurements of memory")
-	flag.BoolVar(&b.peerLogs, "peer-logs", false, "make the other proxies write access logs, as Skep always does")
-	role := flag.String("role", "", "for the program itself: clients, backend or daemon")
+	flag.BoolVar(&b.peerLogs, "peer-logs", true, "make the other proxies write access logs, as Skep always does")
+	flag.StringVar(&b.figures, "figures", "", "measure only the rates and latencies whose names contain this text, such as HTTP")
+	role := flag.String("role", "", "for the program itself: clients, backend, bare or daemon")
 	flag.StringVar(&b.work, "work", "", "for the program itself: the directory of its files")
 	flag.Parse()
 	b.only = strings.Split(*only, ",")
@@ -73,9 +80,15 @@ func run(ctx context.Context) error {
 	if err := b.divideCPUs(); err != nil {
 		return err
 	}
+	if *role == "backend" || *role == "bare" {
+		signal.Reset(os.Interrupt, syscall.SIGTERM) // they have nothing to clean up
+	}
 	switch *role {
 	case "backend":
-		return runBackend()
+		return http.ListenAndServe(fmt.Sprint("127.0.0.1:", backendPort), backend())
+	case "bare":
+		memory.Pace(ctx) // as in skep-router
+		return http.ListenAndServeTLS(fmt.Sprint("127.0.0.1:", barePort), "chain.pem", "key.pem", backend())
 	case "daemon":
 		return b.runDaemon(ctx, uint32(*port))
 	case "clients":
@@ -142,11 +155,11 @@ func (b *bench) compare(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	backend, err := b.start("backend", b.otherCPUs, "/proc/self/exe", "-role=backend")
+	server, err := b.start("backend", b.otherCPUs, "/proc/self/exe", "-role=backend")
 	if err != nil {
 		return err
 	}
-	defer stop(backend)
+	defer stop(server)
 	proxies, err := b.startProxies(ctx)
 	defer func() {
 		for _, p := range proxies {
@@ -171,6 +184,9 @@ func (b *bench) compare(ctx context.Context) (err error) {
 		{"TLS handshakes per CPU second", b.handshakeRate},
 		{"p99 latency at 1,000 requests/s, ms", b.latency},
 	} {
+		if !strings.Contains(m.name, b.figures) {
+			continue
+		}
 		fmt.Fprintln(os.Stderr, "==", m.name)
 		f := figure{name: m.name, samples: make([][]float64, len(proxies))}
 		for round := -1; round < b.rounds; round++ { // the first warms up

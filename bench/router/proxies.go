@@ -32,10 +32,12 @@ const (
 	skepPort     = 8441
 	baselinePort = 8445
 	authPort     = 8446
+	barePort     = 8447
 	checkPath    = "/check"
 )
 
-// The configurations are the defaults, except that each proxy keeps 256 unused connections to the backend, as Skep does.
+// The configurations are the defaults, except that each proxy keeps 256 unused connections to the backend, as Skep does,
+// and that nginx sets the same forwarding headers.
 const (
 	traefikConfig = `
 [http.routers.bench]
@@ -88,6 +90,10 @@ http {
 			proxy_set_header Host $host;
 			proxy_set_header X-Forwarded-For $remote_addr;
 			proxy_set_header X-Forwarded-Proto $scheme;
+			proxy_set_header X-Forwarded-Host $host;
+			proxy_set_header X-Forwarded-Port $server_port;
+			proxy_set_header X-Real-IP $remote_addr;
+			proxy_set_header Forwarded 'for=$remote_addr;host="$host";proto=$scheme';
 			proxy_set_header Upgrade $http_upgrade;
 			proxy_set_header Connection $upgrade_connection;
 		}
@@ -122,6 +128,7 @@ func (b *bench) proxies() []*proxy {
 		b.skep("skep", b.bin, skepPort),
 		b.skep("baseline", b.baseline, baselinePort),
 		b.skep("skep-auth", b.bin, authPort),
+		{name: "bare", program: "/proc/self/exe", port: barePort, args: []string{"-role=bare"}},
 		{name: "traefik", program: "traefik", port: 8442, file: "traefik-routes.toml", config: traefikConfig, args: []string{
 			"--entrypoints.https.address=:8442", "--providers.file.filename=traefik-routes.toml", "--global.checknewversion=false",
 			"--serverstransport.maxidleconnsperhost=256", "--accesslog=" + strconv.FormatBool(b.peerLogs),
@@ -164,7 +171,7 @@ func (b *bench) startProxies(ctx context.Context) (started []*proxy, err error) 
 			}
 		}
 		p.working = family(p.cmd.Process.Pid)
-		if p.resident = p.working; p.program == "/proc/self/exe" {
+		if p.resident = p.working; slices.Contains(p.args, "-role=daemon") {
 			p.resident = p.working[1:] // a node has its daemon with any proxy
 		}
 	}
