@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
 // passwords checks the passwords of one service and caches the correct ones, because bcrypt is slow by design.
@@ -69,6 +71,7 @@ func (p *passwords) check(ctx context.Context, users map[string]string, user, pa
 			break
 		}
 	}
+	rawsocket.WakeScheduler() // or other requests could wait for bcrypt
 	correct := bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) == nil && known
 	if correct {
 		p.mu.Lock()

@@ -35,7 +35,7 @@ func (x *exchange) sendDirect(t *task, out *http.Request) (*http.Response, error
 }
 
 // idempotent reports whether a request may be repeated after its task has closed a reused connection without a response.
-// These are the requests that http.Transport repeats.
+// These are the requests that [http.Transport] repeats.
 func (x *exchange) idempotent() bool {
 	if x.upload != nil {
 		return false

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -167,7 +169,7 @@ func TestStaleConnectionGetsNoRequest(t *testing.T) {
 		}
 		if c := web.direct.pool(web, "").take(); c != nil { // waits until the packet has arrived
 			c.conn.(*taskConn).raw.Read(func(fd uintptr) bool {
-				_, errno := socketCall(unix.SYS_RECVFROM, fd, make([]byte, 1), unix.MSG_PEEK)
+				_, errno := new(rawsocket.Caller).Receive(fd, make([]byte, 1), unix.MSG_PEEK, nil)
 				return errno != unix.EAGAIN
 			})
 			c.pool.put(c)

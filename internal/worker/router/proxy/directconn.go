@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
 // requestBufferBytes is the size of the largest request that a connection encodes without an allocation.
@@ -95,7 +97,7 @@ func (c *directConn) send(request []byte) (err error) {
 			return true
 		}
 		var unexpected [1]byte
-		if _, errno := socketCall(unix.SYS_RECVFROM, fd, unexpected[:], 0); errno != unix.EAGAIN {
+		if _, errno := new(rawsocket.Caller).Receive(fd, unexpected[:], 0, nil); errno != unix.EAGAIN {
 			return true
 		}
 		sent = true

@@ -32,7 +32,7 @@ func visible(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
-// appendRequest appends an encodable request in HTTP/1.1. The result is that of Request.Write, which takes several times as long.
+// appendRequest appends an encodable request in HTTP/1.1. The result is that of Request.Write, which is slower.
 func appendRequest(b []byte, r *http.Request, body []byte) []byte {
 	b = append(append(b, r.Method...), ' ')
 	b = append(append(b, r.URL.RequestURI()...), " HTTP/1.1\r\n"...)

@@ -7,13 +7,13 @@ import (
 	"os"
 	"sync"
 	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
-// socket is a TCP connection with cheaper reads and writes. Their system calls never block, so they are not announced to the
-// scheduler. It would otherwise move to another thread whenever the kernel delivers a packet during a write.
+// socket is a TCP connection with the cheaper reads and writes of package rawsocket.
 type socket struct {
 	net.Conn
 
@@ -25,10 +25,11 @@ type socket struct {
 type transfer struct {
 	step func(fd uintptr) (done bool)
 
-	mu    sync.Mutex // held for the whole call, like the locks of a net.TCPConn
-	data  []byte
-	n     int
-	errno syscall.Errno
+	mu     sync.Mutex // held for the whole call, like the locks of a net.TCPConn
+	caller rawsocket.Caller
+	data   []byte
+	n      int
+	errno  syscall.Errno
 }
 
 // newSocket returns a *socket for a TCP connection, and any other as it is.
@@ -57,7 +58,7 @@ func (s *socket) Write(p []byte) (int, error) {
 
 func (s *socket) CloseWrite() error { return closeWrite(s.Conn) }
 
-// run calls the step of a transfer until it is done. Its errors are those of a net.TCPConn, which net/http inspects.
+// run calls the step of a transfer until it is done. Its errors are those of a [net.TCPConn], which net/http inspects.
 func (s *socket) run(t *transfer, poll func(func(uintptr) bool) error, op string, p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -76,29 +77,15 @@ func (s *socket) run(t *transfer, poll func(func(uintptr) bool) error, op string
 }
 
 func (t *transfer) receive(fd uintptr) (done bool) {
-	t.n, t.errno = socketCall(unix.SYS_RECVFROM, fd, t.data, 0)
+	t.n, t.errno = t.caller.Receive(fd, t.data, 0, nil)
 	return t.errno != unix.EAGAIN
 }
 
 func (t *transfer) send(fd uintptr) (done bool) {
 	for t.errno = 0; t.errno == 0 && t.n < len(t.data); {
 		var n int
-		n, t.errno = socketCall(unix.SYS_SENDTO, fd, t.data[t.n:], unix.MSG_NOSIGNAL)
+		n, t.errno = t.caller.Send(fd, t.data[t.n:], nil)
 		t.n += n
 	}
 	return t.errno != unix.EAGAIN
-}
-
-// socketCall calls recvfrom or sendto on a non-blocking socket. p must not be empty.
-func socketCall(call, fd uintptr, p []byte, flags uintptr) (int, syscall.Errno) {
-	for {
-		//nolint:gosec // the kernel uses the pointer only during the call
-		n, _, errno := syscall.RawSyscall6(call, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)), flags, 0, 0)
-		if errno == 0 {
-			return int(n), 0
-		}
-		if errno != unix.EINTR {
-			return 0, errno
-		}
-	}
 }
