@@ -3,32 +3,57 @@ package keeper
 import (
 	"encoding/binary"
 	"net"
+	"os"
+	"syscall"
 
 	"github.com/miekg/dns"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
-// inlineConn is the UDP socket of a resolver, as its dns.Server sees it. The server starts a goroutine for each query,
-// which costs more than the response and is needed only to wait for an upstream server. Other queries are therefore
-// answered by the goroutine that reads them.
+// inlineConn is the IPv4 UDP socket of a resolver, as its dns.Server sees it. The server starts a goroutine for each
+// query, which costs more than the response and is needed only to wait for an upstream server. Other queries are
+// therefore answered by the goroutine that reads them.
 type inlineConn struct {
 	*net.UDPConn
 
-	r   *resolver
-	out []byte // for responses; only the server's one reader uses it
+	r *resolver
+	// Only the server's one reader uses these.
+	out    []byte // for responses
+	caller rawsocket.Caller
 }
 
 // ReadFrom returns the next message that it cannot respond to itself.
-func (c inlineConn) ReadFrom(buf []byte) (int, net.Addr, error) {
+func (c *inlineConn) ReadFrom(buf []byte) (int, net.Addr, error) {
+	raw, err := c.SyscallConn()
+	if err != nil {
+		return 0, nil, err
+	}
+	var (
+		from     rawsocket.Address
+		n        int
+		errno    syscall.Errno
+		response []byte
+	)
+	receive := func(fd uintptr) (done bool) {
+		n, errno = c.caller.Receive(fd, buf, 0, &from)
+		return errno != syscall.EAGAIN
+	}
+	send := func(fd uintptr) (done bool) {
+		_, errno = c.caller.Send(fd, response, &from)
+		return errno != syscall.EAGAIN
+	}
 	for {
-		n, from, err := c.ReadFromUDPAddrPort(buf)
-		if err != nil {
+		if err := raw.Read(receive); err != nil {
 			return 0, nil, err
 		}
-		response := c.r.respond(buf[:n], c.out)
-		if response == nil {
-			return n, net.UDPAddrFromAddrPort(from), nil
+		if errno != 0 {
+			return 0, nil, &net.OpError{Op: "read", Net: "udp", Err: os.NewSyscallError("recvfrom", errno)}
 		}
-		_, _ = c.WriteToUDPAddrPort(response, from) // the client is gone or will retry
+		if response = c.r.respond(buf[:n], c.out); response == nil {
+			return n, net.UDPAddrFromAddrPort(from.AddrPort()), nil
+		}
+		_ = raw.Write(send) // the client is gone or will retry
 	}
 }
 

@@ -60,7 +60,7 @@ func (r *resolver) start() error {
 		return errors.Join(err, packets.Close(), r.sockets.close())
 	}
 	if udp, ok := packets.(*net.UDPConn); ok {
-		packets = inlineConn{UDPConn: udp, r: r, out: make([]byte, dns.MinMsgSize)}
+		packets = &inlineConn{UDPConn: udp, r: r, out: make([]byte, dns.MinMsgSize)}
 	}
 	r.udp, r.tcp = &dns.Server{PacketConn: packets, Handler: r, ReadTimeout: quiet}, &dns.Server{Listener: r.listener, Handler: r}
 	for _, server := range []*dns.Server{r.udp, r.tcp} {
