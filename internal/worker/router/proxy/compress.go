@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/klauspost/compress/gzip"
+
+	"github.com/skep-dev/skep/internal/worker/rawsocket"
 )
 
 // startCompression returns an encoder if a response is to be compressed, or else nil, and adapts its headers h.
@@ -114,6 +116,7 @@ type encoder struct {
 // encode returns the next part of the body in a form that the client can decode at once. The result is valid until the
 // next call.
 func (e *encoder) encode(part []byte, last bool) []byte {
+	rawsocket.WakeScheduler() // so that other requests can preempt this one
 	e.out.Reset()
 	_, _ = e.gzip.Write(part) // a Buffer does not fail
 	if last {

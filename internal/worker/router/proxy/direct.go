@@ -5,15 +5,32 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"time"
 )
 
 // This file sends the most common requests from the handler's goroutine: those in unencrypted HTTP/1.1 that take one write.
 // http.Transport, which sends all others, passes each request through two more goroutines.
 
-// direct reports whether a request can bypass the transport.
+// transportPeriod is for how long a task gets all requests through the transport after one that needed it. Only one of
+// the two pools keeps connections at a time, since an idle one may occupy the task's only worker.
+const transportPeriod = 5 * time.Second
+
+// direct reports whether a request bypasses the transport. One that cannot begins a transportPeriod.
 func (x *exchange) direct(t *task, out *http.Request) bool {
-	inMemory := x.upload == nil || x.shortBody != nil
-	return t.protocol == HTTP && inMemory && encodable(out)
+	if t.protocol != HTTP {
+		return false
+	}
+	if inMemory := x.upload == nil || x.shortBody != nil; inMemory && encodable(out) {
+		return !t.usesTransport()
+	}
+	t.transportUntil.Store(new(time.Now().Add(transportPeriod)))
+	t.direct.closeIdle()
+	return false
+}
+
+func (t *task) usesTransport() bool {
+	until := t.transportUntil.Load()
+	return until != nil && time.Now().Before(*until)
 }
 
 // sendDirect is roundTrip for a direct request. It takes another connection if the task has closed an idle one.
@@ -59,6 +76,7 @@ func (x *exchange) connect(t *task, out *http.Request) (*directConn, error) {
 		t.link.await(&cancel)
 		defer t.link.done(&cancel)
 	}
+	t.transport.CloseIdleConnections()
 	return pool.dial(ctx)
 }
 
@@ -75,7 +93,7 @@ func (x *exchange) sendOn(c *directConn, t *task, out *http.Request) (*http.Resp
 		body.end(err)
 		return nil, err
 	}
-	body.keepAlive = !response.Close && response.StatusCode != http.StatusSwitchingProtocols
+	body.keepAlive = !response.Close && response.StatusCode >= http.StatusOK
 	if response.Body == http.NoBody {
 		body.end(io.EOF)
 	} else {

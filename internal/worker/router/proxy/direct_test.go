@@ -60,19 +60,20 @@ func TestConnectionsAreReusedOnlyAfterOneWholeResponse(t *testing.T) {
 		method, response, trailer string
 		status, dials             int
 	}{
-		"length":          {"GET", okResponse, "", 200, 1},
-		"no content":      {"POST", "HTTP/1.1 204 No Content\r\n\r\n", "", 204, 1},
-		"trailer":         {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nSum: 1\r\n\r\n", "1", 200, 1},
-		"large body":      {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 200000\r\n\r\n" + strings.Repeat("x", 200000), "", 200, 1},
-		"hints":           {"GET", hints + hints + okResponse, "", 200, 1},
-		"endless hints":   {"GET", strings.Repeat(hints, 3000) + okResponse, "", 502, 2},
-		"two responses":   {"GET", okResponse + okResponse, "", 200, 2},
-		"body after HEAD": {"HEAD", okResponse, "", 200, 2},
-		"close":           {"GET", "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", "", 204, 2},
-		"HTTP 1.0":        {"GET", "HTTP/1.0 204 No Content\r\n\r\n", "", 204, 2},
-		"unasked upgrade": {"GET", "HTTP/1.1 101 Switching Protocols\r\n\r\n", "", 502, 2},
-		"large headers":   {"GET", "HTTP/1.1 204 No Content\r\nA: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n", "", 502, 2},
-		"malformed":       {"GET", "hello\r\n", "", 502, 2},
+		"length":           {"GET", okResponse, "", 200, 1},
+		"no content":       {"POST", "HTTP/1.1 204 No Content\r\n\r\n", "", 204, 1},
+		"trailer":          {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\nSum: 1\r\n\r\n", "1", 200, 1},
+		"large body":       {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 200000\r\n\r\n" + strings.Repeat("x", 200000), "", 200, 1},
+		"hints":            {"GET", hints + hints + okResponse, "", 200, 1},
+		"endless hints":    {"GET", strings.Repeat(hints, 3000) + okResponse, "", 502, 2},
+		"two responses":    {"GET", okResponse + okResponse, "", 200, 2},
+		"body after HEAD":  {"HEAD", okResponse, "", 200, 2},
+		"close":            {"GET", "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", "", 204, 2},
+		"HTTP 1.0":         {"GET", "HTTP/1.0 204 No Content\r\n\r\n", "", 204, 2},
+		"unasked upgrade":  {"GET", "HTTP/1.1 101 Switching Protocols\r\n\r\n", "", 502, 2},
+		"status below 100": {"GET", "HTTP/1.1 099 Odd\r\nContent-Length: 0\r\n\r\n", "", 502, 2},
+		"large headers":    {"GET", "HTTP/1.1 204 No Content\r\nA: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n", "", 502, 2},
+		"malformed":        {"GET", "hello\r\n", "", 502, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachVersion(t, func(t *testing.T, r *rig, client *http.Client) {
@@ -89,6 +90,23 @@ func TestConnectionsAreReusedOnlyAfterOneWholeResponse(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A server with one worker accepts no second connection while the first is open.
+func TestSequentialRequestsNeedOneConnection(t *testing.T) {
+	eachVersion(t, func(t *testing.T, r *rig, c *http.Client) {
+		_, open := r.scripted(func(*http.Request) string { return okResponse })
+		for i := range 2 * transportPeriod / (pooledTimeout / 2) {
+			size := 1
+			if i == 1 {
+				size = 100_000
+			}
+			wantStatus(t, "POST", do(c, "POST", "https://shop.test/", strings.NewReader(strings.Repeat("x", size))), 200)
+			if time.Sleep(pooledTimeout / 2); open.Load() != 1 {
+				t.Fatalf("%d connections are open after request %d", open.Load(), i)
+			}
+		}
+	})
 }
 
 func TestReusedConnectionClosedUnderRequest(t *testing.T) {

@@ -105,11 +105,11 @@ func (p *directPool) put(c *directConn) {
 	}
 }
 
-// keep adds an idle connection, unless there are maxPooled or the task was removed.
+// keep adds an idle connection, unless there are maxPooled or the task takes no direct requests.
 func (p *directPool) keep(c *directConn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.idle) == maxPooled || p.task.removed.Load() {
+	if len(p.idle) == maxPooled || p.task.removed.Load() || p.task.usesTransport() {
 		return false
 	}
 	c.idleSince = time.Now()

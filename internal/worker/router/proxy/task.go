@@ -33,6 +33,8 @@ type task struct {
 	link       *link
 	removed    atomic.Bool
 	avoidUntil atomic.Pointer[time.Time] // nil unless a connection failed
+	// transportUntil is the end of the last transportPeriod, or nil.
+	transportUntil atomic.Pointer[time.Time]
 
 	inFlight, requests, failures, elapsed atomic.Int64
 }
