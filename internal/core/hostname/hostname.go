@@ -11,11 +11,13 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/net/idna"
+
+	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // The labels of a service that list host names. Package routes reads all of their syntax.
 const (
-	RoutesLabel    = "skep.https"
+	RoutesLabel    = model.RouteLabel
 	RedirectsLabel = "skep.https.redirect"
 )
 

@@ -23,3 +23,6 @@ func Architecture(name string) string {
 		return name
 	}
 }
+
+// NodeReady reports whether a node, which may be nil, has a session with the leader.
+func NodeReady(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_READY }
