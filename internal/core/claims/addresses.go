@@ -17,11 +17,15 @@ import (
 // addresses returns the claims of a service of a snapshot in shared networks. They suffice for its spec, and for the one
 // that it may be rolled back to.
 func (t *Table) addresses(s *store.Snapshot, service *api.Service) []Claim {
-	list, previous := t.specAddresses(service, service.GetSpec()), rollbackTarget(s, service)
-	if previous == nil {
+	list := t.specAddresses(service, service.GetSpec())
+	if service.GetPreviousSpec() == nil {
 		return list
 	}
-	for _, c := range t.specAddresses(service, autoscale.Keep(service.GetSpec(), previous)) {
+	previous := t.specAddresses(service, autoscale.Keep(service.GetSpec(), service.GetPreviousSpec()))
+	if slices.EqualFunc(list, previous, sameAmount) || rollbackTarget(s, service) == nil { // the latter decodes a record
+		return list
+	}
+	for _, c := range previous {
 		switch i := slices.IndexFunc(list, func(o Claim) bool { return o.Kind == Addresses && o.Network == c.Network }); {
 		case c.Kind != Addresses:
 		case i < 0:
@@ -29,6 +33,23 @@ func (t *Table) addresses(s *store.Snapshot, service *api.Service) []Claim {
 		default:
 			list[i] = list[i].covering(c)
 		}
+	}
+	return list
+}
+
+// sameAmount reports whether two claims need as many addresses in the same network.
+func sameAmount(a, b Claim) bool {
+	return a.Kind == b.Kind && a.Network == b.Network && a.Count == b.Count && a.surge == b.surge && a.routed == b.routed
+}
+
+// storedAddresses is addresses for a service of the table's snapshot. The table owns the result.
+func (t *Table) storedAddresses(service *api.Service) []Claim {
+	list, known := t.addressClaims[service]
+	if !known {
+		list = t.addresses(t.s, service)
+	}
+	if !known && len(list) > 0 {
+		t.addressClaims[service] = list
 	}
 	return list
 }

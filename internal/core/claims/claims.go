@@ -74,11 +74,18 @@ type Table struct {
 	ports map[string][]Claim
 	// usages are those of the networks that have been read, by ID.
 	usages map[string]*usage
+	// ownShares are those that have been read, by network ID and tenant.
+	ownShares map[string]map[string]*ownShare
+	// addressClaims are the results of storedAddresses that are not empty.
+	addressClaims map[*api.Service][]Claim
 }
 
 // Of returns the table of a snapshot.
 func Of(s *store.Snapshot) *Table {
-	return &Table{s: s.Whole(), owners: teams.Of(s), usages: map[string]*usage{}}
+	return &Table{
+		s: s.Whole(), owners: teams.Of(s),
+		usages: map[string]*usage{}, ownShares: map[string]map[string]*ownShare{}, addressClaims: map[*api.Service][]Claim{},
+	}
 }
 
 // Claims returns what an object claims. It need not be in the snapshot, and may be nil.

@@ -16,7 +16,7 @@ func (t *Table) Conflicts(service *api.Service) (texts []string) {
 	if len(t.owners.Stacks()) == 0 {
 		return nil
 	}
-	for _, c := range t.Claims(service) {
+	for _, c := range slices.Concat(t.specPorts(service, service.GetSpec()), t.storedAddresses(service), images(service, service.GetSpec())) {
 		switch c.Kind {
 		case Port:
 			if slices.ContainsFunc(t.Rivals(c), func(o Claim) bool { return o.Holder != nil && c.overlaps(o) }) {

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // This file divides the addresses of a shared network among tenants. Each counts with what it claims or with what it
@@ -20,6 +21,8 @@ type usage struct {
 	// size excludes the addresses of nodes and of standalone containers.
 	size    int64
 	tenants map[string]*share
+	// shortages are the results of Shortage, by tenant.
+	shortages map[string]int64
 }
 
 // share is one tenant's part of a usage. forUpdates is included in claimed.
@@ -50,6 +53,13 @@ func (t *Table) Shortage(c Claim) int64 {
 		return 0
 	}
 	u, tenant := t.usageOf(c.Network), t.tenant(c)
+	if _, known := u.shortages[tenant]; !known {
+		u.shortages[tenant] = u.shortage(tenant)
+	}
+	return u.shortages[tenant]
+}
+
+func (u *usage) shortage(tenant string) int64 {
 	own := u.of(tenant)
 	left, contested := u.left(tenant)
 	if !contested {
@@ -65,16 +75,78 @@ func (t *Table) MayTake(n *api.Network, service string) bool {
 	if tenant == "" || !netspec.Shared(n) || capacity(n) == 0 {
 		return true
 	}
-	u := t.usageOf(n)
-	left, contested := u.left(tenant)
-	return !contested || u.of(tenant).held < max(u.of(tenant).claimed, left)
+	own := t.shareOf(n, service)
+	if own.held+own.taken < own.claimed {
+		return true
+	}
+	left, contested := t.usageOf(n).left(tenant)
+	return !contested || own.held+own.taken < left
 }
 
 // Take counts an address that the service with a name has got since the table's snapshot.
 func (t *Table) Take(n *api.Network, service string) {
-	if netspec.Shared(n) && len(t.owners.Stacks()) > 0 {
-		t.usageOf(n).of(t.owners.Tenant(service)).held++
+	if !netspec.Shared(n) || len(t.owners.Stacks()) == 0 {
+		return
 	}
+	t.shareOf(n, service).taken++
+	if u := t.usages[n.GetId()]; u != nil {
+		u.of(t.owners.Tenant(service)).held++
+		clear(u.shortages)
+	}
+}
+
+// ownShare is a tenant's share in the table's snapshot, and the number of addresses that it has taken since.
+type ownShare struct {
+	share
+
+	taken int64
+}
+
+// shareOf returns the share of the tenant of the service with a name, and reads nothing of other tenants. Without a
+// tenant, only taken is set.
+func (t *Table) shareOf(n *api.Network, service string) *ownShare {
+	tenant := t.owners.Tenant(service)
+	if own := t.ownShares[n.GetId()][tenant]; own != nil {
+		return own
+	}
+	if t.ownShares[n.GetId()] == nil {
+		t.ownShares[n.GetId()] = map[string]*ownShare{}
+	}
+	own := new(ownShare)
+	if t.ownShares[n.GetId()][tenant] = own; tenant == "" {
+		return own
+	}
+	for _, stack := range stackname.Keys(append([]string{t.owners.Stack(service)}, t.owners.Team(service).GetStacks()...)) {
+		isOwn := func(name string) bool { return t.owners.Stack(name) == stack && t.owners.Tenant(name) == tenant }
+		for o := range t.s.WithNamePrefix(model.Services, stack+"_") {
+			if v, ok := o.(*api.Service); ok && isOwn(model.NameOf(v)) {
+				t.addService(&own.share, n, v)
+			}
+		}
+		for task := range t.s.TasksOnSharedNetwork(n.GetId(), stack+"_") {
+			if task.GetServiceId() != "" && isOwn(task.GetServiceAnnotations().GetName()) {
+				own.held++
+			}
+		}
+	}
+	return own
+}
+
+// addService adds the claims and the virtual IP of a service in a network to a share. It reports whether the routers reach
+// the service there.
+func (t *Table) addService(own *share, n *api.Network, service *api.Service) (routed bool) {
+	for _, c := range t.storedAddresses(service) {
+		if c.Kind == Addresses && c.Network.GetId() == n.GetId() {
+			own.claimed, own.forUpdates = own.claimed+c.Count, own.forUpdates+c.surge
+			routed = routed || c.routed
+		}
+	}
+	if slices.ContainsFunc(service.GetEndpoint().GetVirtualIps(), func(vip *api.Endpoint_VirtualIP) bool {
+		return vip.GetNetworkId() == n.GetId() && vip.GetAddr() != ""
+	}) {
+		own.held++
+	}
+	return routed
 }
 
 // usageOf returns the usage of a shared network.
@@ -82,24 +154,18 @@ func (t *Table) usageOf(n *api.Network) *usage {
 	if u := t.usages[n.GetId()]; u != nil {
 		return u
 	}
-	u := &usage{size: capacity(n), tenants: map[string]*share{}}
+	u := &usage{size: capacity(n), tenants: map[string]*share{}, shortages: map[string]int64{}}
 	t.usages[n.GetId()] = u
 	routed := false
 	for _, service := range t.s.ServicesOnNetwork(n) {
-		own := u.of(t.owners.Tenant(model.NameOf(service)))
-		for _, c := range t.addresses(t.s, service) {
-			if c.Kind == Addresses && c.Network.GetId() == n.GetId() {
-				own.claimed, own.forUpdates = own.claimed+c.Count, own.forUpdates+c.surge
-				routed = routed || c.routed
-			}
-		}
-		if slices.ContainsFunc(service.GetEndpoint().GetVirtualIps(), func(vip *api.Endpoint_VirtualIP) bool {
-			return vip.GetNetworkId() == n.GetId() && vip.GetAddr() != ""
-		}) {
-			own.held++
+		routed = t.addService(u.of(t.owners.Tenant(model.NameOf(service))), n, service) || routed
+	}
+	for tenant, own := range t.ownShares[n.GetId()] {
+		if own.taken > 0 {
+			u.of(tenant).held += own.taken
 		}
 	}
-	for task := range t.s.TasksOnSharedNetwork(n.GetId()) {
+	for task := range t.s.TasksOnSharedNetwork(n.GetId(), "") {
 		if task.GetServiceId() == "" {
 			u.size--
 		} else {

@@ -28,6 +28,9 @@ const (
 // keysOf returns the keys under which a record is indexed. The record may be nil.
 func keysOf(o model.Object) (keys []string) {
 	a := model.AnnotationsOf(o)
+	if t, ok := o.(*api.Task); ok {
+		a = t.GetServiceAnnotations()
+	}
 	if stack := stackname.FromLabel(a); stack != "" {
 		keys = append(keys, stackKey+stackname.Key(stack))
 	}
@@ -45,7 +48,7 @@ func keysOf(o model.Object) (keys []string) {
 	case *api.Task:
 		for _, attachment := range o.GetNetworks() {
 			if len(attachment.GetAddresses()) > 0 && !netspec.AddressesReleased(o) && netspec.Shared(attachment.GetNetwork()) {
-				keys = append(keys, networkKey+attachment.GetNetwork().GetId())
+				keys = append(keys, sharedNetworkKey(attachment.GetNetwork().GetId(), a.GetName()))
 			}
 		}
 	case *api.Network:
@@ -58,6 +61,11 @@ func keysOf(o model.Object) (keys []string) {
 	}
 	slices.Sort(keys)
 	return slices.Compact(keys)
+}
+
+// sharedNetworkKey returns the key of the tasks that a service, given by name, has in a shared network.
+func sharedNetworkKey(networkID, service string) string {
+	return networkKey + networkID + " " + strings.ToLower(service)
 }
 
 // networkKeys returns the keys that ServicesOnNetwork looks up.
@@ -90,10 +98,10 @@ func (s *Snapshot) reindex(table model.Table, old, updated model.Object) {
 	}
 }
 
-// lookup yields the records of a table whose IDs an index has below a prefix, in the order of the index.
-func lookup[T model.Object](s *Snapshot, table model.Table, index tree[string], prefix string) iter.Seq[T] {
+// lookup yields the records of a table that have a key with a prefix, in the order of the index.
+func lookup[T model.Object](s *Snapshot, table model.Table, prefix string) iter.Seq[T] {
 	return func(yield func(T) bool) {
-		index.ascend(prefix, func(key, id string) bool {
+		s.keys[table].ascend(prefix, func(key, id string) bool {
 			if !strings.HasPrefix(key, prefix) {
 				return false
 			}
@@ -104,7 +112,7 @@ func lookup[T model.Object](s *Snapshot, table model.Table, index tree[string], 
 }
 
 func withKey[T model.Object](s *Snapshot, table model.Table, key string) iter.Seq[T] {
-	return lookup[T](s, table, s.keys[table], key+"\x00")
+	return lookup[T](s, table, key+"\x00")
 }
 
 // OfStack yields the services, networks, secrets or configs whose label names a stack, ignoring case, in the order of
@@ -116,6 +124,11 @@ func (s *Snapshot) OfStack(table model.Table, stack string) iter.Seq[model.Objec
 // ServicesOfStack is OfStack for services.
 func (s *Snapshot) ServicesOfStack(stack string) iter.Seq[*api.Service] {
 	return withKey[*api.Service](s, model.Services, stackKey+stackname.Key(stack))
+}
+
+// TasksOfStack is OfStack for tasks, by the labels that they have from their services. Those may have been removed.
+func (s *Snapshot) TasksOfStack(stack string) iter.Seq[*api.Task] {
+	return withKey[*api.Task](s, model.Tasks, stackKey+stackname.Key(stack))
 }
 
 // ServicesWithLabel returns the services that have any of some labels, which begin with "skep.", in the order of their
@@ -143,9 +156,10 @@ func (s *Snapshot) ServicesOnNetwork(n *api.Network) []*api.Service {
 	return SortByID(list)
 }
 
-// TasksOnSharedNetwork yields the tasks that hold an address in a shared network.
-func (s *Snapshot) TasksOnSharedNetwork(id string) iter.Seq[*api.Task] {
-	return withKey[*api.Task](s, model.Tasks, networkKey+id)
+// TasksOnSharedNetwork yields the tasks that hold an address in a shared network, if the names of their services begin
+// with a prefix, ignoring case.
+func (s *Snapshot) TasksOnSharedNetwork(id, prefix string) iter.Seq[*api.Task] {
+	return lookup[*api.Task](s, model.Tasks, sharedNetworkKey(id, prefix))
 }
 
 // IngressNetwork returns the network of the routing mesh, or nil.
@@ -158,7 +172,17 @@ func (s *Snapshot) IngressNetwork() *api.Network {
 
 // WithNamePrefix yields the records of a table whose names begin with a prefix, ignoring case, sorted by name.
 func (s *Snapshot) WithNamePrefix(table model.Table, prefix string) iter.Seq[model.Object] {
-	return lookup[model.Object](s, table, s.names[table], strings.ToLower(prefix))
+	return withNamePrefix[model.Object](s, table, prefix)
+}
+
+func withNamePrefix[T model.Object](s *Snapshot, table model.Table, prefix string) iter.Seq[T] {
+	prefix = strings.ToLower(prefix)
+	return func(yield func(T) bool) {
+		s.names[table].ascend(prefix, func(name string, o model.Object) bool {
+			record, ok := o.(T)
+			return strings.HasPrefix(name, prefix) && (!ok || !s.Sees(o) || yield(record))
+		})
+	}
 }
 
 // WithIDPrefix yields the records of a table whose IDs begin with a prefix, in the order of their IDs.

@@ -26,8 +26,7 @@ func (tx *Tx) DefineKind(random io.Reader, kind, description string) error {
 // OnlyOf returns the singleton resource of a kind, which is named after the kind. A resource of another kind with
 // that name is returned as foreign. Each result is nil if there is no such resource.
 func (s *Snapshot) OnlyOf(kind string) (only, foreign *api.Resource) {
-	s = s.Whole() // Skep's internal resources are not subject to scopes
-	r, ok := s.Get(model.Resources, s.IDByName(model.Resources, kind)).(*api.Resource)
+	r, ok := s.Whole().Named(model.Resources, kind).(*api.Resource) // Skep's internal resources are not subject to scopes
 	switch {
 	case !ok:
 		return nil, nil

@@ -102,7 +102,7 @@ func (c Collection[T]) Concerns(e model.Event) bool {
 
 // resource returns the resource with a name if it is of a kind, and otherwise nil.
 func (s *Snapshot) resource(kind, name string) *api.Resource {
-	r, _ := s.Get(model.Resources, s.IDByName(model.Resources, name)).(*api.Resource)
+	r, _ := s.Named(model.Resources, name).(*api.Resource)
 	if r.GetKind() != kind {
 		return nil
 	}

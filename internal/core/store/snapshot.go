@@ -15,8 +15,8 @@ type Snapshot struct {
 	// self identifies this version to the copy-on-write trees below.
 	self   *identity
 	tables [model.TableCount]tree[model.Object]
-	// names maps "<lower case name>" to id, for tables whose names are unique.
-	names [model.TableCount]tree[string]
+	// names maps "<lower case name>" to the record, for tables whose names are unique.
+	names [model.TableCount]tree[model.Object]
 	// hostnames holds "<hostname>\x00<node id>".
 	hostnames tree[struct{}]
 	// tasksByService holds "<service id>\x00<task id>", tasksByNode likewise.
@@ -58,17 +58,22 @@ func (s *Snapshot) Len(table model.Table) int { return s.tables[table].len() }
 // IDByName returns the ID of the record with a name, ignoring case, or "". Only services, networks, secrets, configs,
 // clusters, volumes, extensions and resources have unique names.
 func (s *Snapshot) IDByName(table model.Table, name string) string {
-	id, _ := s.names[table].get(strings.ToLower(name))
-	if s.visibility != nil && s.Get(table, id) == nil {
-		return ""
+	return idOf(s.Named(table, name))
+}
+
+// Named returns the record that IDByName finds, or nil.
+func (s *Snapshot) Named(table model.Table, name string) model.Object {
+	o, ok := s.names[table].get(strings.ToLower(name))
+	if !ok || !s.Sees(o) {
+		return nil
 	}
-	return id
+	return o
 }
 
 // Below yields the resources whose names begin with a kind and a slash, in name order. It uses the name index, so
 // prefer it to a table scan: there can be many resources of other kinds.
 func (s *Snapshot) Below(kind string) iter.Seq[*api.Resource] {
-	return lookup[*api.Resource](s, model.Resources, s.names[model.Resources], strings.ToLower(kind)+"/")
+	return withNamePrefix[*api.Resource](s, model.Resources, kind+"/")
 }
 
 func get[T model.Object](s *Snapshot, table model.Table, id string) (none T) {

@@ -210,7 +210,7 @@ func draw(t *rapid.T) model.Object {
 	default:
 		network := &api.Network{Id: name, Spec: &api.NetworkSpec{Annotations: ann}}
 		return &api.Task{
-			Id: id, ServiceId: name, NodeId: rapid.SampledFrom([]string{"", "n", "m"}).Draw(t, "node"),
+			Id: id, ServiceId: name, ServiceAnnotations: ann, NodeId: rapid.SampledFrom([]string{"", "n", "m"}).Draw(t, "node"),
 			Networks: []*api.NetworkAttachment{{Network: network, Addresses: []string{"10.0.0.2/24"}}},
 		}
 	}

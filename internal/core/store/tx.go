@@ -204,9 +204,7 @@ func (s *Snapshot) put(table model.Table, old, updated model.Object) {
 	} else {
 		s.tables[table].set(s.self, updated.GetId(), updated)
 	}
-	if before, after := strings.ToLower(model.NameOf(old)), strings.ToLower(model.NameOf(updated)); before != after {
-		move(s.self, &s.names[table], before, after, idOf(updated))
-	}
+	move(s.self, &s.names[table], strings.ToLower(model.NameOf(old)), strings.ToLower(model.NameOf(updated)), updated)
 	switch table {
 	case model.Nodes:
 		if before, after := hostnameKey(old), hostnameKey(updated); before != after {
