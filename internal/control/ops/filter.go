@@ -50,7 +50,12 @@ func selectable[T model.Object](s *store.Snapshot, table model.Table, f named) [
 	case len(f.GetNames())+len(f.GetNamePrefixes())+len(f.GetIdPrefixes()) == 0:
 		found = slices.Collect(s.All(table))
 	default:
-		for _, prefix := range slices.Concat(f.GetNames(), f.GetNamePrefixes()) {
+		for _, name := range f.GetNames() {
+			if o := s.Named(table, name); o != nil {
+				found = append(found, o)
+			}
+		}
+		for _, prefix := range f.GetNamePrefixes() {
 			found = slices.AppendSeq(found, s.WithNamePrefix(table, prefix))
 		}
 		for _, prefix := range f.GetIdPrefixes() {

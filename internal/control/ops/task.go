@@ -2,11 +2,13 @@ package ops
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -44,9 +46,17 @@ func (o *Ops) ListTasks(ctx context.Context, req *api.ListTasksRequest) (*api.Li
 
 // candidates yields a superset of the tasks that match, by the narrowest index.
 func candidates(s *store.Snapshot, f *api.ListTasksRequest_Filters) func(func(*api.Task) bool) {
-	switch {
+	switch stack := f.GetLabels()[stackname.Label]; {
 	case len(f.GetServiceIds()) == 1:
 		return s.TasksByService(f.GetServiceIds()[0])
+	case len(f.GetServiceIds()) > 1 && !slices.Contains(f.GetServiceIds(), ""): // tasks without a service are not indexed
+		var list []*api.Task
+		for _, id := range slices.Compact(slices.Sorted(slices.Values(f.GetServiceIds()))) {
+			list = slices.AppendSeq(list, s.TasksByService(id))
+		}
+		return slices.Values(store.SortByID(list))
+	case stack != "":
+		return s.TasksOfStack(stack)
 	case len(f.GetNodeIds()) == 1:
 		return s.TasksByNode(f.GetNodeIds()[0])
 	default:

@@ -359,7 +359,7 @@ func (a *API) createNetwork(w http.ResponseWriter, r *http.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
 	defer cancel()
-	list, err := a.networks(ctx, nil)
+	list, err := a.networks(ctx, mayBe(req.Name))
 	if err != nil {
 		return err
 	}
