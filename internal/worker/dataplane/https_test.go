@@ -30,6 +30,11 @@ func TestRouterLinks(t *testing.T) {
 	}
 	attach("join network missing", []string{"n1"}, "missing=10.0.9.9", "n1=10.0.1.9")
 	wantWho(t, path, "tcp", "10.0.1.3:80", "web.1", "10.0.1.9")
+	n.mu.Lock()
+	if balances := n.sandboxes[routerSandbox].balancer.balances; len(balances) > 0 {
+		t.Errorf("the router has rules for the addresses of services: %v", balances)
+	}
+	n.mu.Unlock()
 	open, err := dialIn(path, "tcp", "10.0.1.3:80")
 	if err != nil {
 		t.Fatal(err)

@@ -189,6 +189,9 @@ func (d *Dataplane) ensureSandbox(s *sandbox, x *kernel.Report) error {
 
 // balancesIn returns the balances in list that belong to one network of a sandbox, as the sandbox sees them.
 func (d *Dataplane) balancesIn(s *sandbox, o runtime.OverlayRequest, list []netplan.Balance) []netplan.Balance {
+	if s.id == routerSandbox { // it connects to tasks, never to the addresses of services
+		return nil
+	}
 	var out []netplan.Balance
 	for _, b := range list {
 		if b.Network == o.NetworkID {

@@ -240,9 +240,12 @@ func (s *Ruleset) differs(ns netns.NsHandle) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	byName := make(map[string]*nftables.Chain, len(chains))
+	for _, ch := range chains {
+		byName[ch.Name] = ch
+	}
 	for _, want := range s.Chains {
-		at := slices.IndexFunc(chains, func(ch *nftables.Chain) bool { return ch.Name == want.Name })
-		if at < 0 || !sameHook(chains[at], want.Chain) {
+		if have := byName[want.Name]; have == nil || !sameHook(have, want.Chain) {
 			return fmt.Sprintf("chain %s of table %s is missing or differs", want.Name, s.Table.Name), nil
 		}
 		if !slices.EqualFunc(tags[want.Name], want.Rules, func(have []byte, want Rule) bool { return bytes.Equal(have, want.Tag()) }) {
