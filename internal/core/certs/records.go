@@ -1,7 +1,9 @@
 package certs
 
 import (
+	"cmp"
 	"io"
+	"iter"
 	"strings"
 	"time"
 
@@ -79,14 +81,28 @@ type View struct {
 }
 
 // Read returns the view of a claim, regardless of the snapshot's scope. The caller owns it.
-func Read(s *store.Snapshot, c routes.Claim) View {
-	s = s.Whole()
-	v := View{Claim: c, Settings: routes.Settings().Get(s).GetAcme(), Record: Records().Get(s, c.Host), Account: Account().Get(s)}
-	if v.Record == nil {
-		v.Record = &skepv1.HostCertificate{Host: c.Host}
+func Read(s *store.Snapshot, c routes.Claim) View { return readCommon(s).with(s, c) }
+
+// ReadAll yields the views of some claims. They share their settings and account, so they must not be changed.
+func ReadAll(s *store.Snapshot, claims []routes.Claim) iter.Seq[View] {
+	return func(yield func(View) bool) {
+		common := readCommon(s)
+		for _, c := range claims {
+			if !yield(common.with(s, c)) {
+				return
+			}
+		}
 	}
-	if v.Account == nil {
-		v.Account = new(skepv1.ACMEAccount)
+}
+
+// readCommon returns the part of a view that is the same for all hosts.
+func readCommon(s *store.Snapshot) View {
+	return View{Settings: routes.Settings().Get(s).GetAcme(), Account: cmp.Or(Account().Get(s), new(skepv1.ACMEAccount))}
+}
+
+func (v View) with(s *store.Snapshot, c routes.Claim) View {
+	if v.Claim, v.Record = c, Records().Get(s.Whole(), c.Host); v.Record == nil {
+		v.Record = &skepv1.HostCertificate{Host: c.Host}
 	}
 	return v
 }

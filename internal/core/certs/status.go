@@ -41,10 +41,15 @@ const (
 // Status describes the certificate of a claim at a time by the leader's clock. It reads regardless of the snapshot's
 // scope, and mentions no other host.
 func Status(s *store.Snapshot, c routes.Claim, now time.Time) *skepv1.CertificateStatus {
+	return Read(s, c).Status(s, now)
+}
+
+// Status is like the function Status, for the snapshot of the view.
+func (v View) Status(s *store.Snapshot, now time.Time) *skepv1.CertificateStatus {
+	c := v.Claim
 	if c.Own != "" {
 		return ownStatus(c, now)
 	}
-	v := Read(s, c)
 	current := v.Record.GetCurrent()
 	out := &skepv1.CertificateStatus{Host: c.Host, Source: Source(v.Settings, c), NotAfter: current.GetNotAfter()}
 	var failed bool

@@ -90,7 +90,11 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 		return nil, fmt.Errorf("it needs five fields, not %d: write MINUTE HOUR DAY MONTH WEEKDAY, such as \"30 2 * * *\"", len(words))
 	}
 	words[5] = sundayAsZero(words[5])
-	// The library's errors do not name the field, so each is first parsed alone.
+	fields, err := parse(words)
+	if err == nil {
+		return fields, nil
+	}
+	// The library's errors do not name the field, so each is parsed alone.
 	for i, name := range []string{"second", "minute", "hour", "day of the month", "month", "day of the week"} {
 		alone := slices.Repeat([]string{"*"}, len(words))
 		alone[i] = words[i]
@@ -98,7 +102,7 @@ func parseFields(words []string) (*robfig.SpecSchedule, error) {
 			return nil, fmt.Errorf("the %s %q is invalid: %w", name, words[i], err)
 		}
 	}
-	return parse(words)
+	return nil, err
 }
 
 // sundayAsZero rewrites the items in which Sunday ends the week, as 7 or sun. crontab accepts them, and the library

@@ -22,7 +22,7 @@ func (v *service) oneAddressTask() *api.Task {
 
 // addressWarnings says which connections a service refuses because it listens at one address.
 func (v *service) addressWarnings() []string {
-	t := v.oneAddressTask()
+	t := v.oneAddress
 	if t == nil {
 		return nil
 	}
@@ -46,7 +46,7 @@ func addressNotes(e *evaluation) []*skepv1.Problem {
 func (e *evaluation) oneAddress(as Type, portUnreachable bool) []*skepv1.Problem {
 	var found Groups
 	for _, v := range e.services {
-		if t := v.oneAddressTask(); t != nil && reason.OfTask(t).Has(reason.PortUnreachable) == portUnreachable {
+		if t := v.oneAddress; t != nil && reason.OfTask(t).Has(reason.PortUnreachable) == portUnreachable {
 			found.Add(v.addressWarnings()[0], v.GetName(), model.StatusTime(t))
 		}
 	}

@@ -20,6 +20,9 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 	}
 	var notes []*skepv1.Problem
 	for _, s := range e.services {
+		if len(byService[s.GetId()]) == 0 {
+			continue
+		}
 		for _, v := range anonymous.Written(byService[s.GetId()]) {
 			if slices.Contains(anonymous.Dismissed(e.State, s.GetName()), v.GetPath()) {
 				continue

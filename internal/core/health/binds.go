@@ -13,7 +13,7 @@ import (
 
 // bindProblems reports the tasks that wait for a directory, and the services that are apart from the data of a bind mount.
 func bindProblems(e *evaluation) (list []*skepv1.Problem) {
-	for _, v := range e.services {
+	for _, v := range e.withLabel(model.HostDirsLabel) {
 		if len(model.HostDirs(v.record.GetSpec().GetAnnotations().GetLabels())) == 0 {
 			continue
 		}

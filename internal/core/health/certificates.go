@@ -14,13 +14,14 @@ import (
 
 // certificateProblems reports routed hosts that have no valid certificate, or soon will have none.
 func certificateProblems(e *evaluation) []*skepv1.Problem {
+	if !routes.Settings().Get(e.State).GetEnabled() {
+		return nil
+	}
 	var missing, renewal, expiring, flawed Groups
-	for _, c := range routes.Claims(e.State) {
-		if e.State.IDByName(model.Services, c.Service) == "" {
-			continue // outside the user's scope
-		}
+	for v := range certs.ReadAll(e.State, routes.ClaimsOf(e.State, e.sites)) {
+		c := v.Claim
 		e.validUntil = model.Earlier(e.validUntil, e.now.Add(time.Minute)) // certificates expire, and notes count down
-		status := certs.Status(e.State, c, e.now)
+		status := v.Status(e.State, e.now)
 		add := func(g *Groups, what string) {
 			g.Add(fmt.Sprintf(what, c.Host)+": "+strings.Join(status.GetNotes(), "; "), c.Service, time.Time{})
 		}
@@ -32,7 +33,7 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 		case certs.Expiring:
 			add(&expiring, "%s needs a new certificate")
 		case certs.Valid:
-			if notes := certs.Read(e.State, c).Flaws(); len(notes) > 0 && status.GetSource() == certs.ACME {
+			if notes := v.Flaws(); len(notes) > 0 && status.GetSource() == certs.ACME {
 				flawed.Add(c.Host+" may be unreachable: "+strings.Join(notes, "; "), c.Service, time.Time{})
 			}
 		}
@@ -41,7 +42,7 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep https ls"}
 	}
 	var account []*skepv1.Problem
-	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() && routes.Settings().Get(e.State).GetEnabled() {
+	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() {
 		account = withCommand("skep https ls", Type{"certificate-account", Soon, OfSwarm}.Plain("the ACME account has not been changed: "+why))
 	}
 	return slices.Concat(

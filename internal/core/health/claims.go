@@ -4,20 +4,13 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/claims"
-	"github.com/skep-dev/skep/internal/core/policy"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // claimProblems reports the services that compete with another team for a port, for addresses or for the name of an image.
 func claimProblems(e *evaluation) []*skepv1.Problem {
-	if len(users.Stacks(e.State.Whole())) == 0 {
-		return nil
-	}
 	var services Groups
-	table := claims.Of(e.State)
 	for _, v := range e.services {
-		for _, text := range table.Conflicts(v.record) {
+		for _, text := range v.facts.conflicts {
 			services.Add(text, v.GetName(), time.Time{})
 		}
 	}
@@ -28,11 +21,8 @@ func claimProblems(e *evaluation) []*skepv1.Problem {
 
 // inputNotes tells admins which services with host access depend on something that a team can change.
 func inputNotes(e *evaluation) (notes []*skepv1.Problem) {
-	if e.State.Scoped() || len(users.Stacks(e.State)) == 0 {
-		return nil
-	}
 	for _, v := range e.services {
-		for _, text := range policy.OpenInputs(e.State, v.record.GetSpec()) {
+		for _, text := range v.facts.openInputs {
 			notes = append(notes, &skepv1.Problem{
 				Code: "privileged-input", Severity: Soon, Kind: OfServices, Names: []string{v.GetName()}, Text: "service " + v.GetName() + " " + text,
 			})

@@ -37,8 +37,11 @@ const MixedStack = "stack-mixed-versions"
 func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
 	seen := map[string]bool{"": true}
 	for _, v := range e.services {
+		if !rollout.IsRollback(v.rollout) {
+			continue
+		}
 		stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
-		if !rollout.IsRollback(v.rollout) || seen[stack] || len(list) == maxGroups {
+		if seen[stack] || len(list) == maxGroups {
 			continue
 		}
 		seen[stack] = true

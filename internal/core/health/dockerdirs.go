@@ -10,6 +10,9 @@ import (
 // Skep's data.
 func staleDirectoryProblems(e *evaluation) (list []*skepv1.Problem) {
 	for _, v := range e.services {
+		if !v.facts.hasBinds {
+			continue
+		}
 		nodes := func(yield func(*api.Node) bool) {
 			for t := range e.State.TasksByService(v.GetId()) {
 				if !ended(t) && !yield(e.State.Node(t.GetNodeId())) {

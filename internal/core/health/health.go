@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -48,22 +49,53 @@ type Input struct {
 	AllNames bool
 }
 
+// source finds the problems of some types.
+type source = func(*evaluation) []*skepv1.Problem
+
 // sources returns the functions that find problems. Problems of equal severity are listed in this order.
-func sources() []func(*evaluation) []*skepv1.Problem {
-	return []func(*evaluation) []*skepv1.Problem{
-		managerProblems, nodeProblems, pathProblems, networkProblems, serviceProblems, updateProblems, taskProblems,
-		portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
-		cloneProblems,
-		volumeProblems, bindProblems, secretProblems, machineProblems, rotationProblems, scheduleProblems, notifyProblems, followProblems,
-		labelProblems, portProblems, bindingProblems, subnetProblems, distanceProblems, teamProblems, routeProblems, certificateProblems,
-		scaleProblems, clusterVolumeProblems, transferProblems, backupProblems, standbyProblems,
-		deploymentProblems, mixedStackProblems, gitProblems, claimProblems, staleDirectoryProblems,
+func sources() []source {
+	return []source{
+		reportOnly(managerProblems, nodeProblems, pathProblems, networkProblems),
+		serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
+		reportOnly(cloneProblems),
+		volumeProblems, bindProblems,
+		reportOnly(secretProblems, machineProblems, rotationProblems),
+		scheduleProblems,
+		reportOnly(notifyProblems, followProblems),
+		labelProblems,
+		reportOnly(networkLabelProblems),
+		portProblems, bindingProblems,
+		reportOnly(subnetProblems, distanceProblems, teamProblems),
+		routeProblems,
+		reportOnly(routerProblems),
+		certificateProblems, scaleProblems,
+		reportOnly(clusterVolumeProblems),
+		transferProblems,
+		reportOnly(backupProblems, standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
+		staleDirectoryProblems,
 	}
 }
 
+// reportOnly joins sources whose problems never degrade a service, so that Services skips them.
+func reportOnly(list ...source) source {
+	return func(e *evaluation) []*skepv1.Problem {
+		if e.servicesOnly {
+			return nil
+		}
+		return e.collect(list)
+	}
+}
+
+func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
+	for _, find := range list {
+		found = append(found, find(e)...)
+	}
+	return found
+}
+
 // noteSources returns the functions that find conditions which may be intended.
-func noteSources() []func(*evaluation) []*skepv1.Problem {
-	return []func(*evaluation) []*skepv1.Problem{
+func noteSources() []source {
+	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		addressNotes, endedBackupNotes, gitNotes,
 	}
@@ -73,11 +105,16 @@ func noteSources() []func(*evaluation) []*skepv1.Problem {
 type evaluation struct {
 	Input
 
-	now        time.Time
-	validUntil time.Time
-	services   []*service // by name
-	findings   []volumes.Finding
-	binds      []hostdirs.Finding
+	now          time.Time
+	validUntil   time.Time
+	servicesOnly bool // only the health of the services is wanted
+
+	services []*service                // by name
+	judged   map[*api.Service]*service // the same, by record
+	labeled  map[string][]*service     // the same, by each of Skep's labels that they have
+	sites    []routes.Site
+	volumes  volumes.Survey
+	binds    []hostdirs.Finding
 
 	unreadyNodes []*api.Node // see unready
 
@@ -92,11 +129,7 @@ func newEvaluation(in Input, now time.Time) *evaluation {
 // Evaluate reports the health of a swarm at a time.
 func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	e := newEvaluation(in, now)
-	e.findings, e.binds = volumes.Findings(in.State), e.bindFindings()
-	for v := range in.State.Services() {
-		e.services = append(e.services, e.service(v))
-	}
-	slices.SortFunc(e.services, func(a, b *service) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	e.read(slices.Collect(in.State.Services()))
 	r := &skepv1.OverviewResponse{ClusterId: in.State.Cluster().GetId(), RaftIndex: in.State.Index(), Nodes: e.nodes(), Quorum: e.quorum()}
 	r.Name = model.SwarmName(in.State.Cluster())
 	for _, m := range in.Members {
@@ -104,14 +137,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 			r.LeaderId = m.GetNodeId()
 		}
 	}
-	for _, source := range sources() {
-		r.Details = append(r.Details, source(e)...)
-	}
-	for _, source := range noteSources() {
-		r.Notes = append(r.Notes, source(e)...)
-	}
-	r.Details = append(r.Details, in.Extra...)
-	slices.SortStableFunc(r.GetDetails(), func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
+	r.Details, r.Notes = e.problems(), e.collect(noteSources())
 	e.degrade(r.GetDetails())
 	r.Details = e.attachToNodes(r.GetDetails())
 	for _, p := range r.GetDetails() {
@@ -121,12 +147,33 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 		}
 		r.Problems = append(r.Problems, p.GetText())
 	}
-	for _, v := range e.services {
-		r.Services = append(r.Services, v.ServiceOverview)
-	}
+	r.Services = e.overviews()
 	r.Health, r.Summary = summarize(r)
 	r.ValidUntil = stamp(e.validUntil)
 	return r
+}
+
+// Services reports the health of some services as Evaluate does, by name. It reads only what can affect them.
+func Services(in Input, records []*api.Service, now time.Time) []*skepv1.ServiceOverview {
+	e := newEvaluation(in, now)
+	e.servicesOnly = true
+	e.read(records)
+	e.degrade(e.problems())
+	return e.overviews()
+}
+
+// problems returns the problems, the most severe first.
+func (e *evaluation) problems() []*skepv1.Problem {
+	list := append(e.collect(sources()), e.Extra...)
+	slices.SortStableFunc(list, func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
+	return list
+}
+
+func (e *evaluation) overviews() (list []*skepv1.ServiceOverview) {
+	for _, v := range e.services {
+		list = append(list, v.ServiceOverview)
+	}
+	return list
 }
 
 // Notes describes the health of one service in sentences, the most important first.

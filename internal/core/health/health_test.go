@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -127,10 +128,16 @@ func (w *world) input(second int) health.Input {
 
 var nestedParentheses = regexp.MustCompile(`\([^)]*\(`)
 
-// evaluate is health.Evaluate, and fails the test if a problem or a note nests parentheses.
+// evaluate is health.Evaluate, and fails the test if a problem or a note nests parentheses, or if health.Services
+// disagrees.
 func evaluate(t *testing.T, in health.Input, now time.Time) *skepv1.OverviewResponse {
 	t.Helper()
 	r := health.Evaluate(in, now)
+	for _, want := range r.GetServices() {
+		if got := health.Services(in, []*api.Service{in.State.Service(want.GetId())}, now)[0]; !proto.Equal(got, want) {
+			t.Errorf("evaluated alone: %v; with the swarm: %v", got, want)
+		}
+	}
 	for _, p := range slices.Concat(r.GetDetails(), r.GetNotes()) {
 		if nestedParentheses.MatchString(p.GetText()) {
 			t.Errorf("%s nests parentheses: %s", p.GetCode(), p.GetText())

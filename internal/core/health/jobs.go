@@ -43,7 +43,7 @@ func scheduleProblems(e *evaluation) []*skepv1.Problem {
 	var codes []string
 	groups := map[string]*Groups{}
 	for _, v := range e.services {
-		if v.runs.GetPaused() || !model.Scheduled(v.record.GetSpec()) {
+		if v.runs == nil || v.runs.GetPaused() || !model.Scheduled(v.record.GetSpec()) {
 			continue
 		}
 		add := func(code, text string, since time.Time) {

@@ -45,6 +45,9 @@ func moveProblems(e *evaluation) []*skepv1.Problem {
 
 // blockedMove returns why the task that serves a slot cannot move, and since when; "" if it is not blocked.
 func (e *evaluation) blockedMove(v *api.Service, s *slot) (why string, since time.Time) {
+	if len(s.tasks) < 2 { // a move has a replacement
+		return "", time.Time{}
+	}
 	from := s.last(func(t *api.Task) bool {
 		return wanted(t) && !ended(t) &&
 			(model.MoveTo(t) != "" || e.State.Node(t.GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN)

@@ -21,8 +21,8 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	var refused, empty, deaf, failing, noServer, badServer Groups
-	sites, commands, lostNode := routes.Sites(e.State), map[string]string{}, map[string]string{}
-	for _, site := range sites {
+	commands, lostNode, closed := make(map[string]string, len(e.sites)), map[string]string{}, e.closedPorts()
+	for _, site := range e.sites {
 		name, changed := site.Name(), timeOf(site.Service.GetMeta().GetUpdatedAt())
 		commands[name] = "skep https ls"
 		for _, f := range faultTexts(settings, site) {
@@ -47,9 +47,8 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		for _, f := range e.failingRoutes(site.Service) {
 			failing.Add(e.failingText(f), name, timeOf(f.GetSince()))
 		}
-		for t, f := range e.taskFaults() {
-			since := timeOf(f.GetSince())
-			if t.GetServiceId() == v.GetId() && f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING && e.lasted(since, Grace) {
+		for _, f := range closed[v.GetId()] {
+			if since := timeOf(f.GetSince()); e.lasted(since, Grace) {
 				deaf.Add(faultText(f), name, since)
 			}
 		}
@@ -69,8 +68,18 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
 		failing.Problems(Type{"route-failing", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep logs --https " + names[0]}
-		}),
-		e.routerProblems(settings, sites))
+		}))
+}
+
+// closedPorts returns the faults of the tasks that do not listen at the port of their route, by service ID.
+func (e *evaluation) closedPorts() map[string][]*skepv1.TaskFault {
+	closed := map[string][]*skepv1.TaskFault{}
+	for t, f := range e.taskFaults() {
+		if f.GetKind() == skepv1.TaskFault_KIND_NOT_LISTENING {
+			closed[t.GetServiceId()] = append(closed[t.GetServiceId()], f)
+		}
+	}
+	return closed
 }
 
 // failingRoutes returns the routes of a service whose responses are mostly 5xx, unless the service opts out.
@@ -124,8 +133,9 @@ func routeURL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
 }
 
 // routerProblems reports routing nodes that are ready but do not serve all sites, and the lack of any routing node.
-func (e *evaluation) routerProblems(settings *skepv1.HTTPSSettings, sites []routes.Site) []*skepv1.Problem {
-	sites = slices.DeleteFunc(slices.Clone(sites), func(s routes.Site) bool { return len(s.Routes) == 0 })
+func routerProblems(e *evaluation) []*skepv1.Problem {
+	settings := routes.Settings().Get(e.State)
+	sites := slices.DeleteFunc(slices.Clone(e.sites), func(s routes.Site) bool { return len(s.Routes) == 0 })
 	if len(sites) == 0 || !settings.GetEnabled() {
 		return nil
 	}
@@ -134,8 +144,9 @@ func (e *evaluation) routerProblems(settings *skepv1.HTTPSSettings, sites []rout
 		return withCommand("skep https ls", Type{"router-missing", Outage, OfSwarm}.Plain(noRouterText(settings)))
 	}
 	var failed Groups
+	networks := e.siteNetworks(sites)
 	for _, n := range nodes {
-		if text, since := e.routerFault(n, sites); text != "" && e.nodeHealth(n) != Unknown && !isDown(n) && e.lasted(since, Grace) {
+		if text, since := e.routerFault(n, sites, networks); text != "" && e.nodeHealth(n) != Unknown && !isDown(n) && e.lasted(since, Grace) {
 			failed.Add(text, model.NodeName(n), since)
 		}
 	}
@@ -157,9 +168,25 @@ func (e *evaluation) routingNodes(settings *skepv1.HTTPSSettings) []*api.Node {
 	return slices.DeleteFunc(slices.Collect(e.State.Whole().Nodes()), func(n *api.Node) bool { return !routing(n) })
 }
 
+// siteNetwork is a network in which routers need an address, and the first service that they reach through it.
+type siteNetwork struct {
+	network *api.Network
+	service *api.Service
+}
+
+func (e *evaluation) siteNetworks(sites []routes.Site) (list []siteNetwork) {
+	seen := map[*api.Network]bool{}
+	for _, site := range sites {
+		if network := routes.NetworkOf(e.State, site.Service); !seen[network] {
+			list, seen[network] = append(list, siteNetwork{network, site.Service}), true
+		}
+	}
+	return list
+}
+
 // routerFault returns why the router on a node does not serve all the sites, as a phrase to follow its name, and since
 // when. It returns "" if the router does.
-func (e *evaluation) routerFault(n *api.Node, sites []routes.Site) (text string, since time.Time) {
+func (e *evaluation) routerFault(n *api.Node, sites []routes.Site, networks []siteNetwork) (text string, since time.Time) {
 	if report := e.Observed.GetReports()[n.GetId()]; report.GetRouterError() != "" {
 		text = "has a fault: " + report.GetRouterError()
 		if e.State.Scoped() { // the error may name another team's network
@@ -167,13 +194,15 @@ func (e *evaluation) routerFault(n *api.Node, sites []routes.Site) (text string,
 		}
 		return text, timeOf(report.GetRouterErrorSince())
 	}
-	links := routes.Links(n)
-	for _, site := range sites {
-		network := routes.NetworkOf(e.State, site.Service)
-		if !slices.ContainsFunc(links, func(l *skepv1.RouterLink) bool { return l.GetNetworkId() == network.GetId() }) {
+	linked := map[string]bool{}
+	for _, l := range routes.Links(n) {
+		linked[l.GetNetworkId()] = true
+	}
+	for _, needed := range networks {
+		if !linked[needed.network.GetId()] {
 			return fmt.Sprintf("has no address in network %s: the network needs a free one for each routing node, so give it a larger subnet "+
-					"or route on fewer nodes with `skep https enable --constraint`", model.NameOf(network)),
-				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(site.Service.GetMeta().GetUpdatedAt()))
+					"or route on fewer nodes with `skep https enable --constraint`", model.NameOf(needed.network)),
+				later(timeOf(n.GetMeta().GetUpdatedAt()), timeOf(needed.service.GetMeta().GetUpdatedAt()))
 		}
 	}
 	return outdatedRouter(n, sites)

@@ -34,6 +34,10 @@ func (e *evaluation) rotatedSecret(v *service) string {
 // secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed
 // with the new one.
 func secretProblems(e *evaluation) []*skepv1.Problem {
+	isFormer := func(s *api.Secret) bool { return model.FormerValueOf(s) != "" }
+	if !slices.ContainsFunc(slices.Collect(e.State.Secrets()), isFormer) {
+		return nil
+	}
 	var stale Groups
 	for _, v := range e.services {
 		if name := e.formerSecret(v.record.GetSpec().GetTask()); name != "" {

@@ -38,6 +38,10 @@ type service struct {
 	update update
 	// runs is the record of a scheduled job or a one-off command.
 	runs *skepv1.JobRecord
+	// oneAddress is a serving task that listens at only one of its addresses, or nil.
+	oneAddress *api.Task
+	// facts are set only for the services that the evaluation has read.
+	facts specFacts
 }
 
 func modeOf(spec *api.ServiceSpec) string {
@@ -55,6 +59,9 @@ func modeOf(spec *api.ServiceSpec) string {
 
 // service evaluates one service.
 func (e *evaluation) service(record *api.Service) *service {
+	if v := e.judged[record]; v != nil {
+		return v
+	}
 	if model.HasRuns(record.GetSpec()) {
 		return e.jobWithRuns(record)
 	}
@@ -68,6 +75,7 @@ func (e *evaluation) judgeService(record *api.Service) *service {
 	}}
 	v.rollout = rollout.CurrentOf(e.State, record)
 	e.selectSlots(v)
+	v.oneAddress = v.oneAddressTask()
 	var asleep uint64
 	for _, s := range v.slots {
 		switch s.state {

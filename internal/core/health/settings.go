@@ -8,39 +8,51 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 )
 
 // labelProblems reports invalid label values that an older version has stored.
 func labelProblems(e *evaluation) []*skepv1.Problem {
 	var services Groups
-	var checker labels.Checker
 	for _, v := range e.services {
-		for _, bad := range checker.BadValues(labels.Service, v.record.GetSpec().GetAnnotations()) {
+		for _, bad := range v.facts.badLabels {
 			services.Add(bad.Text, v.GetName(), time.Time{})
 		}
 	}
-	list := services.Problems(Type{"invalid-label", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{"invalid-label", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text:    fmt.Sprintf("%s: %s; the label may have no effect until you correct it", subject("service", names), text),
 			Command: "docker service inspect " + names[0],
 		}
 	})
+}
+
+// networkLabelProblems is labelProblems for networks.
+func networkLabelProblems(e *evaluation) []*skepv1.Problem {
 	var networks []string
+	var checker labels.Checker
 	for n := range e.State.Networks() {
-		for _, bad := range labels.BadValues(labels.Network, n.GetSpec().GetAnnotations()) {
+		for _, bad := range checker.BadValues(labels.Network, n.GetSpec().GetAnnotations()) {
 			networks = append(networks,
 				fmt.Sprintf("network %s: %s; the label may have no effect until you recreate the network", model.NameOf(n), bad.Text))
 		}
 	}
 	slices.Sort(networks)
-	return append(list, Type{"invalid-label", Impaired, OfSwarm}.Plain(networks[:min(len(networks), maxGroups)]...)...)
+	return Type{"invalid-label", Impaired, OfSwarm}.Plain(networks[:min(len(networks), maxGroups)]...)
 }
 
 // portProblems reports services that an older version has stored with one of the swarm's own ports.
 func portProblems(e *evaluation) []*skepv1.Problem {
 	var services Groups
-	reserved := ports.Reserved(e.State)
+	var published []ports.Port
+	for _, v := range e.services {
+		published = append(published, v.facts.published...)
+	}
+	if len(published) == 0 {
+		return nil
+	}
+	reserved := ports.ReservedFor(e.State, published)
 	for _, v := range e.services {
 		for _, c := range reserved.Conflicts(v.record) {
 			services.Add(c.String(), v.GetName(), time.Time{})
@@ -57,7 +69,7 @@ func portProblems(e *evaluation) []*skepv1.Problem {
 // bindingProblems reports ports that are bound to an address which no node has.
 func bindingProblems(e *evaluation) []*skepv1.Problem {
 	var services Groups
-	for _, v := range e.services {
+	for _, v := range e.withLabel(netspec.PublishAddressLabel) {
 		for _, text := range ports.Absent(e.State, v.record.GetSpec()) {
 			services.Add(text, v.GetName(), time.Time{})
 		}

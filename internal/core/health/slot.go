@@ -3,7 +3,6 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -80,35 +79,31 @@ func (e *evaluation) current(v *api.Service, t *api.Task) bool {
 
 // slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run.
 func (e *evaluation) slots(v *api.Service) []*slot {
-	type place struct {
-		number uint64
-		node   string
+	byPlace := func(a, b *api.Task) int { return cmp.Compare(a.GetSlot(), b.GetSlot()) }
+	if isGlobal(v) {
+		byPlace = func(a, b *api.Task) int { return cmp.Compare(a.GetNodeId(), b.GetNodeId()) }
 	}
-	places := map[place]*slot{}
+	var tasks []*api.Task
 	for t := range e.State.TasksByService(v.GetId()) {
-		if t.GetDesiredState() >= api.TaskState_REMOVE ||
-			model.IsJob(v.GetSpec()) && t.GetJobIteration().GetIndex() != v.GetJobStatus().GetJobIteration().GetIndex() {
-			continue
+		isOfOtherRun := model.IsJob(v.GetSpec()) && t.GetJobIteration().GetIndex() != v.GetJobStatus().GetJobIteration().GetIndex()
+		if t.GetDesiredState() < api.TaskState_REMOVE && !isOfOtherRun {
+			tasks = append(tasks, t)
 		}
-		at := place{number: t.GetSlot()}
-		if isGlobal(v) {
-			at = place{node: t.GetNodeId()}
-		}
-		if places[at] == nil {
-			places[at] = new(slot)
-		}
-		places[at].tasks = append(places[at].tasks, t)
 	}
+	slices.SortFunc(tasks, byPlace)
 	var list []*slot
-	for _, at := range slices.SortedFunc(maps.Keys(places), func(a, b place) int {
-		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.node, b.node))
-	}) {
-		s := places[at]
+	for i, t := range tasks {
+		if i == 0 || byPlace(tasks[i-1], t) != 0 {
+			list = append(list, new(slot))
+		}
+		s := list[len(list)-1]
+		s.tasks = append(s.tasks, t)
+	}
+	for _, s := range list {
 		slices.SortFunc(s.tasks, func(a, b *api.Task) int {
 			return cmp.Or(created(a).Compare(created(b)), model.StatusTime(a).Compare(model.StatusTime(b)), cmp.Compare(a.GetId(), b.GetId()))
 		})
 		e.judge(v, s)
-		list = append(list, s)
 	}
 	return list
 }

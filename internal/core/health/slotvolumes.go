@@ -71,8 +71,8 @@ func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 
 // disposableNotes names each service that isDisposable and has left data behind.
 func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
-	for _, record := range volumes.List(e.State, "") {
-		left := slices.DeleteFunc(record.GetOthers(), func(c *skepv1.VolumeCopy) bool {
+	for _, record := range e.volumes.Displaced {
+		left := slices.DeleteFunc(slices.Clone(record.GetOthers()), func(c *skepv1.VolumeCopy) bool {
 			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil
 		})
 		isNoted := len(list) > 0 && list[len(list)-1].GetNames()[0] == record.GetService()

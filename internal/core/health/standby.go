@@ -36,19 +36,21 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 	if g.Current == nil || !g.SourceReady(e.State) { // the wait for that node is reported, with the failover
 		return "", ""
 	}
-	name, newest := volumes.SlotName(g.Slot()), transfers.NewestStandby(e.State, g.Failover)
-	if advice, _ := failoverAdvice(e.State, g.Slot()); advice != "" {
-		return "standby-available", fmt.Sprintf("node %s no longer has the data of %s. If you cannot put it back, %s",
-			g.Failover.GetFrom(), name, advice)
+	name, newest := volumes.SlotName(g.Slot()), g.Newest
+	if !transfers.SourceUsable(e.State.Whole(), g.Failover) {
+		if advice, _ := failoverAdvice(e.State, g.Slot()); advice != "" {
+			return "standby-available", fmt.Sprintf("node %s no longer has the data of %s. If you cannot put it back, %s",
+				g.Failover.GetFrom(), name, advice)
+		}
 	}
 	why := cmp.Or(g.Failure(e.State), "a round is still running. If the volumes are too large or busy for the interval, raise "+
 		model.StandbyIntervalLabel+", or "+model.ReplicationAdvice)
-	switch isStale := e.lasted(g.Refreshed(e.State), g.StaleAfter()); {
-	case newest == nil && (isStale || g.Current.GetError() != "" && e.lasted(g.Refreshed(e.State), Grace)):
+	switch isStale := e.lasted(g.Refreshed(), g.StaleAfter()); {
+	case newest == nil && (isStale || g.Current.GetError() != "" && e.lasted(g.Refreshed(), Grace)):
 		return "standby-missing", fmt.Sprintf("%s has no standby copy: %s", name, why)
 	case isStale:
 		return "standby-stale", fmt.Sprintf("the standby copy of %s on node %s has not been updated since %s: %s",
-			name, newest.GetNode(), g.Refreshed(e.State).Format(time.RFC3339), why)
+			name, newest.GetNode(), g.Refreshed().Format(time.RFC3339), why)
 	case g.Current.GetImageError() != "":
 		return "standby-image", fmt.Sprintf("%s may not start after a failover, because an image is missing on %s",
 			name, g.Current.GetImageError())
@@ -90,7 +92,7 @@ func standbyNotes(s *store.Snapshot, service *api.Service) (notes []string) {
 			continue
 		}
 		note := volumes.SlotName(g.Slot()) + " has no standby copy yet"
-		if b := transfers.NewestStandby(s, g.Failover); b != nil {
+		if b := g.Newest; b != nil {
 			note = fmt.Sprintf("%s has a standby copy on node %s from %s; that round paused its writers for %d ms, and sent %s",
 				volumes.SlotName(g.Slot()), b.GetNode(), b.GetSeal().GetTime().AsTime().Format(time.RFC3339), b.GetPausedMillis(),
 				units.HumanSizeWithPrecision(float64(b.GetCopiedBytes()), 3))

@@ -16,7 +16,7 @@ import (
 // teamProblems reports tasks on nodes that their team may no longer use, if a restart would leave them without a node or
 // without their data.
 func teamProblems(e *evaluation) []*skepv1.Problem {
-	if len(e.State.Policy().GetTeams()) == 0 {
+	if !slices.ContainsFunc(e.State.Policy().GetTeams(), func(t *skepv1.Team) bool { return len(t.GetNodes()) > 0 }) {
 		return nil
 	}
 	owners, nodes := teams.Of(e.State), slices.Collect(e.State.Nodes())

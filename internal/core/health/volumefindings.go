@@ -18,7 +18,7 @@ func isProblem(f volumes.Finding) bool {
 // findingProblems reports the findings for which isProblem holds, except for a shared volume whose service one of waits
 // asks to choose a copy.
 func findingProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Problem) {
-	for _, f := range e.findings {
+	for _, f := range e.volumes.Findings {
 		isAsked := f.Shared && slices.ContainsFunc(waits, func(p *skepv1.Problem) bool {
 			return p.GetCode() == undecided && p.GetNames()[0] == f.Slot.GetService()
 		})
@@ -32,7 +32,7 @@ func findingProblems(e *evaluation, waits []*skepv1.Problem) (list []*skepv1.Pro
 
 // volumeFindingNotes notes the data that is apart from its users in a way that may be intended.
 func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
-	for _, f := range e.findings {
+	for _, f := range e.volumes.Findings {
 		if !isProblem(f) {
 			list = append(list, findingProblem(e.State, f))
 		}

@@ -18,7 +18,7 @@ import (
 // found deleted or that services do not share, and tasks that wait for their data.
 func volumeProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	for _, record := range volumes.List(e.State, "") {
+	for _, record := range e.volumes.Displaced {
 		list = append(list, missingNodeProblems(e.State, record)...)
 		if !isDisposable(e.State, record) {
 			list = append(list, leftCopyProblems(e.State, record)...)
@@ -36,11 +36,12 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 // waitingProblems reports the tasks that wait without a limit for their data.
 func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
 	for _, v := range e.services {
-		if !volumes.Tracked(v.record.GetSpec()) {
+		if !v.facts.hasTrackedData {
 			continue
 		}
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
-			if code, text := waitsForData(e.State, t); text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
+			code, text := waitsForData(e.State, e.volumes, v.record, t)
+			if text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
 				p := &skepv1.Problem{
 					Code: code, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)), Text: text,
 					Command: "skep volume ls " + v.GetName(),
@@ -75,10 +76,10 @@ const (
 )
 
 // waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
-func waitsForData(s *store.Snapshot, t *api.Task) (code, text string) {
+func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service, t *api.Task) (code, text string) {
 	slot := &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
-	if t.GetSpecVersion().GetIndex() != s.Service(t.GetServiceId()).GetSpecVersion().GetIndex() && model.Started(t) {
-		if why := volumes.Undecided(s, slot); why != "" { // its update has paused, or will
+	if t.GetSpecVersion().GetIndex() != service.GetSpecVersion().GetIndex() && model.Started(t) {
+		if why := survey.Undecided(slot); why != "" { // its update has paused, or will
 			return undecided, "the next task of " + volumes.SlotName(slot) + " will wait, because " + why
 		}
 	}
@@ -144,15 +145,16 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 	if !volumes.Tracked(service.GetSpec()) {
 		return notes[:min(len(notes), MaxNamed)]
 	}
+	survey := volumes.SurveyOf(s, service)
 	for _, t := range sortedBySlot(s, service.GetId()) {
-		switch code, text := waitsForData(s, t); code {
+		switch code, text := waitsForData(s, survey, service, t); code {
 		case waiting:
 			notes = append(notes, text, alternatives(&skepv1.Slot{Service: model.NameOf(service), Slot: t.GetSlot()}))
 		case undecided:
 			notes = append(notes, text)
 		}
 	}
-	for _, f := range volumes.Findings(s) {
+	for _, f := range survey.Findings {
 		if p := findingProblem(s, f); slices.Contains(p.GetNames(), model.NameOf(service)) {
 			notes = append(notes, p.GetText())
 		}

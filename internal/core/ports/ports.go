@@ -62,7 +62,15 @@ func (p Port) String() string {
 type Set map[Port]string
 
 // Reserved returns the ports that a swarm uses itself. Its cost grows with the number of nodes, networks and users.
-func Reserved(s *store.Snapshot) Set {
+func Reserved(s *store.Snapshot) Set { return reserved(s, true) }
+
+// ReservedFor is Reserved for a caller that looks up only some ports. It may omit others.
+func ReservedFor(s *store.Snapshot, wanted []Port) Set {
+	return reserved(s, slices.ContainsFunc(wanted, func(p Port) bool { return p.Protocol == api.PortConfig_UDP }))
+}
+
+// reserved includes the UDP ports of networks if withNetworks is set, which reads all of them.
+func reserved(s *store.Snapshot, withNetworks bool) Set {
 	const management, usersAPI, encrypted = "cluster management", "the users' API", "encrypted overlay networks"
 	s = s.Whole()
 	r := Set{
@@ -86,9 +94,11 @@ func Reserved(s *store.Snapshot) Set {
 			}
 		}
 	}
-	for n := range s.Networks() {
-		_, number := netspec.Encryption(n)
-		r[UDP(uint32(number))] = encrypted
+	if withNetworks {
+		for n := range s.Networks() {
+			_, number := netspec.Encryption(n)
+			r[UDP(uint32(number))] = encrypted
+		}
 	}
 	r[UDP(cmp.Or(s.Cluster().GetVXLANUDPPort(), model.DefaultVXLANPort))] = "overlay networks (VXLAN)"
 	delete(r, TCP(0)) // added by certificates and networks that have no port

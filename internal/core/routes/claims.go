@@ -1,7 +1,6 @@
 package routes
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -48,7 +47,7 @@ func ClaimOf(s *store.Snapshot, host string) Claim {
 
 // ClaimsOf is Claims for a caller that has the sites. If services share a host, one's own certificate serves all.
 func ClaimsOf(s *store.Snapshot, sites []Site) []Claim {
-	owners, byHost := teams.Of(s), map[string]Claim{}
+	owners, byHost := teams.Of(s), make(map[string]Claim, len(sites))
 	for _, site := range sites {
 		for _, host := range site.Hosts() {
 			whole := slices.ContainsFunc(site.Routes, func(r *skepv1.Route) bool { return Address(r) == host })
@@ -60,5 +59,9 @@ func ClaimsOf(s *store.Snapshot, sites []Site) []Claim {
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(byHost), func(a, b Claim) int { return cmp.Compare(a.Host, b.Host) })
+	list := slices.Grow([]Claim(nil), len(byHost))
+	for _, host := range slices.Sorted(maps.Keys(byHost)) {
+		list = append(list, byHost[host])
+	}
+	return list
 }

@@ -96,7 +96,9 @@ type option struct {
 	read func(s *Spec, value string) error
 }
 
-func options() []option {
+var options = optionReaders() //nolint:gochecknoglobals // constant, and too slow to build for each service
+
+func optionReaders() []option {
 	return []option{
 		{Label, readRoutes},
 		{RedirectLabel, readRedirects},
@@ -126,7 +128,7 @@ func options() []option {
 
 // isOption reports whether a key is that of a label for the router.
 func isOption(key string) bool {
-	return strings.HasPrefix(key, HeaderLabelPrefix) || slices.ContainsFunc(options(), func(o option) bool { return o.key == key })
+	return strings.HasPrefix(key, HeaderLabelPrefix) || slices.ContainsFunc(options, func(o option) bool { return o.key == key })
 }
 
 // CheckLabel returns an error if the value of one label is invalid, whatever the other labels say.
@@ -192,7 +194,7 @@ func keysWithPrefix(labels map[string]string, prefix string) (keys []string) {
 
 func optionNames() string {
 	names := []string{"header.NAME"}
-	for _, o := range options()[1:] {
+	for _, o := range options[1:] {
 		names = append(names, strings.TrimPrefix(o.key, Label+"."))
 	}
 	slices.Sort(names)
@@ -201,7 +203,7 @@ func optionNames() string {
 
 func read(labels map[string]string) (Spec, error) {
 	var s Spec
-	for _, o := range options() {
+	for _, o := range options {
 		if value, set := labels[o.key]; set {
 			if err := o.read(&s, strings.TrimSpace(value)); err != nil {
 				return Spec{}, fmt.Errorf("label %s: %w", o.key, err)

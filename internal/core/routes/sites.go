@@ -58,7 +58,10 @@ func Labeled(service *api.Service) bool {
 // Admission keeps two services from claiming the same route, but labels may be older than the router, and an automatic
 // rollback is not admitted. Then a service that was rolled back yields, and otherwise the younger one.
 func Sites(s *store.Snapshot) []Site {
-	return slices.DeleteFunc(evaluateAll(s.Whole(), labeled(s)), func(site Site) bool { return !s.Sees(site.Service) })
+	if s.Scoped() {
+		return SitesOf(s, slices.DeleteFunc(labeled(s), func(v *api.Service) bool { return !s.Sees(v) })...)
+	}
+	return evaluateAll(s, labeled(s))
 }
 
 // evaluateAll returns the sites of services, sorted by name. They must include all that share a host with one of them.
@@ -70,6 +73,15 @@ func evaluateAll(s *store.Snapshot, services []*api.Service) []Site {
 
 // SitesOf returns the results of Sites for some services of the snapshot.
 func SitesOf(s *store.Snapshot, services ...*api.Service) []Site {
+	wanted := map[*api.Service]bool{}
+	for _, v := range services {
+		wanted[v] = true
+	}
+	return slices.DeleteFunc(SitesAround(s.Whole(), services), func(site Site) bool { return !wanted[site.Service] })
+}
+
+// SitesAround returns the results of Sites for some services of the snapshot, and for those that share hosts with them.
+func SitesAround(s *store.Snapshot, services []*api.Service) []Site {
 	services = slices.DeleteFunc(slices.Clone(services), func(v *api.Service) bool { return !Labeled(v) })
 	var hosts []string
 	for _, v := range services {
@@ -77,7 +89,7 @@ func SitesOf(s *store.Snapshot, services ...*api.Service) []Site {
 	}
 	others, _ := sharing(s.Whole(), hosts)
 	return slices.DeleteFunc(evaluateAll(s.Whole(), store.SortByID(append(others, services...))), func(site Site) bool {
-		return !slices.Contains(services, site.Service)
+		return !s.Sees(site.Service)
 	})
 }
 
@@ -91,7 +103,7 @@ func Preview(s *store.Snapshot, service *api.Service) Site {
 // labeled returns all services with labels for the router.
 func labeled(s *store.Snapshot) []*api.Service {
 	var keys []string
-	for _, o := range options() {
+	for _, o := range options {
 		keys = append(keys, o.key)
 	}
 	return s.Whole().ServicesWithLabel(keys...)
@@ -157,7 +169,7 @@ func evaluate(s *store.Snapshot, services []*api.Service) []Site {
 	if len(services) == 0 {
 		return nil
 	}
-	e := evaluation{state: s, owners: teams.Of(s), hosts: map[string]*hostUse{}}
+	e := evaluation{state: s, owners: teams.Of(s), hosts: make(map[string]*hostUse, len(services))}
 	sites := make([]Site, len(services))
 	for i, v := range services {
 		sites[i] = e.site(v)

@@ -22,6 +22,8 @@ type Group struct {
 	Failover *skepv1.VolumeTransfer
 	// Current is the standby that rounds update, or nil.
 	Current *skepv1.Standby
+	// Newest is the standby that a failover would use, or nil.
+	Newest *skepv1.Standby
 	// Refusal is why the volumes cannot be copied, or nil.
 	Refusal error
 }
@@ -37,7 +39,7 @@ func Groups(s *store.Snapshot) []Group {
 	}
 	slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
 	var groups []Group
-	records := transfers.Standbys(s.Whole())
+	records, gatherer := transfers.Standbys(s.Whole()), transfers.NewGatherer(s)
 	for _, service := range services {
 		config, _ := ConfigOf(service.GetSpec().GetAnnotations().GetLabels()) // zero for a label that predates its check
 		for _, slot := range volumes.Replicas(s, model.NameOf(service)) {
@@ -47,7 +49,7 @@ func Groups(s *store.Snapshot) []Group {
 			if i := slices.IndexFunc(groups, func(g Group) bool { return transfers.Involves(g.Failover, slot) }); i >= 0 {
 				groups[i].Config = Config{Interval: min(groups[i].Interval, config.Interval), Pause: min(groups[i].Pause, config.Pause)}
 			} else {
-				groups = append(groups, newGroup(s, slot, config, records))
+				groups = append(groups, newGroup(s, gatherer, slot, config, records))
 			}
 		}
 	}
@@ -64,11 +66,12 @@ func (g Group) dependsOn(b *skepv1.Standby) bool {
 	return transfers.Covers(b.GetSeal(), g.Failover) && !transfers.Covers(g.Current.GetSeal(), g.Failover)
 }
 
-func newGroup(s *store.Snapshot, slot *skepv1.SlotVolumes, config Config, records []*skepv1.Standby) Group {
+func newGroup(s *store.Snapshot, gatherer *transfers.Gatherer, slot *skepv1.SlotVolumes, config Config, records []*skepv1.Standby) Group {
 	g := Group{Config: config, Failover: transfers.FailoverOf(slot)}
-	if g.Refusal = transfers.Gather(s, g.Failover); g.Refusal == nil {
+	if g.Refusal = gatherer.Gather(g.Failover); g.Refusal == nil {
 		g.Refusal = checkIdentity(s, g.Failover)
 	}
+	g.Newest = transfers.NewestAmong(s, records, g.Failover)
 	for _, b := range records {
 		if g.Current == nil && b.GetState() == skepv1.Standby_CURRENT && transfers.Involves(g.Failover, b.GetSlot()) {
 			g.Current = b
@@ -104,7 +107,7 @@ func (g Group) Failure(s *store.Snapshot) string {
 
 // SourceReady reports whether the node of the group's volumes is reachable.
 func (g Group) SourceReady(s *store.Snapshot) bool {
-	return isReady(s.Node(g.Failover.GetFromNodeId()))
+	return model.NodeReady(s.Node(g.Failover.GetFromNodeId()))
 }
 
 // Suspended reports whether no round may run: the volumes are unreachable, or a transfer is replacing them.
@@ -116,8 +119,8 @@ func (g Group) Suspended(s *store.Snapshot) bool {
 
 // Refreshed returns the time from which the age of the group's standby counts: that of its newest copy or, without
 // one, since when it has been waiting for a round. It is zero if the group has no record yet.
-func (g Group) Refreshed(s *store.Snapshot) time.Time {
-	at := cmp.Or(transfers.NewestStandby(s, g.Failover).GetSeal().GetTime(), g.Current.GetSeal().GetTime(), g.Current.GetCreatedAt())
+func (g Group) Refreshed() time.Time {
+	at := cmp.Or(g.Newest.GetSeal().GetTime(), g.Current.GetSeal().GetTime(), g.Current.GetCreatedAt())
 	if at == nil {
 		return time.Time{}
 	}
@@ -147,5 +150,3 @@ func CheckNode(n *api.Node) error {
 	}
 	return transfers.CheckNode(n)
 }
-
-func isReady(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_READY }

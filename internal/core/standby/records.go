@@ -55,7 +55,7 @@ func Obsolete(s *store.Snapshot, groups []Group) []*skepv1.Standby {
 	return slices.DeleteFunc(transfers.Standbys(s), func(b *skepv1.Standby) bool {
 		servesGroup := slices.ContainsFunc(groups, func(g Group) bool { return g.Current.GetId() == b.GetId() || g.dependsOn(b) })
 		mayBeLastCopy := s.Node(b.GetNodeId()) != nil && slices.ContainsFunc(Sources(s, b), func(c *skepv1.RecordedCopy) bool {
-			return c.GetLost() || !isReady(s.Node(c.GetNodeId()))
+			return c.GetLost() || !model.NodeReady(s.Node(c.GetNodeId()))
 		})
 		return servesGroup || mayBeLastCopy || transfers.StandbyInUse(s, b.GetId())
 	})

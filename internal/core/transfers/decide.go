@@ -61,7 +61,7 @@ type Times struct {
 func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, why string) {
 	from, to := s.Node(t.GetFromNodeId()), s.Node(t.GetToNodeId())
 	whenUp := func(n *api.Node, a Action) (Action, string) {
-		if n != nil && !up(n) {
+		if n != nil && !model.NodeReady(n) {
 			return Wait, "waiting for node " + model.NodeName(n)
 		}
 		return a, ""
@@ -72,7 +72,7 @@ func Decide(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (_ Action, wh
 	case step == skepv1.VolumeTransfer_UNDOING:
 		return whenUp(from, Unlock)
 	case t.GetCleanup() && step == skepv1.VolumeTransfer_DONE:
-		if !up(from) && from != nil && t.GetRanAt() == nil && serving(s, t) {
+		if !model.NodeReady(from) && from != nil && t.GetRanAt() == nil && serving(s, t) {
 			return NoteRunning, ""
 		}
 		return whenUp(from, CleanUp)
@@ -108,11 +108,11 @@ func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (Ac
 	case SourceAway(s, t): // the tasks cannot run there either, and a partial copy is never used
 		return Wait, "waiting for node " + t.GetFrom()
 	case !lastCopy(s, t) && (at.Stalled > copyTimeout || at.Stalled > heldTimeout && !copying):
-		if at.LastError != "" && up(s.Node(t.GetToNodeId())) {
+		if at.LastError != "" && model.NodeReady(s.Node(t.GetToNodeId())) {
 			return GiveUp, "it made no progress: " + at.LastError
 		}
 		return GiveUp, "node " + t.GetTo() + " could not be reached, or the copy made no progress"
-	case !up(s.Node(t.GetToNodeId())):
+	case !model.NodeReady(s.Node(t.GetToNodeId())):
 		return Wait, "waiting for node " + t.GetTo()
 	default:
 		return Proceed, ""
@@ -121,12 +121,10 @@ func decideProceeding(s *store.Snapshot, t *skepv1.VolumeTransfer, at Times) (Ac
 
 // SourceAway reports whether a transfer in progress needs its source node, and that is not reachable.
 func SourceAway(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
-	return HasSource(t) && !up(s.Node(t.GetFromNodeId())) && t.GetStep() != skepv1.VolumeTransfer_INSTALLING
+	return HasSource(t) && !model.NodeReady(s.Node(t.GetFromNodeId())) && t.GetStep() != skepv1.VolumeTransfer_INSTALLING
 }
 
 func completed(t *api.Task) bool { return t.GetStatus().GetState() == api.TaskState_COMPLETE }
-
-func up(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_READY }
 
 // Record returns the volume record of a slot, nil if there is none.
 func Record(s *store.Snapshot, slot volumes.Slot) *skepv1.SlotVolumes {
@@ -138,7 +136,7 @@ func Record(s *store.Snapshot, slot volumes.Slot) *skepv1.SlotVolumes {
 func serving(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	for _, slot := range t.GetSlots() {
 		c := Record(s, slot).GetCurrent()
-		if c != nil && (c.GetLost() || !up(s.Node(c.GetNodeId()))) {
+		if c != nil && (c.GetLost() || !model.NodeReady(s.Node(c.GetNodeId()))) {
 			return false
 		}
 		replicas, wanted := volumes.Service(s, slot).GetSpec().GetReplicated().GetReplicas(), volumes.Wanted(s, slot)

@@ -63,7 +63,7 @@ func Drains(s *store.Snapshot) []Drain {
 			d.Wait = Title(d.Last) + ": " + State(d.Last)
 		case record.GetHeld() != "":
 			d.Wait = record.GetHeld()
-		case !up(s.Node(record.GetCurrent().GetNodeId())):
+		case !model.NodeReady(s.Node(record.GetCurrent().GetNodeId())):
 			d.Wait = "its data cannot move while node " + record.GetCurrent().GetHostname() + " is down"
 		}
 		list = append(list, d)

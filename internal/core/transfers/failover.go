@@ -30,7 +30,7 @@ func NewFailover(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, 
 	if err := Gather(s, t); err != nil {
 		return t, err
 	}
-	if sourceUsable(s.Whole(), t) {
+	if SourceUsable(s.Whole(), t) {
 		if last := lastFailover(s, slot); last != nil {
 			return t, model.Errorf(model.Precondition, "the %s is done already, and that node is not down", Title(last))
 		}
@@ -76,8 +76,8 @@ func noStandby(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		"a backup, run `skep volume restore %[1]s`", name)
 }
 
-// sourceUsable reports whether the node of a transfer's old copy is not down, and has not lost any of the volumes.
-func sourceUsable(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
+// SourceUsable reports whether the node of a transfer's old copy is not down, and has not lost any of the volumes.
+func SourceUsable(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	from := s.Node(t.GetFromNodeId())
 	isLost := func(slot *skepv1.Slot) bool { return Record(s, slot).GetCurrent().GetLost() }
 	return from != nil && from.GetStatus().GetState() != api.NodeStatus_DOWN && !slices.ContainsFunc(t.GetSlots(), isLost)
@@ -85,7 +85,7 @@ func sourceUsable(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 
 // stillRuns reports whether a failover must wait for a task on the node of the old copy.
 func stillRuns(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
-	if t.GetNodeIsOff() && !up(s.Node(t.GetFromNodeId())) {
+	if t.GetNodeIsOff() && !model.NodeReady(s.Node(t.GetFromNodeId())) {
 		return false
 	}
 	return slices.ContainsFunc(writers(s, t), func(slot *skepv1.Slot) bool { return MayRunOn(s, slot, t.GetFromNodeId()) })
@@ -103,7 +103,7 @@ func writers(s *store.Snapshot, t *skepv1.VolumeTransfer) []*skepv1.Slot {
 func NeedsConfirmation(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	s = s.Whole()
 	from := s.Node(t.GetFromNodeId())
-	if up(from) { // it reports when its tasks have stopped
+	if model.NodeReady(from) { // it reports when its tasks have stopped
 		return false
 	}
 	isUnfenced := func(slot *skepv1.Slot) bool {

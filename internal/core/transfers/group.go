@@ -16,19 +16,42 @@ import (
 // Gather sets the slots of a transfer to those that use its volumes on the source node, after the first. For a move or a
 // failover, it also adds the other volumes of those slots. It returns why they cannot all take part.
 func Gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
-	s = s.Whole()
+	return NewGatherer(s).Gather(t)
+}
+
+// Gatherer gathers many transfers in one snapshot, and lists its volumes once. The snapshot must not change meanwhile.
+type Gatherer struct {
+	s *store.Snapshot
+	// byNode are the slots by the ID of the node of their current copy; nil until they are needed.
+	byNode map[string][]*skepv1.SlotVolumes
+}
+
+// NewGatherer returns the Gatherer of a snapshot, whatever its scope.
+func NewGatherer(s *store.Snapshot) *Gatherer { return &Gatherer{s: s.Whole()} }
+
+func (g *Gatherer) slotsOn(nodeID string) []*skepv1.SlotVolumes {
+	if g.byNode == nil {
+		g.byNode = map[string][]*skepv1.SlotVolumes{}
+		for _, r := range volumes.List(g.s, "") {
+			id := r.GetCurrent().GetNodeId()
+			g.byNode[id] = append(g.byNode[id], r)
+		}
+	}
+	return g.byNode[nodeID]
+}
+
+// Gather is like the function Gather.
+func (g *Gatherer) Gather(t *skepv1.VolumeTransfer) error {
 	if t.GetFromNodeId() == "" || len(t.GetSlots()) == 0 {
 		return nil
 	}
-	there := slices.DeleteFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
-		return r.GetCurrent().GetNodeId() != t.GetFromNodeId()
-	})
+	s, there := g.s, g.slotsOn(t.GetFromNodeId())
 	var members []*skepv1.SlotVolumes
 	t.Slots = t.GetSlots()[:1]
 	for grown := true; grown; {
 		grown = false
 		for _, r := range there {
-			shares := slices.ContainsFunc(Names(t), func(name string) bool { return volumes.Has(r.GetCurrent(), name) })
+			shares := slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return volumes.Has(r.GetCurrent(), v.GetName()) })
 			if slices.Contains(members, r) || !shares && !Involves(t, r) {
 				continue
 			}
@@ -109,7 +132,11 @@ func checkOutsiders(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	if !HasSource(t) {
 		return nil
 	}
+	names := Names(t)
 	for task := range s.TasksByNode(t.GetFromNodeId()) {
+		if !volumes.MayMount(task.GetSpec(), names...) {
+			continue
+		}
 		slot := &skepv1.Slot{Service: task.GetServiceAnnotations().GetName(), Slot: task.GetSlot()}
 		spec := s.Service(task.GetServiceId()).GetSpec()
 		if task.GetDesiredState() > api.TaskState_COMPLETE || !model.HoldsResources(task) || Involves(t, slot) ||
@@ -117,7 +144,7 @@ func checkOutsiders(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 			continue
 		}
 		for _, m := range expand(task, s.Node(t.GetFromNodeId())) {
-			if m.GetType() == api.Mount_VOLUME && slices.Contains(Names(t), m.GetSource()) {
+			if m.GetType() == api.Mount_VOLUME && slices.Contains(names, m.GetSource()) {
 				return model.Errorf(model.Precondition, "task %s also mounts volume %s, and cannot follow it, because it is global or its "+
 					"use is not recorded: stop that service first", model.SlotName(task), m.GetSource())
 			}

@@ -61,12 +61,18 @@ func Unsealed(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) (names []strin
 
 // Covers reports whether a seal, which may be nil, has all volumes of a transfer.
 func Covers(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) bool {
-	return len(t.GetVolumes()) > 0 && len(Unsealed(seal, t)) == 0
+	isUnsealed := func(v *skepv1.TransferredVolume) bool { return CopyOf(seal.GetVolumes(), v) == nil }
+	return len(t.GetVolumes()) > 0 && !slices.ContainsFunc(t.GetVolumes(), isUnsealed)
 }
 
 // NewestStandby returns the standby with the newest copy of all volumes of a transfer, on a node of the swarm, or nil.
-func NewestStandby(s *store.Snapshot, t *skepv1.VolumeTransfer) (newest *skepv1.Standby) {
-	for _, b := range Standbys(s.Whole()) {
+func NewestStandby(s *store.Snapshot, t *skepv1.VolumeTransfer) *skepv1.Standby {
+	return NewestAmong(s, Standbys(s.Whole()), t)
+}
+
+// NewestAmong is NewestStandby for a caller that has all standbys.
+func NewestAmong(s *store.Snapshot, all []*skepv1.Standby, t *skepv1.VolumeTransfer) (newest *skepv1.Standby) {
+	for _, b := range all {
 		isNewer := newest == nil || b.GetSeal().GetTime().AsTime().After(newest.GetSeal().GetTime().AsTime())
 		if isNewer && Covers(b.GetSeal(), t) && s.Node(b.GetNodeId()) != nil {
 			newest = b

@@ -27,7 +27,7 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	switch {
 	case to == nil:
 		return "node " + t.GetTo() + " was removed"
-	case IsFailover(t) && sourceUsable(s, t):
+	case IsFailover(t) && SourceUsable(s, t):
 		return "node " + t.GetFrom() + " is back, with newer data"
 	case t.GetStep() == skepv1.VolumeTransfer_INSTALLING: // the copy is verified, and needs its source no more
 		return ""
@@ -151,7 +151,7 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 
 // lastCopy reports whether a transfer has verified its new copy, and the old one may be gone with its node.
 func lastCopy(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
-	return t.GetStep() == skepv1.VolumeTransfer_INSTALLING && HasSource(t) && !up(s.Node(t.GetFromNodeId())) &&
+	return t.GetStep() == skepv1.VolumeTransfer_INSTALLING && HasSource(t) && !model.NodeReady(s.Node(t.GetFromNodeId())) &&
 		s.Node(t.GetToNodeId()) != nil
 }
 

@@ -48,10 +48,15 @@ type Finding struct {
 }
 
 // Findings returns the findings about the consumers within a snapshot's scope, by volume.
-func Findings(s *store.Snapshot) (list []Finding) {
+func Findings(s *store.Snapshot) []Finding {
 	rs := open(s)
-	for _, r := range rs.all() {
-		if !mayHaveHome(r) {
+	return rs.findings(s, rs.all())
+}
+
+// findings returns those of some records, within the scope of s.
+func (rs *recordSet) findings(s *store.Snapshot, records []*record) (list []Finding) {
+	for _, r := range records {
+		if !mayHaveHome(r) || hasSingleUse(r) {
 			continue
 		}
 		for _, f := range slices.Concat(rs.splits(r), rs.unused(r), rs.duplicates(r)) {
@@ -64,6 +69,11 @@ func Findings(s *store.Snapshot) (list []Finding) {
 		}
 	}
 	return list
+}
+
+// hasSingleUse reports whether a volume has one copy and one consumer, which mounts it. Most do, and have no findings.
+func hasSingleUse(r *record) bool {
+	return len(r.GetCopies()) == 1 && len(r.GetUsers()) == 1 && !r.GetUsers()[0].GetUnmounted()
 }
 
 // active returns the consumers of a record that existing services mount and that are bound to a copy on a node's disk.

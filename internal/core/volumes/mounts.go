@@ -87,6 +87,13 @@ func mountsOf(t *api.Task) []mount {
 	return list
 }
 
+// MayMount reports whether the source of one of a task's mounts is among some names, or is a template.
+func MayMount(spec *api.TaskSpec, names ...string) bool {
+	return slices.ContainsFunc(spec.GetContainer().GetMounts(), func(m *api.Mount) bool {
+		return slices.Contains(names, m.GetSource()) || strings.Contains(m.GetSource(), "{{")
+	})
+}
+
 // labeledMounts is mountsOf with the labels that the task's service has now. They describe a volume, not a revision, so
 // the tasks of all revisions agree on them.
 func labeledMounts(spec *api.ServiceSpec, t *api.Task) []mount {

@@ -179,6 +179,11 @@ func (rs *recordSet) slots(service string) (list []*skepv1.Slot) {
 	for _, old := range slotRecords().List(rs.s, service) {
 		list = append(list, SlotOf(old))
 	}
+	return sortSlots(list)
+}
+
+// sortSlots sorts slots in place by name and number, and returns them without duplicates.
+func sortSlots(list []*skepv1.Slot) []*skepv1.Slot {
 	slices.SortFunc(list, func(a, b *skepv1.Slot) int {
 		return cmp.Or(cmp.Compare(a.GetService(), b.GetService()), cmp.Compare(a.GetSlot(), b.GetSlot()))
 	})

@@ -41,7 +41,8 @@ func SlotName(slot Slot) string {
 
 // Service returns the service that has a slot's name now, or nil.
 func Service(s *store.Snapshot, slot Slot) *api.Service {
-	return s.Service(s.IDByName(model.Services, slot.GetService()))
+	service, _ := s.Named(model.Services, slot.GetService()).(*api.Service)
+	return service
 }
 
 // ServiceOf returns the name of the service that a slot's index, record, transfer, standby or backup status, or a
@@ -76,9 +77,14 @@ func Find(s *store.Snapshot, service string, number uint64) *skepv1.SlotVolumes 
 }
 
 // List is Find for all slots of the service with a name, or of all services for "", by name and slot.
-func List(s *store.Snapshot, service string) (list []*skepv1.SlotVolumes) {
+func List(s *store.Snapshot, service string) []*skepv1.SlotVolumes {
 	rs := open(s)
-	for _, slot := range rs.slots(service) {
+	return rs.views(s, rs.slots(service))
+}
+
+// views describes those of some slots that are within the scope of s, and have used a volume.
+func (rs *recordSet) views(s *store.Snapshot, slots []*skepv1.Slot) (list []*skepv1.SlotVolumes) {
+	for _, slot := range slots {
 		if !sees(s, slot) {
 			continue
 		}
