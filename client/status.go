@@ -1,14 +1,47 @@
 package client
 
 import (
+	"bytes"
 	"context"
+	"fmt"
+	"io"
+	"net/url"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
 // Overview returns the health of the swarm, with its problems, nodes and services.
 func (c *Client) Overview(ctx context.Context) (*skepv1.OverviewResponse, error) {
-	return call[skepv1.OverviewResponse](ctx, c, get("/overview", nil))
+	return getBinary(ctx, c, "/overview", url.Values{}, new(skepv1.OverviewResponse))
+}
+
+// SummarizeServices returns the services of a stack, or all for "", with their health.
+func (c *Client) SummarizeServices(ctx context.Context, stack string) (*skepv1.SummarizeServicesResponse, error) {
+	return getBinary(ctx, c, "/services", params(map[string]any{"stack": stack}), new(skepv1.SummarizeServicesResponse))
+}
+
+// getBinary is call for an endpoint that offers the binary encoding. It fills and returns response.
+func getBinary[M proto.Message](ctx context.Context, c *Client, path string, query url.Values, response M) (none M, _ error) {
+	query.Set("format", "protobuf")
+	body, err := c.open(ctx, get(path, query))
+	if err != nil {
+		return none, err
+	}
+	defer body.Close() //nolint:errcheck // only read
+	data, err := io.ReadAll(io.LimitReader(body, maxResponse))
+	switch isJSON := bytes.HasPrefix(data, []byte("{")); { // from an older daemon; that byte is no tag in proto3
+	case err != nil:
+	case isJSON:
+		err = decode(data, response)
+	default:
+		err = proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, response)
+	}
+	if err != nil {
+		return none, fmt.Errorf("read the response of %s: %w", prefix+path, err)
+	}
+	return response, nil
 }
 
 // Explain returns the state of a service's tasks, or of one task, and the reasons for it.

@@ -2056,6 +2056,207 @@ func (x *ServiceOverview) GetFailed() uint64 {
 	return 0
 }
 
+type SummarizeServicesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only the services whose label names this stack; empty for all.
+	Stack         string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SummarizeServicesRequest) Reset() {
+	*x = SummarizeServicesRequest{}
+	mi := &file_skep_v1_insight_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SummarizeServicesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SummarizeServicesRequest) ProtoMessage() {}
+
+func (x *SummarizeServicesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SummarizeServicesRequest.ProtoReflect.Descriptor instead.
+func (*SummarizeServicesRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *SummarizeServicesRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+type SummarizeServicesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by name.
+	Services      []*ServiceSummary `protobuf:"bytes,1,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SummarizeServicesResponse) Reset() {
+	*x = SummarizeServicesResponse{}
+	mi := &file_skep_v1_insight_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SummarizeServicesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SummarizeServicesResponse) ProtoMessage() {}
+
+func (x *SummarizeServicesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SummarizeServicesResponse.ProtoReflect.Descriptor instead.
+func (*SummarizeServicesResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SummarizeServicesResponse) GetServices() []*ServiceSummary {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+// ServiceSummary is a row of `skep ls`. The fields up to failed are those of ServiceOverview.
+type ServiceSummary struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Mode    string                 `protobuf:"bytes,3,opt,name=mode,proto3" json:"mode,omitempty"`
+	Health  string                 `protobuf:"bytes,4,opt,name=health,proto3" json:"health,omitempty"`
+	Desired uint64                 `protobuf:"varint,5,opt,name=desired,proto3" json:"desired,omitempty"`
+	Running uint64                 `protobuf:"varint,6,opt,name=running,proto3" json:"running,omitempty"`
+	Failed  uint64                 `protobuf:"varint,7,opt,name=failed,proto3" json:"failed,omitempty"`
+	// The image, without its digest.
+	Image string `protobuf:"bytes,8,opt,name=image,proto3" json:"image,omitempty"`
+	// The published ports and the HTTPS routes, as in *:8080->80/tcp and https://shop.example.com.
+	Ports         []string `protobuf:"bytes,9,rep,name=ports,proto3" json:"ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceSummary) Reset() {
+	*x = ServiceSummary{}
+	mi := &file_skep_v1_insight_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceSummary) ProtoMessage() {}
+
+func (x *ServiceSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceSummary.ProtoReflect.Descriptor instead.
+func (*ServiceSummary) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ServiceSummary) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ServiceSummary) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceSummary) GetMode() string {
+	if x != nil {
+		return x.Mode
+	}
+	return ""
+}
+
+func (x *ServiceSummary) GetHealth() string {
+	if x != nil {
+		return x.Health
+	}
+	return ""
+}
+
+func (x *ServiceSummary) GetDesired() uint64 {
+	if x != nil {
+		return x.Desired
+	}
+	return 0
+}
+
+func (x *ServiceSummary) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *ServiceSummary) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *ServiceSummary) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *ServiceSummary) GetPorts() []string {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
 var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
@@ -2250,16 +2451,32 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06health\x18\t \x01(\tR\x06health\x12\x1c\n" +
 	"\tcompleted\x18\n" +
 	" \x01(\x04R\tcompleted\x12\x16\n" +
-	"\x06failed\x18\v \x01(\x04R\x06failed*^\n" +
+	"\x06failed\x18\v \x01(\x04R\x06failed\"0\n" +
+	"\x18SummarizeServicesRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\"P\n" +
+	"\x19SummarizeServicesResponse\x123\n" +
+	"\bservices\x18\x01 \x03(\v2\x17.skep.v1.ServiceSummaryR\bservices\"\xd8\x01\n" +
+	"\x0eServiceSummary\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04mode\x18\x03 \x01(\tR\x04mode\x12\x16\n" +
+	"\x06health\x18\x04 \x01(\tR\x06health\x12\x18\n" +
+	"\adesired\x18\x05 \x01(\x04R\adesired\x12\x18\n" +
+	"\arunning\x18\x06 \x01(\x04R\arunning\x12\x16\n" +
+	"\x06failed\x18\a \x01(\x04R\x06failed\x12\x14\n" +
+	"\x05image\x18\b \x01(\tR\x05image\x12\x14\n" +
+	"\x05ports\x18\t \x03(\tR\x05ports*^\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_DOWN\x10\x01\x12\x12\n" +
 	"\x0eSEVERITY_SHORT\x10\x02\x12\x11\n" +
-	"\rSEVERITY_SOON\x10\x032\xb7\x04\n" +
+	"\rSEVERITY_SOON\x10\x032\xae\x05\n" +
 	"\aInsight\x12W\n" +
 	"\aExplain\x12\x17.skep.v1.ExplainRequest\x1a\x18.skep.v1.ExplainResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12Z\n" +
 	"\bOverview\x12\x18.skep.v1.OverviewRequest\x1a\x19.skep.v1.OverviewResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12u\n" +
+	"\x11SummarizeServices\x12!.skep.v1.SummarizeServicesRequest\x1a\".skep.v1.SummarizeServicesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12`\n" +
 	"\n" +
 	"ListRoutes\x12\x1a.skep.v1.ListRoutesRequest\x1a\x1b.skep.v1.ListRoutesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -2285,66 +2502,69 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_skep_v1_insight_proto_goTypes = []any{
-	(Severity)(0),                 // 0: skep.v1.Severity
-	(TaskFault_Kind)(0),           // 1: skep.v1.TaskFault.Kind
-	(*NodeReport)(nil),            // 2: skep.v1.NodeReport
-	(*AnonymousVolume)(nil),       // 3: skep.v1.AnonymousVolume
-	(*DismissedPaths)(nil),        // 4: skep.v1.DismissedPaths
-	(*TaskFault)(nil),             // 5: skep.v1.TaskFault
-	(*ReportResponse)(nil),        // 6: skep.v1.ReportResponse
-	(*ObserveRequest)(nil),        // 7: skep.v1.ObserveRequest
-	(*Observations)(nil),          // 8: skep.v1.Observations
-	(*ClonedNode)(nil),            // 9: skep.v1.ClonedNode
-	(*FailingRoute)(nil),          // 10: skep.v1.FailingRoute
-	(*ScaleStatus)(nil),           // 11: skep.v1.ScaleStatus
-	(*ExplainRequest)(nil),        // 12: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),       // 13: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),       // 14: skep.v1.TaskExplanation
-	(*Refusal)(nil),               // 15: skep.v1.Refusal
-	(*Shortage)(nil),              // 16: skep.v1.Shortage
-	(*OverviewRequest)(nil),       // 17: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),      // 18: skep.v1.OverviewResponse
-	(*Quorum)(nil),                // 19: skep.v1.Quorum
-	(*Problem)(nil),               // 20: skep.v1.Problem
-	(*ProblemChange)(nil),         // 21: skep.v1.ProblemChange
-	(*LevelOverview)(nil),         // 22: skep.v1.LevelOverview
-	(*NodeOverview)(nil),          // 23: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),       // 24: skep.v1.ServiceOverview
-	nil,                           // 25: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                           // 26: skep.v1.Observations.ReportsEntry
-	nil,                           // 27: skep.v1.Observations.NodeSinceEntry
-	nil,                           // 28: skep.v1.Observations.TaskStoppedEntry
-	nil,                           // 29: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*PathFault)(nil),             // 31: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),     // 32: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),   // 33: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),    // 34: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),  // 35: skep.v1.ExplainRouteResponse
+	(Severity)(0),                     // 0: skep.v1.Severity
+	(TaskFault_Kind)(0),               // 1: skep.v1.TaskFault.Kind
+	(*NodeReport)(nil),                // 2: skep.v1.NodeReport
+	(*AnonymousVolume)(nil),           // 3: skep.v1.AnonymousVolume
+	(*DismissedPaths)(nil),            // 4: skep.v1.DismissedPaths
+	(*TaskFault)(nil),                 // 5: skep.v1.TaskFault
+	(*ReportResponse)(nil),            // 6: skep.v1.ReportResponse
+	(*ObserveRequest)(nil),            // 7: skep.v1.ObserveRequest
+	(*Observations)(nil),              // 8: skep.v1.Observations
+	(*ClonedNode)(nil),                // 9: skep.v1.ClonedNode
+	(*FailingRoute)(nil),              // 10: skep.v1.FailingRoute
+	(*ScaleStatus)(nil),               // 11: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),            // 12: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),           // 13: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),           // 14: skep.v1.TaskExplanation
+	(*Refusal)(nil),                   // 15: skep.v1.Refusal
+	(*Shortage)(nil),                  // 16: skep.v1.Shortage
+	(*OverviewRequest)(nil),           // 17: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),          // 18: skep.v1.OverviewResponse
+	(*Quorum)(nil),                    // 19: skep.v1.Quorum
+	(*Problem)(nil),                   // 20: skep.v1.Problem
+	(*ProblemChange)(nil),             // 21: skep.v1.ProblemChange
+	(*LevelOverview)(nil),             // 22: skep.v1.LevelOverview
+	(*NodeOverview)(nil),              // 23: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),           // 24: skep.v1.ServiceOverview
+	(*SummarizeServicesRequest)(nil),  // 25: skep.v1.SummarizeServicesRequest
+	(*SummarizeServicesResponse)(nil), // 26: skep.v1.SummarizeServicesResponse
+	(*ServiceSummary)(nil),            // 27: skep.v1.ServiceSummary
+	nil,                               // 28: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                               // 29: skep.v1.Observations.ReportsEntry
+	nil,                               // 30: skep.v1.Observations.NodeSinceEntry
+	nil,                               // 31: skep.v1.Observations.TaskStoppedEntry
+	nil,                               // 32: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil),     // 33: google.protobuf.Timestamp
+	(*PathFault)(nil),                 // 34: skep.v1.PathFault
+	(*ListRoutesRequest)(nil),         // 35: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),       // 36: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),        // 37: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),      // 38: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	30, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	31, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	33, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	34, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
 	5,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	30, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	30, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	25, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	33, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	33, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	28, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
 	3,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
 	1,  // 7: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	30, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	26, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	27, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	28, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	30, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	29, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	33, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	29, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	30, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	31, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	33, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	32, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
 	10, // 14: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
 	9,  // 15: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
-	30, // 16: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
-	30, // 17: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	33, // 16: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	33, // 17: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
 	14, // 18: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	30, // 19: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	33, // 19: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
 	15, // 20: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
 	16, // 21: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
 	23, // 22: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
@@ -2352,35 +2572,38 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	22, // 24: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
 	20, // 25: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
 	19, // 26: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	30, // 27: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	33, // 27: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
 	20, // 28: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
 	0,  // 29: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	30, // 30: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	33, // 30: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
 	20, // 31: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
 	21, // 32: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	30, // 33: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	30, // 34: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	2,  // 35: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	30, // 36: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	30, // 37: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	11, // 38: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	12, // 39: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	17, // 40: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	32, // 41: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	33, // 42: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 43: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	7,  // 44: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	13, // 45: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	18, // 46: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	34, // 47: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	35, // 48: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	6,  // 49: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	8,  // 50: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	45, // [45:51] is the sub-list for method output_type
-	39, // [39:45] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	33, // 33: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	33, // 34: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	27, // 35: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
+	2,  // 36: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	33, // 37: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	33, // 38: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	11, // 39: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	12, // 40: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	17, // 41: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	25, // 42: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
+	35, // 43: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	36, // 44: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 45: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	7,  // 46: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	13, // 47: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	18, // 48: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	26, // 49: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
+	37, // 50: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	38, // 51: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	6,  // 52: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	8,  // 53: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	47, // [47:54] is the sub-list for method output_type
+	40, // [40:47] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2397,7 +2620,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   28,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

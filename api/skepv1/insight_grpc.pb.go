@@ -21,12 +21,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Insight_Explain_FullMethodName      = "/skep.v1.Insight/Explain"
-	Insight_Overview_FullMethodName     = "/skep.v1.Insight/Overview"
-	Insight_ListRoutes_FullMethodName   = "/skep.v1.Insight/ListRoutes"
-	Insight_ExplainRoute_FullMethodName = "/skep.v1.Insight/ExplainRoute"
-	Insight_Report_FullMethodName       = "/skep.v1.Insight/Report"
-	Insight_Observe_FullMethodName      = "/skep.v1.Insight/Observe"
+	Insight_Explain_FullMethodName           = "/skep.v1.Insight/Explain"
+	Insight_Overview_FullMethodName          = "/skep.v1.Insight/Overview"
+	Insight_SummarizeServices_FullMethodName = "/skep.v1.Insight/SummarizeServices"
+	Insight_ListRoutes_FullMethodName        = "/skep.v1.Insight/ListRoutes"
+	Insight_ExplainRoute_FullMethodName      = "/skep.v1.Insight/ExplainRoute"
+	Insight_Report_FullMethodName            = "/skep.v1.Insight/Report"
+	Insight_Observe_FullMethodName           = "/skep.v1.Insight/Observe"
 )
 
 // InsightClient is the client API for Insight service.
@@ -37,6 +38,8 @@ type InsightClient interface {
 	Explain(ctx context.Context, in *ExplainRequest, opts ...grpc.CallOption) (*ExplainResponse, error)
 	// Overview returns a consistent summary of the swarm.
 	Overview(ctx context.Context, in *OverviewRequest, opts ...grpc.CallOption) (*OverviewResponse, error)
+	// SummarizeServices returns one row for each container service, with the health that Overview reports.
+	SummarizeServices(ctx context.Context, in *SummarizeServicesRequest, opts ...grpc.CallOption) (*SummarizeServicesResponse, error)
 	// ListRoutes returns the routes of the HTTPS router and the grants of host names.
 	ListRoutes(ctx context.Context, in *ListRoutesRequest, opts ...grpc.CallOption) (*ListRoutesResponse, error)
 	// ExplainRoute describes how requests for a URL are served, or why they are not.
@@ -71,6 +74,16 @@ func (c *insightClient) Overview(ctx context.Context, in *OverviewRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OverviewResponse)
 	err := c.cc.Invoke(ctx, Insight_Overview_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *insightClient) SummarizeServices(ctx context.Context, in *SummarizeServicesRequest, opts ...grpc.CallOption) (*SummarizeServicesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SummarizeServicesResponse)
+	err := c.cc.Invoke(ctx, Insight_SummarizeServices_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +138,8 @@ type InsightServer interface {
 	Explain(context.Context, *ExplainRequest) (*ExplainResponse, error)
 	// Overview returns a consistent summary of the swarm.
 	Overview(context.Context, *OverviewRequest) (*OverviewResponse, error)
+	// SummarizeServices returns one row for each container service, with the health that Overview reports.
+	SummarizeServices(context.Context, *SummarizeServicesRequest) (*SummarizeServicesResponse, error)
 	// ListRoutes returns the routes of the HTTPS router and the grants of host names.
 	ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error)
 	// ExplainRoute describes how requests for a URL are served, or why they are not.
@@ -150,6 +165,9 @@ func (UnimplementedInsightServer) Explain(context.Context, *ExplainRequest) (*Ex
 }
 func (UnimplementedInsightServer) Overview(context.Context, *OverviewRequest) (*OverviewResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Overview not implemented")
+}
+func (UnimplementedInsightServer) SummarizeServices(context.Context, *SummarizeServicesRequest) (*SummarizeServicesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SummarizeServices not implemented")
 }
 func (UnimplementedInsightServer) ListRoutes(context.Context, *ListRoutesRequest) (*ListRoutesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRoutes not implemented")
@@ -216,6 +234,24 @@ func _Insight_Overview_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(InsightServer).Overview(ctx, req.(*OverviewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Insight_SummarizeServices_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SummarizeServicesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServer).SummarizeServices(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Insight_SummarizeServices_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServer).SummarizeServices(ctx, req.(*SummarizeServicesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -306,6 +342,10 @@ var Insight_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Overview",
 			Handler:    _Insight_Overview_Handler,
+		},
+		{
+			MethodName: "SummarizeServices",
+			Handler:    _Insight_SummarizeServices_Handler,
 		},
 		{
 			MethodName: "ListRoutes",

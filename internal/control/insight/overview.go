@@ -18,7 +18,7 @@ import (
 func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
 	return slices.Concat(
 		health.Type{Code: "manager-too-old", Severity: health.Impaired, Kind: health.OfManagers}.Plain(featurelevel.Problems(s)...),
-		signatures.Problems(s),
+		signatures.Problems(s, s.Services()),
 		health.Type{Code: "user-certificate", Severity: health.Soon, Kind: health.OfSwarm}.Plain(accounts.Problems(ctx, s)...))
 }
 

@@ -6,22 +6,31 @@ import (
 	"reflect"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/edge/swarmlogs"
 )
 
 func (a *API) statusEndpoints() []Endpoint {
 	return []Endpoint{
-		forward(a, Endpoint{
+		forwardList(a, Endpoint{
 			Pattern: "GET /skep/v1/overview", Role: users.Viewer, Scope: httpapi.Filtered,
 			Doc: "Returns the health of the swarm, with its problems, nodes and services, as `skep status`.",
-		}, skepv1.NewInsightClient, skepv1.InsightClient.Overview, nil),
+		}, skepv1.InsightClient.Overview, func(*http.Request, *skepv1.OverviewRequest) {}),
+		forwardList(a, Endpoint{
+			Pattern: "GET /skep/v1/services", Role: users.Viewer, Scope: httpapi.Filtered,
+			Doc:   "Lists the services with their health, images and ports, as `skep ls`.",
+			Query: []Param{{"stack", String, "Only this stack."}},
+		}, skepv1.InsightClient.SummarizeServices, func(r *http.Request, req *skepv1.SummarizeServicesRequest) {
+			req.Stack = r.URL.Query().Get("stack")
+		}),
 		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/explain", Role: users.Viewer, Scope: httpapi.Filtered,
 			Doc:   "Returns the state of a service's tasks, or of one task, and the reasons for it.",
@@ -64,6 +73,46 @@ func (a *API) statusEndpoints() []Endpoint {
 			},
 		},
 	}
+}
+
+// forwardList is forward for a response with a row for each service. It also offers the binary encoding, since JSON would
+// take a third of the time in a large swarm.
+func forwardList[Req any, Resp proto.Message](
+	a *API, e Endpoint, rpc func(skepv1.InsightClient, context.Context, *Req, ...grpc.CallOption) (Resp, error),
+	prepare func(r *http.Request, req *Req),
+) Endpoint {
+	e.Query = append(e.Query, Param{"format", String, "`json` (default) or `protobuf`."})
+	e = forward(a, e, skepv1.NewInsightClient, rpc, prepare)
+	serveJSON := e.Handler
+	e.Handler = func(w http.ResponseWriter, r *http.Request) error {
+		if r.URL.Query().Get("format") != "protobuf" {
+			return serveJSON(w, r)
+		}
+		leader, err := a.Manager.Conn()
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), cluster.RequestTimeout)
+		defer cancel()
+		req := new(Req)
+		prepare(r, req)
+		resp, err := rpc(skepv1.NewInsightClient(leader), ctx, req)
+		if err != nil {
+			return err
+		}
+		return writeProtobuf(w, resp)
+	}
+	return e
+}
+
+func writeProtobuf(w http.ResponseWriter, m proto.Message) error {
+	data, err := proto.Marshal(m)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/x-protobuf")
+	_, err = w.Write(data) //nolint:gosec,nolintlint // not HTML; gosec reports it only in some runs
+	return err
 }
 
 func explain(ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody) (*skepv1.ExplainResponse, error) {

@@ -61,6 +61,8 @@ func (f *Swarm) serveSkep(w http.ResponseWriter, r *http.Request, path string) {
 		f.serveRollout(w, strings.Split(path, "/")[4])
 	case strings.HasSuffix(path, "/refresh"):
 		_, _ = w.Write([]byte(`{}`))
+	case path == "/skep/v1/services" && f.Summaries != "":
+		_, _ = w.Write([]byte(f.Summaries))
 	case path == "/skep/v1/overview" && f.Overview != "":
 		_, _ = w.Write([]byte(f.Overview))
 	case path == "/skep/v1/volumes/protection" && f.ProtectsVolumes:

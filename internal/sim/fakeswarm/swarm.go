@@ -43,8 +43,8 @@ type Swarm struct {
 	// Rollout, if set, edits the progress of a service before it is returned.
 	Rollout func(*skepv1.RolloutProgress)
 
-	// The JSON responses of three endpoints. An endpoint without one does not exist.
-	Overview, Plan, Distribution string
+	// The responses of four endpoints. An endpoint without one does not exist.
+	Overview, Summaries, Plan, Distribution string
 	// ProtectsVolumes is the swarm's default for the protection of volumes.
 	ProtectsVolumes bool
 	// RegistryStatus is the HTTP status with which the registry rejects a request for an image's digest.

@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/policyedit"
@@ -45,7 +47,7 @@ func (o *Server) ListTrust(ctx context.Context, _ *skepv1.ListTrustRequest) (*sk
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	resp := trustList(s)
+	resp := trustList(s, s.Services())
 	resp.Rules = slices.DeleteFunc(resp.GetRules(), func(r *skepv1.TrustInfo) bool {
 		return !visibility.SeesRule(s, r.GetTeam(), r.GetStack())
 	})
@@ -72,7 +74,7 @@ func (o *Server) ChangeTrust(ctx context.Context, req *skepv1.ChangeTrustRequest
 	if err != nil {
 		return nil, err
 	}
-	return trustList(result.After), nil
+	return trustList(result.After, result.After.Services()), nil
 }
 
 // changedRules returns the rules after changing the one for a pattern. It does not modify its input.
@@ -154,12 +156,12 @@ func (o *Server) AskTrust(_ context.Context, req *skepv1.AskTrustRequest) (*skep
 	return resp, nil
 }
 
-func trustList(s *store.Snapshot) *skepv1.ListTrustResponse {
+func trustList(s *store.Snapshot, services iter.Seq[*api.Service]) *skepv1.ListTrustResponse {
 	resp := new(skepv1.ListTrustResponse)
 	for _, r := range trust.All(s) {
 		resp.Rules = append(resp.Rules, trust.Info(r))
 	}
-	for service := range s.Services() {
+	for service := range services {
 		name, image := service.GetSpec().GetAnnotations().GetName(), service.GetSpec().GetTask().GetContainer().GetImage()
 		if image == "" {
 			continue
@@ -182,13 +184,13 @@ func trustList(s *store.Snapshot) *skepv1.ListTrustResponse {
 	return resp
 }
 
-// Problems reports the services that get no new tasks because of their images' signatures.
-func Problems(s *store.Snapshot) []*skepv1.Problem {
+// Problems reports those of some services that get no new tasks because of their images' signatures.
+func Problems(s *store.Snapshot, services iter.Seq[*api.Service]) []*skepv1.Problem {
 	if len(trust.All(s)) == 0 {
 		return nil
 	}
 	var refused health.Groups
-	for _, r := range trustList(s).GetRefused() {
+	for _, r := range trustList(s, services).GetRefused() {
 		refused.Add(r.GetReason(), r.GetName(), time.Time{})
 	}
 	return refused.Problems(health.Type{Code: "image-not-trusted", Severity: health.Impaired, Kind: health.OfServices},

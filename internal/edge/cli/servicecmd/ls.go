@@ -3,20 +3,22 @@ package servicecmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"net"
+	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/health"
 	swarmports "github.com/skep-dev/skep/internal/core/ports"
-	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -36,35 +38,80 @@ or degraded; skep status shows why.`,
 			if err != nil {
 				return err
 			}
-			filters := client.Filters{}
-			if len(given) == 1 {
-				filters = deploy.StackFilter(given[0])
-			}
-			list, err := d.ServiceList(c.Context(), client.ServiceListOptions{Status: true, Filters: filters})
-			if err != nil {
-				return fmt.Errorf("list services: %w", err)
-			}
-			slices.SortFunc(list.Items, func(x, y swarm.Service) int { return strings.Compare(x.Spec.Name, y.Spec.Name) })
+			stack := strings.Join(given, "")
 			if a.JSON {
-				return a.PrintJSON(list.Items)
+				list, err := listByName(c.Context(), d, stack)
+				if err != nil {
+					return err
+				}
+				return a.PrintJSON(list)
 			}
-			if len(list.Items) == 0 && len(given) == 1 {
-				return fmt.Errorf("there is no stack %s: `skep ls` lists all services", given[0])
+			switch rows, err := serviceRows(c.Context(), d, stack); {
+			case err != nil:
+				return err
+			case len(rows) > 0:
+				return a.Table([]string{"ID", "NAME", "MODE", "RUNNING", "IMAGE", "PORTS"}, rows)
+			case stack != "":
+				return fmt.Errorf("there is no stack %s: `skep ls` lists all services", stack)
 			}
-			if len(list.Items) == 0 {
-				a.Infof("no services: run some with `skep deploy compose.yaml`")
-				return nil
-			}
-			counts := taskCounts(c.Context(), d)
-			var rows [][]string
-			for _, s := range list.Items {
-				rows = append(rows, []string{
-					cmdutil.ShortID(s.ID), s.Spec.Name, modeName(s.Spec.Mode), cmp.Or(counts[s.ID], running(s)), image(s.Spec.TaskTemplate), ports(s),
-				})
-			}
-			return a.Table([]string{"ID", "NAME", "MODE", "RUNNING", "IMAGE", "PORTS"}, rows)
+			a.Infof("no services: run some with `skep deploy compose.yaml`")
+			return nil
 		},
 	}
+}
+
+// serviceRows returns the table of the services of a stack, or of all for "".
+func serviceRows(ctx context.Context, d *client.Client, stack string) (rows [][]string, _ error) {
+	list, err := skepclient.New(d).SummarizeServices(ctx, stack)
+	if lacksSummaries(err) {
+		return dockerServiceRows(ctx, d, stack)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list services: %w", err)
+	}
+	for _, s := range list.GetServices() {
+		count := taskCount(&skepv1.ServiceOverview{
+			Health: s.GetHealth(), Desired: s.GetDesired(), Running: s.GetRunning(), Failed: s.GetFailed(),
+		})
+		rows = append(rows, []string{cmdutil.ShortID(s.GetId()), s.GetName(), s.GetMode(), count, s.GetImage(), strings.Join(s.GetPorts(), ", ")})
+	}
+	return rows, nil
+}
+
+// lacksSummaries reports whether an error is that of an older manager or leader, or of a role that may read only
+// Docker's list.
+func lacksSummaries(err error) bool {
+	refusal, ok := errors.AsType[*skepclient.Error](err)
+	return ok && slices.Contains([]int{http.StatusNotFound, http.StatusNotImplemented, http.StatusForbidden}, refusal.StatusCode)
+}
+
+// dockerServiceRows is serviceRows from Docker's list and the overview of the whole swarm.
+func dockerServiceRows(ctx context.Context, d *client.Client, stack string) (rows [][]string, _ error) {
+	var counts map[string]string
+	var reading sync.WaitGroup
+	reading.Go(func() { counts = taskCounts(ctx, d) })
+	list, err := listByName(ctx, d, stack)
+	reading.Wait()
+	for _, s := range list {
+		rows = append(rows, []string{
+			cmdutil.ShortID(s.ID), s.Spec.Name, modeName(s.Spec.Mode), cmp.Or(counts[s.ID], running(s)), image(s.Spec.TaskTemplate), ports(s),
+		})
+	}
+	return rows, err
+}
+
+// listByName returns Docker's list of the services of a stack, or of all for "".
+func listByName(ctx context.Context, d *client.Client, stack string) ([]swarm.Service, error) {
+	filters := client.Filters{}
+	if stack != "" {
+		filters = deploy.StackFilter(stack)
+	}
+	list, err := d.ServiceList(ctx, client.ServiceListOptions{Status: true, Filters: filters})
+	if err != nil {
+		return nil, fmt.Errorf("list services: %w", err)
+	}
+	slices.SortFunc(list.Items, func(x, y swarm.Service) int { return strings.Compare(x.Spec.Name, y.Spec.Name) })
+	return list.Items, nil
 }
 
 // taskCounts returns the column RUNNING by service id, from the health model. It is empty for managers without one.
@@ -75,12 +122,17 @@ func taskCounts(ctx context.Context, d *client.Client) map[string]string {
 	}
 	counts := map[string]string{}
 	for _, v := range o.GetServices() {
-		counts[v.GetId()] = cmdutil.TaskCount(v)
-		if h := v.GetHealth(); h == health.Down || h == health.Degraded || h == health.Unknown {
-			counts[v.GetId()] += " (" + h + ")"
-		}
+		counts[v.GetId()] = taskCount(v)
 	}
 	return counts
+}
+
+// taskCount returns the column RUNNING of a service.
+func taskCount(v *skepv1.ServiceOverview) string {
+	if h := v.GetHealth(); h == health.Down || h == health.Degraded || h == health.Unknown {
+		return cmdutil.TaskCount(v) + " (" + h + ")"
+	}
+	return cmdutil.TaskCount(v)
 }
 
 // running formats a service's number of running tasks, from Docker's counts.
@@ -122,28 +174,13 @@ func ports(s swarm.Service) string {
 	if len(list) == 0 && s.Spec.EndpointSpec != nil {
 		list = s.Spec.EndpointSpec.Ports
 	}
-	bound, _ := swarmports.ReadBindings(s.Spec.Labels) // skep status reports a bad value
-	var out []string
+	var published []*api.PortConfig
 	for _, p := range list {
-		at := []string{"*"}
-		if p.PublishMode == swarm.PortConfigPublishModeHost {
-			at = []string{"its node"}
-		}
-		protocol := api.PortConfig_Protocol(api.PortConfig_Protocol_value[strings.ToUpper(string(p.Protocol))])
-		if addrs := bound.Texts(swarmports.Port{Protocol: protocol, Number: p.PublishedPort}); addrs != nil {
-			at = addrs
-		}
-		published := fmt.Sprint(p.PublishedPort)
-		if p.PublishedPort == 0 {
-			published = "any"
-		}
-		for _, host := range at {
-			out = append(out, fmt.Sprintf("%s->%d/%s", net.JoinHostPort(host, published), p.TargetPort, p.Protocol))
-		}
+		published = append(published, &api.PortConfig{
+			Protocol:    api.PortConfig_Protocol(api.PortConfig_Protocol_value[strings.ToUpper(string(p.Protocol))]),
+			PublishMode: api.PortConfig_PublishMode(api.PortConfig_PublishMode_value[strings.ToUpper(string(p.PublishMode))]),
+			TargetPort:  p.TargetPort, PublishedPort: p.PublishedPort,
+		})
 	}
-	routed, _ := routes.Parse(s.Spec.Labels) // skep status reports a bad value
-	for _, r := range routed.Routes {
-		out = append(out, "https://"+routes.Address(r))
-	}
-	return strings.Join(out, ", ")
+	return strings.Join(swarmports.Describe(published, s.Spec.Labels), ", ")
 }

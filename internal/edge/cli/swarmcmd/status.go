@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -120,6 +121,14 @@ func readStatus(ctx context.Context, a *cmdutil.App) (status, error) {
 	if err != nil {
 		return status{}, err
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // a node that is no manager has no overview to wait for
+	var o *skepv1.OverviewResponse
+	var overview errgroup.Group
+	overview.Go(func() (err error) {
+		o, err = cmdutil.Send(ctx, c, (*skepclient.Client).Overview)
+		return err
+	})
 	info, err := c.Info(ctx, client.InfoOptions{})
 	if err != nil {
 		return status{}, cmdutil.Unreachable(c, err)
@@ -128,7 +137,7 @@ func readStatus(ctx context.Context, a *cmdutil.App) (status, error) {
 	if !info.Info.Swarm.ControlAvailable {
 		return s, nil
 	}
-	o, err := cmdutil.Send(ctx, c, (*skepclient.Client).Overview)
+	err = overview.Wait()
 	if refusal, ok := errors.AsType[*skepclient.Error](err); ok && refusal.StatusCode == http.StatusForbidden {
 		return s, err // it says nothing about the swarm
 	}
