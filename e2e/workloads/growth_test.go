@@ -84,7 +84,8 @@ func newGrownSwarm(t *testing.T) *grownSwarm {
 	s.api, s.netns = dockerClient(t, s.leader.Socket), joinSimulatedWorkers(t, s.Swarm, 10).NetNS
 	s.EnableHTTPS(t, "m1")
 	s.Docker(t, "m1", "network", "create", "-d", "overlay", "--subnet", "172.30.0.0/16", "--label", netspec.SharedLabel+"=true", "front")
-	s.addTeam(t, 0, "--stack", "shop")
+	s.setTeams(t, 1)
+	s.skep(t, "user", "renew", "user0", "-o", filepath.Join(s.dir, "user0"))
 	harness.Run(t, "docker", "--config", s.dir, "context", "import", "member", filepath.Join(s.dir, "user0"))
 	if err := os.WriteFile(filepath.Join(s.dir, "token"), []byte("token"), 0o600); err != nil {
 		t.Fatal(err)
@@ -111,30 +112,39 @@ func (s *grownSwarm) asMember(t *testing.T, args ...string) (string, error) {
 	return harness.Try(t, 2*time.Minute, "nsenter", append(command, args...)...)
 }
 
-// addTeam adds a team with its stacks, a budget, a domain and a member.
-func (s *grownSwarm) addTeam(t *testing.T, n int, flags ...string) {
+// setTeams applies a policy with a number of teams. Each has its stacks, a budget, a domain and a member.
+func (s *grownSwarm) setTeams(t *testing.T, count int) {
 	t.Helper()
-	team, user := fmt.Sprint("team", n), fmt.Sprint("user", n)
-	for i := range stacksPerTeam {
-		flags = append(flags, "--stack", fmt.Sprint("s", n*stacksPerTeam+i))
+	var teams, users, hosts []byte
+	for n := range count {
+		var stacks []string
+		for i := range stacksPerTeam {
+			stacks = append(stacks, fmt.Sprint("s", n*stacksPerTeam+i))
+		}
+		if n == 0 {
+			stacks = append(stacks, "shop")
+		}
+		teams = fmt.Appendf(teams, "- {name: team%d, stacks: [%s], budget: {tasks: 1000}}\n", n, strings.Join(stacks, ", "))
+		users = fmt.Appendf(users, "- {name: user%d, role: operator, teams: [team%[1]d]}\n", n)
+		hosts = fmt.Appendf(hosts, "- {host: '*.team%d.test', team: team%[1]d}\n", n)
 	}
-	s.skep(t, append([]string{"team", "add", team, "--tasks", "1000"}, flags...)...)
-	s.skep(t, "https", "grant", "*."+team+".test", "--team", team)
-	s.skep(t, "user", "add", user, "--role", "operator", "--team", team, "-o", filepath.Join(s.dir, user))
+	file := filepath.Join(s.dir, "policy.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "version: 1\nteams:\n%susers:\n%shosts:\n%s", teams, users, hosts), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.skep(t, "policy", "apply", file)
 }
 
 // grow adds stacks until the swarm has a number of services, and waits until status reports no problem.
 func (s *grownSwarm) grow(t *testing.T, services int) {
 	t.Helper()
-	for n := max(1, s.stacks/stacksPerTeam); n < services/servicesPerStack/stacksPerTeam; n++ {
-		s.addTeam(t, n)
-	}
+	s.setTeams(t, services/servicesPerStack/stacksPerTeam)
 	group, ctx := errgroup.WithContext(t.Context())
-	group.SetLimit(8)
+	group.SetLimit(32)
 	for ; s.stacks < services/servicesPerStack; s.stacks++ {
 		n := s.stacks
-		if n == services/servicesPerStack-20 {
-			group.Go(s.profile(ctx, fmt.Sprint("create-", services), 2*time.Second).Wait)
+		if n == services/servicesPerStack*9/10 {
+			group.Go(s.profile(ctx, fmt.Sprint("create-", services), 5*time.Second).Wait)
 		}
 		group.Go(func() error { return s.createStack(ctx, n) })
 	}
@@ -256,14 +266,14 @@ func (s *grownSwarm) profile(ctx context.Context, name string, period time.Durat
 	return &profiling
 }
 
-// measure repeats an action for at least three rounds and a period. It returns the median duration and the leader's
+// measure repeats an action for at least ten rounds and a period. It returns the median duration and the leader's
 // mean CPU time.
 func (s *grownSwarm) measure(t *testing.T, name string, period time.Duration, action func()) (took, cpu time.Duration) {
 	t.Helper()
 	profiling := s.profile(t.Context(), fmt.Sprint(name, "-", s.stacks*servicesPerStack), period)
 	var times []time.Duration
 	before := cpuTime(t, s.leader.PID)
-	for begin := time.Now(); len(times) < 3 || time.Since(begin) < period; {
+	for begin := time.Now(); len(times) < 10 || time.Since(begin) < period; {
 		start := time.Now()
 		action()
 		times = append(times, time.Since(start))
@@ -330,9 +340,18 @@ func TestBenchGrowth(t *testing.T) {
 			period time.Duration
 			run    func()
 		}{
-			{"release", 8 * time.Second, func() { s.release(t) }},
+			{"release", 15 * time.Second, func() { s.release(t) }},
 			{"status", 2 * time.Second, func() { s.skep(t, "status") }},
 			{"ls", 2 * time.Second, func() { s.skep(t, "ls") }},
+			{"team-status", time.Second, func() {
+				if out, err := s.asMember(t, "status"); err != nil {
+					t.Fatalf("status: %v\n%s", err, out)
+				}
+			}},
+			{"ls-stack", time.Second, func() { s.skep(t, "ls", "s1") }},
+			{"ps-stack", time.Second, func() { s.skep(t, "ps", "s1") }},
+			{"docker-stack-services", time.Second, func() { s.Docker(t, "m1", "stack", "services", "s1") }},
+			{"docker-stack-ps", time.Second, func() { s.Docker(t, "m1", "stack", "ps", "s1") }},
 			{"overview", 2 * time.Second, func() {
 				if _, err := s.get(t.Context(), "/skep/v1/ui/overview"); err != nil {
 					t.Fatal(err)
