@@ -208,21 +208,29 @@ func TestTodo(t *testing.T) {
 // package that the target reaches.
 func TestFuzzTargets(t *testing.T) {
 	calls := make(map[function][]string) // what a function mentions
+	mentions := func(key function, body ast.Node) {
+		ast.Inspect(body, func(n ast.Node) bool {
+			if id, ok := n.(*ast.Ident); ok && id.Name != "_" {
+				calls[key] = append(calls[key], id.Name)
+			}
+			return true
+		})
+	}
 	var parsers, reached []function
 	name := regexp.MustCompile(`^(Parse|Decode|parse|decode)[A-Z]`)
 	for _, f := range parse(t) {
 		for _, d := range f.ast.Decls {
+			if group, ok := d.(*ast.GenDecl); ok && group.Tok == token.VAR { // it may be a table of functions
+				for _, spec := range group.Specs {
+					mentions(function{f.dir, spec.(*ast.ValueSpec).Names[0].Name}, spec)
+				}
+			}
 			fn, ok := d.(*ast.FuncDecl)
 			if !ok || fn.Body == nil {
 				continue
 			}
 			key := function{f.dir, fn.Name.Name}
-			ast.Inspect(fn.Body, func(n ast.Node) bool {
-				if id, ok := n.(*ast.Ident); ok {
-					calls[key] = append(calls[key], id.Name)
-				}
-				return true
-			})
+			mentions(key, fn.Body)
 			if f.test && strings.HasPrefix(fn.Name.Name, "Fuzz") {
 				reached = append(reached, key)
 			}
