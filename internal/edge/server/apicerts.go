@@ -44,7 +44,7 @@ func (a *apiCerts) read(files TLSFiles) error {
 	if err != nil {
 		return fmt.Errorf("read certificate of the API: %w", err)
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, NextProtos: []string{"http/1.1"}}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, NextProtos: apiProtocols()}
 	if cfg.AnyClient {
 		a.current.Store(config)
 		return nil

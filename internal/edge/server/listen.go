@@ -149,6 +149,7 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 			return withUserConn(ctx, c)
 		},
 	}
+	acceptSessions(ctx, server)
 	group.Go(func() error {
 		defer cancel()
 		if err := server.Serve(listen); !errors.Is(err, http.ErrServerClosed) {

@@ -148,7 +148,7 @@ func (s *Server) serveHosts(ctx context.Context, group *errgroup.Group, handler 
 			if err := s.certs.read(cfg.TLSFiles()); err != nil {
 				return err
 			}
-			protect = s.users.protect(s.certs.server)
+			protect = s.users.protect(s.certs.server, false)
 		default:
 			return model.Errorf(model.Invalid, "host %q must be unix://PATH or tcp://HOST:PORT", host)
 		}

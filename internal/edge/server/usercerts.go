@@ -15,7 +15,7 @@ import (
 // request, because a TLS alert cannot explain a rejection.
 func (u *userServer) tls() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"},
+		MinVersion: tls.VersionTLS12, NextProtos: apiProtocols(),
 		ClientAuth: tls.RequestClientCert, GetCertificate: u.certificate,
 	}
 }

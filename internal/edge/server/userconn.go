@@ -18,6 +18,8 @@ type userConn struct {
 	net.Conn
 
 	users *userServer
+	// forUsers is set on a port whose handshake admits any client.
+	forUsers bool
 
 	mu sync.Mutex
 	// revoked and done are from streams.watch; nil before a user's first request.
@@ -40,7 +42,8 @@ func (c *userConn) Close() error {
 type userListener struct {
 	net.Listener
 
-	users *userServer
+	users    *userServer
+	forUsers bool
 }
 
 // Accept waits for the next connection.
@@ -49,12 +52,12 @@ func (l userListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &userConn{Conn: conn, users: l.users}, nil
+	return &userConn{Conn: conn, users: l.users, forUsers: l.forUsers}, nil
 }
 
 // protect returns a function that wraps a listener in user connection tracking and TLS.
-func (u *userServer) protect(config func() *tls.Config) func(net.Listener) net.Listener {
-	return func(l net.Listener) net.Listener { return tls.NewListener(userListener{l, u}, config()) }
+func (u *userServer) protect(config func() *tls.Config, forUsers bool) func(net.Listener) net.Listener {
+	return func(l net.Listener) net.Listener { return tls.NewListener(userListener{l, u, forUsers}, config()) }
 }
 
 type userConnKey struct{}

@@ -263,7 +263,7 @@ func (u *userServer) serve(ctx context.Context, group *errgroup.Group, addr stri
 		if err == nil {
 			t.Recovered()
 			u.cfg.Log.Info("serving the API to the swarm's users", slog.String("addr", addr))
-			serveListener(ctx, group, u.protect(u.tls)(listen), authz.ForUsers(handler))
+			serveListener(ctx, group, u.protect(u.tls, true)(listen), authz.ForUsers(handler))
 			return
 		}
 		if backoff.Sleep(ctx, t.Failed(err)) != nil {

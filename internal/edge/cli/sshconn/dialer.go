@@ -2,14 +2,13 @@ package sshconn
 
 import (
 	"context"
-	"io"
 	"net"
 	"net/textproto"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/hashicorp/yamux"
+	"github.com/skep-dev/skep/internal/edge/multiplex"
 )
 
 const (
@@ -28,13 +27,6 @@ const (
 	retryPause = 7 * time.Second
 )
 
-func muxConfig() *yamux.Config {
-	c := yamux.DefaultConfig()
-	c.LogOutput, c.StreamCloseTimeout = io.Discard, 0 // a command may run for hours after its input has ended
-	c.MaxStreamWindowSize, c.ConnectionWriteTimeout, c.StreamOpenTimeout = 2<<20, 2*time.Minute, 2*time.Minute
-	return c
-}
-
 // Dialer opens connections to the API of a server. It is safe for concurrent use.
 type Dialer struct {
 	server  *Server
@@ -43,7 +35,7 @@ type Dialer struct {
 	close   func()
 
 	mu       sync.Mutex // held during a login, for which other callers wait
-	session  *yamux.Session
+	session  *multiplex.Session
 	failure  error
 	failedAt time.Time
 }
@@ -67,7 +59,7 @@ func (d *Dialer) Dial(ctx context.Context) (net.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.session != nil && !d.session.IsClosed() {
-		return d.open()
+		return d.session.Open()
 	}
 	if d.failure != nil && time.Since(d.failedAt) < retryPause {
 		return nil, d.failure
@@ -94,18 +86,17 @@ func (d *Dialer) Dial(ctx context.Context) (net.Conn, error) {
 	if status != accepted {
 		return p, nil
 	}
-	if d.session, err = yamux.Client(p, muxConfig()); err != nil {
+	if d.session, err = multiplex.Client(p); err != nil {
 		return nil, err
 	}
-	return d.open()
+	return d.session.Open()
 }
 
-func (d *Dialer) open() (net.Conn, error) {
-	s, err := d.session.Open()
-	if err != nil {
-		return nil, err
-	}
-	return stream{s}, nil
+// IsMultiplexed reports whether connections share a login. That is known after the first.
+func (d *Dialer) IsMultiplexed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.session != nil
 }
 
 // Close ends the session, or a login in progress.
@@ -114,16 +105,6 @@ func (d *Dialer) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.session != nil {
-		_ = d.session.Close() // it returns no error
+		d.session.Close()
 	}
-}
-
-// stream is a connection in a session. yamux's Close ends only the writing side.
-type stream struct{ net.Conn }
-
-func (s stream) CloseWrite() error { return s.Conn.Close() }
-
-func (s stream) Close() error {
-	_ = s.SetDeadline(time.Now()) // it ends the calls that wait, and returns no error
-	return s.Conn.Close()
 }

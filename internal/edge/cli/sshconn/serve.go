@@ -6,7 +6,7 @@ import (
 	"io"
 	"net"
 
-	"github.com/hashicorp/yamux"
+	"github.com/skep-dev/skep/internal/edge/multiplex"
 )
 
 // Serve connects a client to the API until either side ends the session. If the client is a Dialer, it calls dial for
@@ -24,17 +24,15 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, dial func(context.C
 	if _, err := io.WriteString(out, accepted+"\r\n"); err != nil {
 		return err
 	}
-	config := muxConfig()
-	config.EnableKeepAlive = false // the client may be suspended
-	session, err := yamux.Server(struct {
+	session, err := multiplex.Server(struct {
 		io.ReadCloser
 		io.Writer
-	}{io.NopCloser(buffered), out}, config)
+	}{io.NopCloser(buffered), out})
 	if err != nil {
 		return err
 	}
 	for {
-		s, err := session.AcceptStreamWithContext(ctx)
+		s, err := session.Accept(ctx)
 		if err != nil {
 			return nil //nolint:nilerr // the client has gone
 		}
@@ -42,7 +40,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, dial func(context.C
 			if conn, err := dial(ctx); err == nil {
 				_ = relay(conn, s, s) // the client sees the end of the connection
 			}
-			_ = s.Close() // the session may have ended
+			_ = s.CloseWrite() // the session may have ended
 		}()
 	}
 }

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/skep-dev/skep/internal/edge/multiplex"
+)
+
+// apiProtocols are the ALPN names of the API's ports. HTTP/2 is not among them, since it cannot upgrade a connection.
+func apiProtocols() []string { return []string{multiplex.Protocol, "http/1.1"} }
+
+// acceptSessions has a server also serve multiplexed connections, until ctx ends.
+func acceptSessions(ctx context.Context, server *http.Server) {
+	server.Protocols = new(http.Protocols) // TLSNextProto would otherwise disable HTTP/2, which browsers use
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetHTTP2(true)
+	server.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){
+		// This handler gives each request the TLS state of conn. A revocation closes conn, and so all of its streams.
+		multiplex.Protocol: func(_ *http.Server, conn *tls.Conn, handler http.Handler) {
+			multiplex.Serve(ctx, conn, isAuthenticated(conn), func(streams net.Listener) {
+				group, serving := errgroup.WithContext(withUserConn(ctx, conn))
+				serveListener(serving, group, streams, handler)
+				_ = group.Wait() // the end of the session
+			})
+		},
+	}
+}
+
+// isAuthenticated reports whether the client of a connection may use the API.
+func isAuthenticated(conn *tls.Conn) bool {
+	c, ok := conn.NetConn().(*userConn)
+	if !ok || !c.forUsers { // the handshake has admitted it
+		return true
+	}
+	certs := conn.ConnectionState().PeerCertificates
+	if len(certs) == 0 {
+		return false
+	}
+	user, isUser := c.users.Identify(certs[0])
+	return isUser && user.Err == nil
+}
