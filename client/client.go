@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"net/http"
 	"net/url"
@@ -116,6 +118,39 @@ func callList[Item any](ctx context.Context, c *Client, r request) ([]Item, erro
 		return nil, err
 	}
 	return *list, nil
+}
+
+// stream yields the JSON values of a response. An error is the last value; what names the call if the connection is lost.
+func stream[Item any](ctx context.Context, c *Client, r request, what string) iter.Seq2[*Item, error] {
+	return func(yield func(*Item, error) bool) {
+		body, err := c.open(ctx, r)
+		if err != nil {
+			yield(new(Item), err)
+			return
+		}
+		defer body.Close() //nolint:errcheck // only read
+		for values := json.NewDecoder(body); ; {
+			item := new(Item)
+			err := decodeNext(values, item)
+			if err != nil && !errors.Is(err, io.EOF) {
+				yield(new(Item), fmt.Errorf("%s: the connection to the manager was lost: %w", what, err))
+			}
+			if err != nil || !yield(item, nil) {
+				return
+			}
+		}
+	}
+}
+
+func decodeNext(values *json.Decoder, into any) error {
+	if _, ok := into.(proto.Message); !ok {
+		return values.Decode(into)
+	}
+	var data json.RawMessage
+	if err := values.Decode(&data); err != nil {
+		return err
+	}
+	return decode(data, into)
 }
 
 // open sends a request and returns the body of a successful response, which the caller closes.

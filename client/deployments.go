@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"net/url"
 	"time"
 
@@ -64,4 +65,11 @@ func (c *Client) CancelDeploymentByID(ctx context.Context, stack, id string) (*s
 func (c *Client) Deployment(ctx context.Context, req *skepv1.GetDeploymentRequest) (*skepv1.GetDeploymentResponse, error) {
 	path := "/stacks/" + url.PathEscape(req.GetStack()) + "/deployments/" + url.PathEscape(req.GetId())
 	return call[skepv1.GetDeploymentResponse](ctx, c, get(path, params(map[string]any{"version": req.GetVersion()})))
+}
+
+// WatchDeployment yields a deployment whenever it changes, and every few seconds, until it has ended. An error is the last
+// value.
+func (c *Client) WatchDeployment(ctx context.Context, stack, id string) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
+	path := "/stacks/" + url.PathEscape(stack) + "/deployments/" + url.PathEscape(id) + "/watch"
+	return stream[skepv1.GetDeploymentResponse](ctx, c, get(path, nil), "watch the deployment")
 }

@@ -42,3 +42,9 @@ func (c *Client) RemoveLogin(ctx context.Context, req *skepv1.RemoveLoginRequest
 	query := params(map[string]any{"stack": req.GetStack()})
 	return call[skepv1.RemoveLoginResponse](ctx, c, del("/registries/"+url.PathEscape(req.GetRegistry()), query))
 }
+
+// BuildFiles returns the SHA-256 digests, in hexadecimal, of the files that the node has kept from the caller's last build
+// with a key.
+func (c *Client) BuildFiles(ctx context.Context, key string) ([]string, error) {
+	return callList[string](ctx, c, get("/build/files", params(map[string]any{"key": key})))
+}

@@ -2,10 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"iter"
 )
 
@@ -67,19 +63,8 @@ func (c *Client) Logs(ctx context.Context, o LogsOptions) iter.Seq2[LogLine, err
 		"find": o.Find, "regexp": o.Regexp, "ignorecase": o.IgnoreCase, "context": o.Context, "https": o.HTTPS,
 	})
 	return func(yield func(LogLine, error) bool) {
-		body, err := c.open(ctx, get("/logs", query))
-		if err != nil {
-			yield(LogLine{}, err)
-			return
-		}
-		defer body.Close() //nolint:errcheck // only read
-		for lines := json.NewDecoder(body); ; {
-			var line LogLine
-			err := lines.Decode(&line)
-			if err != nil && !errors.Is(err, io.EOF) {
-				yield(LogLine{}, fmt.Errorf("read logs: the connection to the manager was lost: %w", err))
-			}
-			if err != nil || !yield(line, nil) {
+		for line, err := range stream[LogLine](ctx, c, get("/logs", query), "read logs") {
+			if !yield(*line, err) {
 				return
 			}
 		}

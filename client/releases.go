@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"iter"
 	"net/url"
 	"time"
 
@@ -55,6 +57,16 @@ func (c *Client) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*
 func (c *Client) Rollout(ctx context.Context, req *skepv1.GetRolloutRequest) (*skepv1.RolloutProgress, error) {
 	query := params(map[string]any{"rollout": req.GetId(), "version": req.GetServiceVersion()})
 	return call[skepv1.RolloutProgress](ctx, c, get("/services/"+url.PathEscape(req.GetServiceId())+"/rollout", query))
+}
+
+// WatchRollouts yields the progress of some rollouts, whose requests have the IDs of their services: all of it first, and
+// then the changes, which may be none, several times a second. An error is the last value.
+func (c *Client) WatchRollouts(ctx context.Context, requests []*skepv1.GetRolloutRequest) iter.Seq2[*skepv1.RolloutChanges, error] {
+	query := url.Values{}
+	for _, req := range requests {
+		query.Add("rollout", fmt.Sprintf("%s:%d:%d", req.GetServiceId(), req.GetId(), req.GetServiceVersion()))
+	}
+	return stream[skepv1.RolloutChanges](ctx, c, get("/rollouts", query), "watch rollouts")
 }
 
 // ServicesVersion identifies the state of some services, their rollouts and their tasks.

@@ -1013,6 +1013,8 @@ type RolloutProgress struct {
 	Warnings []string `protobuf:"bytes,24,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// What the last automatic rollback has undone that a user may not expect, while it is the current rollout.
 	RollbackWarnings []string `protobuf:"bytes,25,rep,name=rollback_warnings,json=rollbackWarnings,proto3" json:"rollback_warnings,omitempty"`
+	// True if the service is healthy, and each of its tasks has served for the monitor period.
+	StayedUp bool `protobuf:"varint,26,opt,name=stayed_up,json=stayedUp,proto3" json:"stayed_up,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1195,6 +1197,13 @@ func (x *RolloutProgress) GetRollbackWarnings() []string {
 	return nil
 }
 
+func (x *RolloutProgress) GetStayedUp() bool {
+	if x != nil {
+		return x.StayedUp
+	}
+	return false
+}
+
 func (x *RolloutProgress) GetJob() bool {
 	if x != nil {
 		return x.Job
@@ -1230,6 +1239,52 @@ func (x *RolloutProgress) GetPromoteAfter() *durationpb.Duration {
 	return nil
 }
 
+// RolloutChanges is one line in the stream of a watch.
+type RolloutChanges struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The progress that has changed since the previous line, by the position of its rollout in the request.
+	Changed       map[uint32]*RolloutProgress `protobuf:"bytes,1,rep,name=changed,proto3" json:"changed,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RolloutChanges) Reset() {
+	*x = RolloutChanges{}
+	mi := &file_skep_v1_rollouts_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RolloutChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RolloutChanges) ProtoMessage() {}
+
+func (x *RolloutChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_rollouts_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RolloutChanges.ProtoReflect.Descriptor instead.
+func (*RolloutChanges) Descriptor() ([]byte, []int) {
+	return file_skep_v1_rollouts_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RolloutChanges) GetChanged() map[uint32]*RolloutProgress {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
 type TaskFailure struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
@@ -1245,7 +1300,7 @@ type TaskFailure struct {
 
 func (x *TaskFailure) Reset() {
 	*x = TaskFailure{}
-	mi := &file_skep_v1_rollouts_proto_msgTypes[7]
+	mi := &file_skep_v1_rollouts_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1257,7 +1312,7 @@ func (x *TaskFailure) String() string {
 func (*TaskFailure) ProtoMessage() {}
 
 func (x *TaskFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_rollouts_proto_msgTypes[7]
+	mi := &file_skep_v1_rollouts_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1270,7 +1325,7 @@ func (x *TaskFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFailure.ProtoReflect.Descriptor instead.
 func (*TaskFailure) Descriptor() ([]byte, []int) {
-	return file_skep_v1_rollouts_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_rollouts_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TaskFailure) GetTaskId() string {
@@ -1404,7 +1459,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xaa\a\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xc7\a\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1426,12 +1481,18 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\trestarted\x18\x16 \x03(\v2\x14.skep.v1.TaskFailureR\trestarted\x12\x1a\n" +
 	"\bstarting\x18\x17 \x01(\rR\bstarting\x12\x1a\n" +
 	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12+\n" +
-	"\x11rollback_warnings\x18\x19 \x03(\tR\x10rollbackWarnings\x12\x10\n" +
+	"\x11rollback_warnings\x18\x19 \x03(\tR\x10rollbackWarnings\x12\x1b\n" +
+	"\tstayed_up\x18\x1a \x01(\bR\bstayedUp\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +
 	"\amonitor\x18\x13 \x01(\v2\x19.google.protobuf.DurationR\amonitor\x12>\n" +
-	"\rpromote_after\x18\x14 \x01(\v2\x19.google.protobuf.DurationR\fpromoteAfter\"}\n" +
+	"\rpromote_after\x18\x14 \x01(\v2\x19.google.protobuf.DurationR\fpromoteAfter\"\xa6\x01\n" +
+	"\x0eRolloutChanges\x12>\n" +
+	"\achanged\x18\x01 \x03(\v2$.skep.v1.RolloutChanges.ChangedEntryR\achanged\x1aT\n" +
+	"\fChangedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.skep.v1.RolloutProgressR\x05value:\x028\x01\"}\n" +
 	"\vTaskFailure\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1c\n" +
@@ -1451,7 +1512,7 @@ func file_skep_v1_rollouts_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_rollouts_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_skep_v1_rollouts_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_skep_v1_rollouts_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_skep_v1_rollouts_proto_goTypes = []any{
 	(ServiceRollouts_Verdict)(0),  // 0: skep.v1.ServiceRollouts.Verdict
 	(Rollout_Kind)(0),             // 1: skep.v1.Rollout.Kind
@@ -1466,9 +1527,11 @@ var file_skep_v1_rollouts_proto_goTypes = []any{
 	(*RolloutWait)(nil),           // 10: skep.v1.RolloutWait
 	(*GetRolloutRequest)(nil),     // 11: skep.v1.GetRolloutRequest
 	(*RolloutProgress)(nil),       // 12: skep.v1.RolloutProgress
-	(*TaskFailure)(nil),           // 13: skep.v1.TaskFailure
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
+	(*RolloutChanges)(nil),        // 13: skep.v1.RolloutChanges
+	(*TaskFailure)(nil),           // 14: skep.v1.TaskFailure
+	nil,                           // 15: skep.v1.RolloutChanges.ChangedEntry
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
 }
 var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	7,  // 0: skep.v1.ServiceRollouts.rollouts:type_name -> skep.v1.Rollout
@@ -1476,30 +1539,32 @@ var file_skep_v1_rollouts_proto_depIdxs = []int32{
 	8,  // 2: skep.v1.ServiceRollouts.switching:type_name -> skep.v1.RolloutSlot
 	1,  // 3: skep.v1.Rollout.kind:type_name -> skep.v1.Rollout.Kind
 	2,  // 4: skep.v1.Rollout.phase:type_name -> skep.v1.Rollout.Phase
-	14, // 5: skep.v1.Rollout.tasks_since:type_name -> google.protobuf.Timestamp
-	14, // 6: skep.v1.Rollout.started:type_name -> google.protobuf.Timestamp
-	14, // 7: skep.v1.Rollout.replaced:type_name -> google.protobuf.Timestamp
+	16, // 5: skep.v1.Rollout.tasks_since:type_name -> google.protobuf.Timestamp
+	16, // 6: skep.v1.Rollout.started:type_name -> google.protobuf.Timestamp
+	16, // 7: skep.v1.Rollout.replaced:type_name -> google.protobuf.Timestamp
 	9,  // 8: skep.v1.Rollout.cause:type_name -> skep.v1.RolloutCause
 	9,  // 9: skep.v1.Rollout.trigger:type_name -> skep.v1.RolloutCause
 	8,  // 10: skep.v1.Rollout.failed_slots:type_name -> skep.v1.RolloutSlot
 	10, // 11: skep.v1.Rollout.waiting:type_name -> skep.v1.RolloutWait
 	3,  // 12: skep.v1.Rollout.stop_first:type_name -> skep.v1.Rollout.StopFirst
 	4,  // 13: skep.v1.RolloutCause.code:type_name -> skep.v1.RolloutCause.Code
-	14, // 14: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
+	16, // 14: skep.v1.RolloutCause.at:type_name -> google.protobuf.Timestamp
 	5,  // 15: skep.v1.RolloutWait.code:type_name -> skep.v1.RolloutWait.Code
-	14, // 16: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	16, // 16: skep.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
 	7,  // 17: skep.v1.RolloutProgress.rollout:type_name -> skep.v1.Rollout
 	7,  // 18: skep.v1.RolloutProgress.next:type_name -> skep.v1.Rollout
-	13, // 19: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
-	13, // 20: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
-	13, // 21: skep.v1.RolloutProgress.restarted:type_name -> skep.v1.TaskFailure
-	15, // 22: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
-	15, // 23: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	14, // 19: skep.v1.RolloutProgress.failures:type_name -> skep.v1.TaskFailure
+	14, // 20: skep.v1.RolloutProgress.gave_up:type_name -> skep.v1.TaskFailure
+	14, // 21: skep.v1.RolloutProgress.restarted:type_name -> skep.v1.TaskFailure
+	17, // 22: skep.v1.RolloutProgress.monitor:type_name -> google.protobuf.Duration
+	17, // 23: skep.v1.RolloutProgress.promote_after:type_name -> google.protobuf.Duration
+	15, // 24: skep.v1.RolloutChanges.changed:type_name -> skep.v1.RolloutChanges.ChangedEntry
+	12, // 25: skep.v1.RolloutChanges.ChangedEntry.value:type_name -> skep.v1.RolloutProgress
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_rollouts_proto_init() }
@@ -1513,7 +1578,7 @@ func file_skep_v1_rollouts_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_rollouts_proto_rawDesc), len(file_skep_v1_rollouts_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

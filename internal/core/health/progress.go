@@ -32,6 +32,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		Warnings:        v.addressWarnings(),
 	}
 	r.RollbackWarnings = rollbackWarnings(state, record, v.rollout)
+	r.StayedUp = v.stayedUp(now.Add(-r.GetMonitor().AsDuration()))
 	var exits []*api.Task
 	var slowest *api.Task
 	var slowestSlot *slot
@@ -84,6 +85,11 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	slices.SortStableFunc(exits, func(a, b *api.Task) int { return created(a).Compare(created(b)) })
 	r.Failures, r.Restarted = lastFailures(exits, hasFailed), lastFailures(exits, succeeded)
 	return r
+}
+
+// stayedUp reports whether a service is healthy, and its tasks have had their status since a time.
+func (v *service) stayedUp(since time.Time) bool {
+	return v.GetHealth() == Healthy && !slices.ContainsFunc(v.slots, func(s *slot) bool { return model.StatusTime(s.task).After(since) })
 }
 
 // lastFailures describes the last maxFailures tasks that match.

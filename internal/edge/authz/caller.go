@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -80,4 +81,15 @@ type callerKey struct{}
 func CallerOf(ctx context.Context) Caller {
 	c, _ := ctx.Value(callerKey{}).(Caller)
 	return c
+}
+
+// Account identifies a caller across connections. Admins share one, since each has access to all that a node stores.
+func (c Caller) Account() string {
+	switch {
+	case c.Role == users.Admin:
+		return "admin"
+	case c.User != "": // a name may be given to a member of another team later
+		return fmt.Sprintf("user %q of %q", c.User, c.Scope.Stacks())
+	}
+	return fmt.Sprintf("client %q of %q", c.Who, c.Scope.Stacks())
 }

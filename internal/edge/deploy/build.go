@@ -1,53 +1,75 @@
 package deploy
 
 import (
-	"archive/tar"
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	"github.com/docker/cli/cli/config"
-	archive "github.com/moby/go-archive"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
-	"github.com/moby/patternmatcher"
-	"github.com/moby/patternmatcher/ignorefile"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
-	"github.com/skep-dev/skep/internal/platform/textfile"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
-// build builds the images of the services that need it, on the node that the command talks to.
+// repeatsAtOnce bounds the concurrent builds that only repeat another one under their own name.
+const repeatsAtOnce = 4
+
+// builds reports whether a service's image comes from a build.
+func (p *Deployment) builds(s compose.Service) bool {
+	return s.Build != nil && (s.Build.Needed || p.o.Build)
+}
+
+// build builds the images of the services that need it, on the node that the command talks to. Builds that repeat an
+// earlier one find all steps in the cache, so they run last, concurrently and without output.
 func (p *Deployment) build(ctx context.Context) error {
+	var done, repeats []compose.Service
+	runs := !p.o.NoBuild && (!p.o.DryRun || p.o.Build)
 	for _, s := range p.stack.Services {
-		if s.Build == nil || !s.Build.Needed && !p.o.Build {
+		if !p.builds(s) {
 			continue
 		}
-		named, err := reference.ParseNormalizedNamed(s.Spec.TaskTemplate.ContainerSpec.Image)
-		if err != nil {
-			return fmt.Errorf("services.%s.build: %q cannot be the name of an image: set the key image: %w", s.Key,
-				s.Spec.TaskTemplate.ContainerSpec.Image, err)
+		if _, err := reference.ParseNormalizedNamed(imageOf(s)); err != nil {
+			return fmt.Errorf("services.%s.build: %q cannot be the name of an image: set the key image: %w", s.Key, imageOf(s), err)
 		}
-		image := reference.FamiliarString(reference.TagNameOnly(named))
-		p.built = append(p.built, image)
-		if err := p.buildService(ctx, s, image); err != nil {
+		p.built = append(p.built, imageOf(s))
+		isSame := func(other compose.Service) bool { return reflect.DeepEqual(other.Build, s.Build) }
+		if runs && !s.Build.NoCache && len(s.Build.Tags) == 0 && slices.ContainsFunc(done, isSame) {
+			repeats = append(repeats, s)
+			continue
+		}
+		if err := p.buildService(ctx, s, imageOf(s)); err != nil {
 			return fmt.Errorf("services.%s.build: %w", s.Key, err)
 		}
+		done = append(done, s)
 	}
-	return nil
+	for _, s := range repeats {
+		p.warn(fmt.Sprintf("building image %s for service %s", imageOf(s), s.Spec.Name))
+	}
+	errs := make([]error, len(repeats))
+	parallel.ForEach(min(p.o.Concurrency, repeatsAtOnce), repeats, func(i int, s compose.Service) {
+		if err := p.buildImage(ctx, s.Build, imageOf(s), io.Discard); err != nil {
+			errs[i] = fmt.Errorf("services.%s.build: %w", s.Key, explainBuild(err))
+		}
+	})
+	return cmp.Or(errs...)
 }
+
+func imageOf(s compose.Service) string { return withTag(s.Spec.TaskTemplate.ContainerSpec.Image) }
 
 func (p *Deployment) buildService(ctx context.Context, s compose.Service, image string) error {
 	switch {
@@ -70,7 +92,12 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		return nil
 	}
 	p.warn(fmt.Sprintf("building image %s for service %s", image, s.Spec.Name))
-	switch err := p.buildImage(ctx, s.Build, image); {
+	return explainBuild(p.buildImage(ctx, s.Build, image, p.o.Err))
+}
+
+// explainBuild adds the consequence and the next step to the error of a build, if there is one.
+func explainBuild(err error) error {
+	switch {
 	case errdefs.IsPermissionDenied(err):
 		return fmt.Errorf("%w\nnothing was deployed: push the image to a registry and name it with the key image, "+
 			"or use --no-build if an admin has built it", err)
@@ -81,7 +108,7 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 }
 
 // buildImage runs one build and shows its output.
-func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image string) error {
+func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image string, out io.Writer) error {
 	o := client.ImageBuildOptions{
 		Tags: append([]string{image}, b.Tags...), Dockerfile: b.Dockerfile, Target: b.Target, NetworkMode: b.Network, BuildArgs: b.Args,
 		Labels: builtLabels(b, image), CacheFrom: b.CacheFrom, ExtraHosts: b.Hosts, Ulimits: b.Ulimits, ShmSize: b.ShmSize, NoCache: b.NoCache,
@@ -94,28 +121,22 @@ func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image str
 		}
 		o.Platforms = append(o.Platforms, platform)
 	}
-	var files io.Reader
 	if filepath.IsAbs(b.Context) {
-		packed, dockerfile, err := packContext(b)
-		if err != nil {
-			return err
-		}
-		defer func() {
-			if ctx.Err() == nil { // the archiver logs an error if its reader stops early, as after a refusal
-				_, _ = io.Copy(io.Discard, packed)
-			}
-			_ = packed.Close() // only read
-		}()
-		files, o.Dockerfile = io.NopCloser(packed), dockerfile
-	} else if o.RemoteContext = b.Context; b.Inline != "" {
+		return p.buildDirectory(ctx, b, o, out)
+	}
+	if o.RemoteContext = b.Context; b.Inline != "" {
 		return errors.New("dockerfile_inline needs a directory as context: clone the repository, or put the Dockerfile into it")
 	}
+	return p.runBuild(ctx, nil, o, out)
+}
+
+func (p *Deployment) runBuild(ctx context.Context, files io.Reader, o client.ImageBuildOptions, out io.Writer) error {
 	result, err := p.docker.ImageBuild(ctx, files, o)
 	if err != nil {
 		return err
 	}
 	defer result.Body.Close() //nolint:errcheck // read to the end
-	return showBuild(p.o.Err, result.Body)
+	return showBuild(out, result.Body)
 }
 
 // builtLabels returns the labels of a build, with the one that lets nodes remove its image later.
@@ -150,85 +171,21 @@ func showBuild(out io.Writer, messages io.Reader) error {
 	}
 }
 
-// addedDockerfile is the name in the context of a Dockerfile from elsewhere.
-const addedDockerfile = ".skep.Dockerfile"
-
-// packContext returns a build's directory as an archive, without what .dockerignore names, and the Dockerfile's
-// path in it.
-func packContext(b *compose.Build) (packed io.ReadCloser, dockerfile string, err error) {
-	dir, err := filepath.EvalSymlinks(b.Context)
-	if err != nil {
-		return nil, "", fmt.Errorf("read the context: %w", err)
-	}
-	text, ignoreFiles := []byte(b.Inline), []string{filepath.Join(dir, ".dockerignore")}
-	dockerfile = addedDockerfile
-	if b.Inline == "" {
-		path := b.Dockerfile
-		if !filepath.IsAbs(path) {
-			path = filepath.Join(dir, path)
-		}
-		if text, err = os.ReadFile(path); err != nil {
-			return nil, "", fmt.Errorf("read the Dockerfile: %w", err)
-		}
-		if filepath.IsLocal(b.Dockerfile) {
-			dockerfile = filepath.ToSlash(filepath.Clean(b.Dockerfile))
-		}
-		ignoreFiles = append([]string{path + ".dockerignore"}, ignoreFiles...)
-	}
-	ignored, err := readIgnored(ignoreFiles)
-	if err != nil {
-		return nil, "", err
-	}
-	packed, err = archive.TarWithOptions(dir, &archive.TarOptions{ExcludePatterns: ignored, ChownOpts: new(archive.ChownOpts)})
-	if err != nil {
-		return nil, "", fmt.Errorf("read the context: %w", err)
-	}
-	// The Dockerfile may be ignored, a link, or outside the directory.
-	added := map[string]archive.TarModifierFunc{dockerfile: tarFile(dockerfile, text)}
-	// the patterns are valid
-	if hidden, _ := patternmatcher.MatchesOrParentMatches(dockerfile, ignored); hidden || dockerfile == addedDockerfile {
-		added[".dockerignore"] = tarFile(".dockerignore", []byte(dockerfile+"\n.dockerignore\n")) // the builder keeps both out of the image
-	}
-	return archive.ReplaceFileTarWrapper(packed, added), dockerfile, nil
-}
-
-// tarFile puts a file into an archive.
-func tarFile(name string, text []byte) archive.TarModifierFunc {
-	return func(string, *tar.Header, io.Reader) (*tar.Header, []byte, error) {
-		return &tar.Header{Name: name, Typeflag: tar.TypeReg, Mode: 0o644}, text, nil
-	}
-}
-
-// readIgnored returns the patterns of the first of the files that exists.
-func readIgnored(files []string) ([]string, error) {
-	for _, name := range files {
-		text, err := os.ReadFile(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err == nil {
-			text, err = textfile.Decode(name, text)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return ignorefile.ReadAll(bytes.NewReader(text))
-	}
-	return nil, nil
-}
-
-// allCredentials returns the docker client's logins, for the base images of a build.
+// allCredentials returns the docker client's logins, for the base images of a build. The first build reads them.
 func (p *Deployment) allCredentials() map[string]registry.AuthConfig {
+	if p.logins != nil {
+		return p.logins
+	}
 	logins, err := config.LoadDefaultConfigFile(p.o.Err).GetAllCredentials()
 	if err != nil {
 		p.warn("warning: building without your registry credentials: " + err.Error())
 	}
-	out := make(map[string]registry.AuthConfig, len(logins))
+	p.logins = make(map[string]registry.AuthConfig, len(logins))
 	for server, c := range logins {
-		out[server] = registry.AuthConfig{
+		p.logins[server] = registry.AuthConfig{
 			Username: c.Username, Password: c.Password, Auth: c.Auth, ServerAddress: c.ServerAddress,
 			IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken,
 		}
 	}
-	return out
+	return p.logins
 }

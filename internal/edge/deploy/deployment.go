@@ -7,8 +7,10 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -61,6 +63,13 @@ type Options struct {
 	// Message is recorded with the revisions of the deployment, if RecordsMessage reports that the swarm can do so.
 	Message string
 
+	// Concurrency is the number of independent requests to send at once. Zero means one.
+	Concurrency int
+	// Streams is set if the clients deliver a response while it is written.
+	Streams bool
+	// SendChanges sends only the files of a build that the node lacks, and has the node keep them.
+	SendChanges bool
+
 	// Out receives a line for each change. Err receives warnings and the output of builds.
 	Out, Err io.Writer
 	// NewProgress is called at the start of each wait for services, and returns the receiver of its progress.
@@ -97,10 +106,16 @@ type Deployment struct {
 	pruned []string
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
+	// logins are the docker client's, once a build has needed them.
+	logins map[string]registry.AuthConfig
 	// conversions describe the converted bind mounts.
 	conversions []string
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
 	unchangedFiles map[objectKey]string
+	// kept are the objects that were read before the plan, which leaves them as they are.
+	kept map[objectKey]bool
+	// lookups holds the results of reads, by objectKey.
+	lookups sync.Map
 	// newSecrets are the secrets that got a new value.
 	newSecrets []string
 	// warned are the warnings that were reported. The plan and the update return many of the same.
@@ -137,6 +152,8 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.checkOnly(); err != nil {
 		return err
 	}
+	addsImages := p.o.LoadImages != nil || slices.ContainsFunc(p.stack.Services, p.builds)
+	p.prefetch(ctx, !addsImages)
 	if err := p.resolveBinds(ctx); err != nil {
 		return err
 	}
@@ -149,6 +166,10 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.build(ctx); err != nil {
 		return err
 	}
+	if addsImages { // which may have taken minutes
+		p.lookups.Clear()
+	}
+	p.prefetch(ctx, true)
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
@@ -204,7 +225,11 @@ func (p *Deployment) Wait(ctx context.Context) error {
 	defer cancel()
 	p.waited = p.watches()
 	defer p.warnOfTasks()
-	return p.afterNewSecrets(follow(ctx, p.docker, p.skep, p.waited, p.o.NewProgress()))
+	return p.afterNewSecrets(follow(ctx, p.newFeed(), p.waited, p.o.NewProgress()))
+}
+
+func (p *Deployment) newFeed() *feed {
+	return &feed{docker: p.docker, skep: p.skep, concurrency: p.o.Concurrency, canStream: p.o.Streams}
 }
 
 // Rollouts returns the rollouts of the deployed services, by their keys in the files: as Wait last saw them, or as they

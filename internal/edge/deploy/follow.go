@@ -64,6 +64,13 @@ type follower struct {
 
 // follow returns the outcome of the deployment. It outlasts leader changes, but not an outage longer than the timeout.
 func (f *follower) follow(ctx context.Context) error {
+	if f.o.Streams {
+		for resp, err := range f.skep.WatchDeployment(ctx, f.stack.Name, f.request.GetId()) {
+			if err == nil { // otherwise polls take over
+				f.observe(resp.GetDeployment())
+			}
+		}
+	}
 	for contact := time.Now(); f.record.GetEnded() == nil; {
 		resp, err := f.skep.Deployment(ctx, f.request)
 		response, _ := errors.AsType[*skepclient.Error](err)

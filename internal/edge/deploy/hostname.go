@@ -75,9 +75,9 @@ func (p *Deployment) protects(ctx context.Context, spec swarm.ServiceSpec) (bool
 	if !volumes.Protectable(stored) {
 		return volumes.ProtectedByLabels(stored), nil
 	}
-	setting, err := p.skep.VolumeProtection(ctx)
+	on, err := p.volumeProtection(ctx)
 	if err != nil && !notSupported(err) {
 		return false, fmt.Errorf("read whether the swarm protects volumes: %w", err)
 	}
-	return setting.GetOn(), nil
+	return on, nil
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/moby/moby/api/pkg/authconfig"
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
@@ -45,16 +44,14 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 		s.before.Spec.TaskTemplate.ContainerSpec.Image == container.Image {
 		return nil
 	}
-	if named, err := reference.ParseNormalizedNamed(container.Image); err == nil {
-		container.Image = reference.FamiliarString(reference.TagNameOnly(named))
-	}
+	container.Image = withTag(container.Image)
 	image := container.Image
 	ask := p.resolves(ctx, image)
 	if s.before != nil && (p.o.Resolve == ResolveChanged || !ask && p.runs(ctx, image, s.before.Spec)) &&
 		keepImage(&s.spec, s.before.Spec) || !ask {
 		return nil
 	}
-	found, err := p.docker.DistributionInspect(ctx, image, client.DistributionInspectOptions{EncodedRegistryAuth: s.auth})
+	found, err := p.registryImage(ctx, image, s.auth)
 	if err != nil {
 		if s.before != nil && strings.Contains(s.before.Spec.TaskTemplate.ContainerSpec.Image, "@") && keepImage(&s.spec, s.before.Spec) {
 			s.unresolved = true
@@ -62,7 +59,7 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 			return nil
 		}
 		if errdefs.IsNotFound(err) && (s.before == nil || s.before.Spec.Labels[compose.LabelImage] != s.spec.Labels[compose.LabelImage]) {
-			if _, absent := p.docker.ImageInspect(ctx, image); absent != nil {
+			if _, absent := p.localImage(ctx, image); absent != nil {
 				return fmt.Errorf("service %s: image %s does not exist: %w", s.spec.Name, image, err)
 			}
 		}
@@ -88,9 +85,17 @@ func pinnedWithoutPlatforms(have swarm.TaskSpec, image string) bool {
 // runs reports whether a service runs the image that this node has under that name, or the node has no such image. An
 // image rebuilt or reloaded under the same name has a new digest, which the swarm uses if the service specifies none.
 func (p *Deployment) runs(ctx context.Context, image string, have swarm.ServiceSpec) bool {
-	here, err := p.docker.ImageInspect(ctx, image)
+	here, err := p.localImage(ctx, image)
 	_, digest, pinned := strings.Cut(have.TaskTemplate.ContainerSpec.Image, "@")
 	return err != nil || !pinned || slices.ContainsFunc(here.RepoDigests, func(d string) bool { return strings.HasSuffix(d, "@"+digest) })
+}
+
+// withTag adds the default tag to an image's name, as docker writes it.
+func withTag(image string) string {
+	if named, err := reference.ParseNormalizedNamed(image); err == nil {
+		return reference.FamiliarString(reference.TagNameOnly(named))
+	}
+	return image
 }
 
 // withDigest adds a digest to an image's name, as docker writes it, unless it has one.
@@ -145,7 +150,7 @@ func (p *Deployment) resolves(ctx context.Context, image string) bool {
 	case p.o.LoadImages == nil:
 		return true
 	}
-	_, err := p.docker.ImageInspect(ctx, image)
+	_, err := p.localImage(ctx, image)
 	return err != nil
 }
 

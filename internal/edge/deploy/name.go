@@ -23,12 +23,8 @@ func (p *Deployment) KeepFormerName(ctx context.Context) error {
 	if former == "" {
 		return nil
 	}
-	current, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(name)})
-	if err != nil {
-		return fmt.Errorf("list services: %w", err)
-	}
-	if len(current.Items) > 0 {
-		return nil
+	if current, err := p.deployedServices(ctx); err != nil || len(current) > 0 {
+		return err
 	}
 	old, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(former)})
 	switch {

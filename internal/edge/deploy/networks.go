@@ -17,7 +17,10 @@ import (
 func (p *Deployment) networks(ctx context.Context) error {
 	for _, n := range p.stack.Networks {
 		name := n.Spec.Name
-		have, err := p.findNetwork(ctx, name)
+		have, err := p.existingNetwork(ctx, name)
+		if isSettled := n.External || p.kept[objectKey{"network", name}]; err != nil || !isSettled {
+			have, err = p.findNetwork(ctx, name) // another client may have created or removed it
+		}
 		switch {
 		case errdefs.IsNotFound(err) && n.External:
 			return missingNetwork(name)

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -49,9 +48,13 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
 	})
 	unchanged := map[string]bool{}
+	p.kept = map[objectKey]bool{}
 	for _, step := range plan.GetSteps() {
-		if step.GetAction() != specdiff.PlanKeep {
-			delete(p.unchangedFiles, objectKey{step.GetKind(), step.GetName()})
+		key := objectKey{step.GetKind(), step.GetName()}
+		if step.GetAction() == specdiff.PlanKeep {
+			_, p.kept[key] = p.lookups.Load(key)
+		} else {
+			delete(p.unchangedFiles, key)
 		}
 		if step.GetUnchanged() {
 			unchanged[step.GetName()] = true
@@ -114,7 +117,7 @@ func (p *Deployment) externals(ctx context.Context) error {
 		if !n.External {
 			continue
 		}
-		if _, err := p.findNetwork(ctx, n.Spec.Name); errdefs.IsNotFound(err) {
+		if _, err := p.existingNetwork(ctx, n.Spec.Name); errdefs.IsNotFound(err) {
 			return missingNetwork(n.Spec.Name)
 		}
 	}
@@ -122,7 +125,7 @@ func (p *Deployment) externals(ctx context.Context) error {
 		if !s.External {
 			continue
 		}
-		if _, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{}); errdefs.IsNotFound(err) {
+		if _, err := p.existingSecret(ctx, s.Spec.Name); errdefs.IsNotFound(err) {
 			return missingSecret(s)
 		}
 		if s.Absent != "" {
@@ -133,7 +136,7 @@ func (p *Deployment) externals(ctx context.Context) error {
 		if !c.External {
 			continue
 		}
-		if _, err := p.docker.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{}); errdefs.IsNotFound(err) {
+		if _, err := p.configID(ctx, c.Spec.Name); errdefs.IsNotFound(err) {
 			return missing("config", c.Spec.Name)
 		}
 	}

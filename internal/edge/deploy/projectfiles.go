@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -24,11 +23,11 @@ func (p *Deployment) Conversions() []string { return p.conversions }
 // resolveBinds converts the bind mounts of a stack that copies its files, offers that to one that needs it, and reports
 // the sources that no node has.
 func (p *Deployment) resolveBinds(ctx context.Context) error {
-	deployed, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: StackFilter(p.stack.Name)})
+	deployed, err := p.deployedServices(ctx)
 	if err != nil {
-		return fmt.Errorf("list services: %w", err)
+		return err
 	}
-	state := projectfiles.State{Services: deployed.Items}
+	state := projectfiles.State{Services: slices.Clone(deployed)}
 	found, err := p.findSources(ctx, &state)
 	if err != nil {
 		return err
@@ -125,6 +124,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 		if err := confirm(p.conversions); err != nil {
 			return err
 		}
+		p.lookups.Clear() // the user may have taken a while
 	} else {
 		for _, line := range p.conversions {
 			p.report("%s", line)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -42,12 +41,12 @@ func (h *hostPaths) certain() bool { return !h.denied && len(h.unanswered) == 0 
 
 // recordedVolumes returns the names of the volumes that tasks have used, and that were not deleted since.
 func (p *Deployment) recordedVolumes(ctx context.Context) (map[string]bool, error) {
-	list, err := p.skep.ListVolumes(ctx, "")
+	slots, err := p.volumeRecords(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list volumes: %w", err)
 	}
 	names := map[string]bool{}
-	for _, slot := range list.GetSlots() {
+	for _, slot := range slots {
 		for _, c := range slices.Concat([]*skepv1.VolumeCopy{slot.GetCurrent()}, slot.GetOthers(), slot.GetUnmounted()) {
 			deleted := c.GetLost() && slot.GetRemoved() // a service that still exists waits for a restore
 			for _, v := range c.GetVolumes() {
@@ -59,7 +58,7 @@ func (p *Deployment) recordedVolumes(ctx context.Context) (map[string]bool, erro
 	return names, nil
 }
 
-// objectKey identifies a config or secret as the steps of a plan do.
+// objectKey identifies an object as the steps of a plan do.
 type objectKey struct{ kind, name string }
 
 // readProjectState adds the volumes and the generated configs and secrets to state.
@@ -69,12 +68,11 @@ func (p *Deployment) readProjectState(ctx context.Context, state *projectfiles.S
 			return err
 		}
 	}
-	generated := StackFilter(p.stack.Name).Add("label", model.FilesSourceLabel)
-	configs, err := p.docker.ConfigList(ctx, client.ConfigListOptions{Filters: generated})
+	configs, err := p.generatedConfigs(ctx)
 	if err != nil {
 		return fmt.Errorf("list configs: %w", err)
 	}
-	secrets, err := p.docker.SecretList(ctx, client.SecretListOptions{Filters: generated})
+	secrets, err := p.generatedSecrets(ctx)
 	if err != nil {
 		return fmt.Errorf("list secrets: %w", err)
 	}

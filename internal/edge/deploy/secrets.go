@@ -1,113 +1,166 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 // files creates the stack's secrets and configs and puts their ids into the references.
 func (p *Deployment) files(ctx context.Context) error {
-	secrets, configs := map[string]string{}, map[string]string{}
+	var writes []func() storedFile
 	for _, s := range p.stack.Secrets {
-		id, err := p.secret(ctx, s)
-		if err != nil {
-			return err
-		}
-		secrets[s.Spec.Name] = id
+		writes = append(writes, func() storedFile { return p.secret(ctx, s).named("secret", s.Spec.Name) })
 	}
 	for _, c := range p.stack.Configs {
-		id, err := p.config(ctx, c)
-		if err != nil {
-			return err
+		writes = append(writes, func() storedFile { return p.config(ctx, c).named("config", c.Spec.Name) })
+	}
+	stored := make([]storedFile, len(writes))
+	var failed atomic.Bool
+	parallel.ForEach(p.o.Concurrency, writes, func(i int, write func() storedFile) {
+		if failed.Load() {
+			return
 		}
-		configs[c.Spec.Name] = id
+		if stored[i] = write(); stored[i].err != nil {
+			failed.Store(true)
+		}
+	})
+	ids := map[objectKey]string{}
+	var failure error
+	for _, f := range stored {
+		ids[f.objectKey], failure = f.id, cmp.Or(failure, f.err)
+		if f.created {
+			p.report("created %s %s", f.kind, f.name)
+		}
+		if f.updated {
+			p.report("updated %s %s to version %s", f.kind, f.name, f.version)
+		}
+		if f.updated && f.kind == "secret" {
+			p.newSecrets = append(p.newSecrets, f.name)
+		}
+	}
+	if failure != nil {
+		return p.afterNewSecrets(failure)
 	}
 	for _, s := range p.stack.Services {
 		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Secrets {
-			r.SecretID = secrets[r.SecretName]
+			r.SecretID = ids[objectKey{"secret", r.SecretName}]
 		}
 		for _, r := range s.Spec.TaskTemplate.ContainerSpec.Configs {
-			r.ConfigID = configs[r.ConfigName]
+			r.ConfigID = ids[objectKey{"config", r.ConfigName}]
 		}
 	}
 	return nil
 }
 
-func (p *Deployment) secret(ctx context.Context, s compose.Secret) (string, error) {
-	if id := p.unchangedFiles[objectKey{"secret", s.Spec.Name}]; id != "" {
-		return id, nil
+// storedFile is the outcome of storing a secret or a config.
+type storedFile struct {
+	objectKey
+
+	id, version      string
+	created, updated bool
+	err              error
+}
+
+func (f storedFile) named(kind, name string) storedFile {
+	f.objectKey = objectKey{kind, name}
+	return f
+}
+
+// keptSecret returns the ID of a secret that is known to keep its value, or "".
+func (p *Deployment) keptSecret(ctx context.Context, s compose.Secret) string {
+	key := objectKey{"secret", s.Spec.Name}
+	if id := p.unchangedFiles[key]; id != "" || !p.kept[key] {
+		return id
+	}
+	have, err := p.existingSecret(ctx, s.Spec.Name)
+	if err == nil { // the swarm checks the version, and records the file's value to tell it from a rotated one
+		_, err = p.docker.SecretUpdate(ctx, have.ID, client.SecretUpdateOptions{Version: have.Version, Spec: s.Spec})
+	}
+	if err != nil {
+		return ""
+	}
+	return have.ID
+}
+
+// keepsConfig reports whether the plan has found a version of a config unchanged.
+func (p *Deployment) keepsConfig(ctx context.Context, c swarm.Config) bool {
+	if !p.kept[objectKey{"config", c.Spec.Name}] {
+		return false
+	}
+	before, _ := p.configID(ctx, c.Spec.Name) // "" after an error
+	return before == c.ID
+}
+
+func (p *Deployment) secret(ctx context.Context, s compose.Secret) storedFile {
+	if id := p.keptSecret(ctx, s); id != "" {
+		return storedFile{id: id}
 	}
 	have, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
 	switch {
 	case errdefs.IsNotFound(err) && s.External:
-		return "", missingSecret(s)
+		return storedFile{err: missingSecret(s)}
 	case errdefs.IsNotFound(err):
 		made, err := p.docker.SecretCreate(ctx, client.SecretCreateOptions{Spec: s.Spec})
 		if err != nil {
-			return "", fmt.Errorf("create secret %s: %w", s.Spec.Name, err)
+			return storedFile{err: fmt.Errorf("create secret %s: %w", s.Spec.Name, err)}
 		}
-		p.report("created secret %s", s.Spec.Name)
-		return made.ID, nil
+		return storedFile{id: made.ID, created: true}
 	case err != nil:
-		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
+		return storedFile{err: fmt.Errorf("find secret %s: %w", s.Spec.Name, err)}
 	case s.External:
-		return have.Secret.ID, nil
+		return storedFile{id: have.Secret.ID}
 	}
 	// The content of a secret cannot be read back, so the swarm decides whether it is new.
 	if _, err = p.docker.SecretUpdate(ctx, have.Secret.ID,
 		client.SecretUpdateOptions{Version: have.Secret.Version, Spec: s.Spec}); err != nil {
-		return "", notUpdated(err, "secret", s.Spec.Name)
+		return storedFile{err: notUpdated(err, "secret", s.Spec.Name)}
 	}
 	now, err := p.docker.SecretInspect(ctx, s.Spec.Name, client.SecretInspectOptions{})
 	if err != nil {
-		return "", fmt.Errorf("find secret %s: %w", s.Spec.Name, err)
+		return storedFile{err: fmt.Errorf("find secret %s: %w", s.Spec.Name, err)}
 	}
-	if now.Secret.ID != have.Secret.ID {
-		p.newSecrets = append(p.newSecrets, s.Spec.Name)
-		p.report("updated secret %s to version %s", s.Spec.Name, now.Secret.Spec.Labels[model.SecretVersionLabel])
-	}
-	return now.Secret.ID, nil
+	return storedFile{id: now.Secret.ID, updated: now.Secret.ID != have.Secret.ID, version: now.Secret.Spec.Labels[model.SecretVersionLabel]}
 }
 
-func (p *Deployment) config(ctx context.Context, c compose.Config) (string, error) {
+func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 	if id := p.unchangedFiles[objectKey{"config", c.Spec.Name}]; id != "" {
-		return id, nil
+		return storedFile{id: id}
 	}
 	have, err := p.docker.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
 	switch {
 	case errdefs.IsNotFound(err) && c.External:
-		return "", missing("config", c.Spec.Name)
+		return storedFile{err: missing("config", c.Spec.Name)}
 	case errdefs.IsNotFound(err):
 		made, err := p.docker.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: c.Spec})
 		if err != nil {
-			return "", fmt.Errorf("create config %s: %w", c.Spec.Name, err)
+			return storedFile{err: fmt.Errorf("create config %s: %w", c.Spec.Name, err)}
 		}
-		p.report("created config %s", c.Spec.Name)
-		return made.ID, nil
+		return storedFile{id: made.ID, created: true}
 	case err != nil:
-		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
-	case c.External:
-		return have.Config.ID, nil
+		return storedFile{err: fmt.Errorf("find config %s: %w", c.Spec.Name, err)}
+	case c.External || p.keepsConfig(ctx, have.Config):
+		return storedFile{id: have.Config.ID}
 	}
 	if _, err = p.docker.ConfigUpdate(ctx, have.Config.ID,
 		client.ConfigUpdateOptions{Version: have.Config.Version, Spec: c.Spec}); err != nil {
-		return "", notUpdated(err, "config", c.Spec.Name)
+		return storedFile{err: notUpdated(err, "config", c.Spec.Name)}
 	}
 	now, err := p.docker.ConfigInspect(ctx, c.Spec.Name, client.ConfigInspectOptions{})
 	if err != nil {
-		return "", fmt.Errorf("find config %s: %w", c.Spec.Name, err)
+		return storedFile{err: fmt.Errorf("find config %s: %w", c.Spec.Name, err)}
 	}
-	if now.Config.ID != have.Config.ID {
-		p.report("updated config %s to version %s", c.Spec.Name, now.Config.Spec.Labels[model.ConfigVersionLabel])
-	}
-	return now.Config.ID, nil
+	return storedFile{id: now.Config.ID, updated: now.Config.ID != have.Config.ID, version: now.Config.Spec.Labels[model.ConfigVersionLabel]}
 }
 
 // afterNewSecrets adds to the error of a deployment which secrets it has changed.

@@ -57,24 +57,22 @@ func (p *Deployment) prepare(ctx context.Context) error {
 	for _, s := range p.stack.Services {
 		one := &readyService{spec: s.Spec}
 		p.ready[s.Key] = one
-		if p.o.RegistryAuth {
-			var err error
-			if one.auth, err = RegistryAuth(s.Spec.TaskTemplate.ContainerSpec.Image); err != nil {
-				return err
-			}
+		var err error
+		if one.auth, err = p.credentials(s.Spec); err != nil {
+			return err
 		}
-		have, err := p.docker.ServiceInspect(ctx, s.Spec.Name, client.ServiceInspectOptions{})
+		have, err := p.existingService(ctx, s.Spec.Name)
 		switch {
 		case errdefs.IsNotFound(err):
 		case err != nil:
 			return fmt.Errorf("find service %s: %w", s.Spec.Name, err)
-		case have.Service.Spec.Labels[stackname.Label] != p.stack.Name:
+		case have.Spec.Labels[stackname.Label] != p.stack.Name:
 			return fmt.Errorf("service %s already exists and does not belong to the stack %s: choose another --name, or remove the service",
 				s.Spec.Name, p.stack.Name)
 		default:
-			one.before, one.replaces = &have.Service, digestOf(have.Service.Spec)
+			one.before, one.replaces = &have, digestOf(have.Spec)
 			// The label alone must not change a service that an earlier version or Docker's client deployed.
-			if p.runsOnce(s) && have.Service.Spec.Labels[model.RunOnceLabel] != "" {
+			if p.runsOnce(s) && have.Spec.Labels[model.RunOnceLabel] != "" {
 				one.spec = markRunOnce(one.spec)
 			}
 		}
@@ -144,7 +142,7 @@ func (p *Deployment) warnOfPartners() {
 
 // managerBelow returns the name of a manager that does not support a level, or "" if all do.
 func (p *Deployment) managerBelow(ctx context.Context, level feature.Level) (string, error) {
-	managers, err := p.docker.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", "manager")})
+	managers, err := p.managers(ctx)
 	if err != nil {
 		return "", fmt.Errorf("list managers: %w", err)
 	}

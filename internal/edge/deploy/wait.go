@@ -21,7 +21,6 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
-	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 const (
@@ -42,7 +41,7 @@ type Progress func(lines []string)
 // Wait waits until the current rollouts of services have succeeded, or their canaries wait for a promotion. It fails with
 // the reason as soon as one cannot succeed.
 func Wait(ctx context.Context, d *client.Client, ids []string, show Progress) error {
-	return follow(ctx, d, skepclient.New(d), watchesOf(ids, verdict), show)
+	return follow(ctx, feedOf(d), watchesOf(ids, verdict), show)
 }
 
 // Target is a rollout to wait for. Zero selects the service's current one.
@@ -58,13 +57,13 @@ func WaitFor(ctx context.Context, d *client.Client, targets []Target, show Progr
 		watches[i] = newWatch(t.ServiceID, verdict)
 		watches[i].request.Id = t.RolloutID
 	}
-	return follow(ctx, d, skepclient.New(d), watches, show)
+	return follow(ctx, feedOf(d), watches, show)
 }
 
 // WaitForReplicas waits until services have the wanted number of tasks, of any revision, and have kept it for their
 // monitor period.
 func WaitForReplicas(ctx context.Context, d *client.Client, ids []string, show Progress) error {
-	return follow(ctx, d, skepclient.New(d), watchesOf(ids, replicas), show)
+	return follow(ctx, feedOf(d), watchesOf(ids, replicas), show)
 }
 
 func watchesOf(ids []string, g goal) []*watch {
@@ -75,23 +74,24 @@ func watchesOf(ids []string, g goal) []*watch {
 	return watches
 }
 
-// follow polls watches until all are done.
-func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watches []*watch, show Progress) error {
-	for changes := (changeWait{skep: skep}); ; {
-		polled := time.Now()
+// follow evaluates watches until all are done.
+func follow(ctx context.Context, from *feed, watches []*watch, show Progress) error {
+	defer from.close()
+	for {
+		readings, slow := from.next(ctx, watches)
+		if readings == nil {
+			return timeoutError(ctx, watches)
+		}
 		var lines []string
 		all := true
 		var errs []error
-		for _, w := range watches {
-			began := time.Now()
-			err := w.poll(ctx, d, skep)
+		for i, w := range watches {
+			if slow && ctx.Err() == nil {
+				w.loseContact()
+			}
+			err := w.evaluate(ctx, readings[i])
 			if err != nil && w.progress.name == "" {
 				return err
-			}
-			if ctx.Err() == nil && time.Since(began) >= slowPoll {
-				for _, each := range watches {
-					each.startOver()
-				}
 			}
 			shown := w.progress
 			shown.state = lifecycle.WithoutLog(shown.state) // only the error that ends the wait quotes the log
@@ -113,9 +113,6 @@ func follow(ctx context.Context, d *client.Client, skep *skepclient.Client, watc
 		case all:
 			return nil
 		}
-		if changes.await(ctx, watches, polled); ctx.Err() != nil {
-			return timeoutError(ctx, watches)
-		}
 	}
 }
 
@@ -126,29 +123,6 @@ func (p *Deployment) warnOfTasks() {
 			p.warn(fmt.Sprintf("warning: service %s: %s", w.progress.name, text))
 		}
 	}
-}
-
-// changeWait times the polls of a wait.
-type changeWait struct {
-	skep *skepclient.Client
-	// version is that of the services from before the last poll; "" until the second.
-	version string
-}
-
-// await returns when the next poll is due: soon after a service has changed, and otherwise after pollInterval, since
-// the outcome also depends on nodes and on time. It returns early if ctx ends.
-func (c *changeWait) await(ctx context.Context, watches []*watch, polled time.Time) {
-	var ids []string
-	for _, w := range watches {
-		ids = append(ids, w.request.GetServiceId())
-	}
-	next := polled.Add(minPollInterval)
-	if resp, err := c.skep.AwaitServices(ctx, ids, c.version, pollInterval); err == nil {
-		c.version = resp.Version
-	} else { // an older manager, or a fault that the poll reports
-		next = time.Now().Add(pollInterval)
-	}
-	_ = backoff.Sleep(ctx, time.Until(next)) // the caller checks ctx
 }
 
 // timeoutError reports what has not converged at the timeout.
@@ -216,15 +190,24 @@ func (p progress) String() string {
 
 // poll reads the rollout once. An error means that the service cannot reach the goal.
 func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Client) error {
+	return w.evaluate(ctx, w.read(ctx, d, skep))
+}
+
+func (w *watch) read(ctx context.Context, d *client.Client, skep *skepclient.Client) (r reading) {
+	r.progress, r.err = skep.Rollout(ctx, w.request)
+	if w.legacy = notSupported(r.err); w.legacy {
+		r.progress, r.err = w.readLegacy(ctx, d)
+	}
+	return r
+}
+
+// evaluate is observe for a reading that may have failed.
+func (w *watch) evaluate(ctx context.Context, r reading) error {
 	w.deadline, _ = ctx.Deadline()
-	p, err := skep.Rollout(ctx, w.request)
-	if w.legacy = notSupported(err); w.legacy {
-		p, err = w.readLegacy(ctx, d)
+	if r.err != nil {
+		return w.tolerate(ctx, fmt.Errorf("follow service %s: %w", cmp.Or(w.progress.name, w.request.GetServiceId()), r.err))
 	}
-	if err != nil {
-		return w.tolerate(ctx, fmt.Errorf("follow service %s: %w", cmp.Or(w.progress.name, w.request.GetServiceId()), err))
-	}
-	return w.observe(p, time.Now())
+	return w.observe(r.progress, time.Now())
 }
 
 // Transient reports whether an error may pass by itself, as during a leader change or a restart of the daemon.
@@ -246,7 +229,7 @@ func Transient(err error) bool {
 func (w *watch) tolerate(ctx context.Context, err error) error {
 	if ctx.Err() == nil && Transient(err) {
 		w.progress.state = oneLine(err.Error())
-		w.startOver()
+		w.loseContact()
 		return nil
 	}
 	if ctx.Err() != nil && w.progress != (progress{}) {

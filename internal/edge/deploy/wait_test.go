@@ -223,7 +223,7 @@ func TestOutageIsNotTimeUp(t *testing.T) {
 				_, err := response.WriteString(protojson.Format(p))
 				return response.Result(), err
 			}))
-			err := follow(t.Context(), nil, skep, watchesOf([]string{"web"}, replicas), func([]string) {})
+			err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, replicas), func([]string) {})
 			if took := time.Since(start); err != nil || took < end+monitor || took > end+monitor+time.Second {
 				t.Errorf("%s: the wait ended after %v with %v, want %v", outage, took, err, end+monitor)
 			}
@@ -245,7 +245,7 @@ func TestWaitBeginsInOutage(t *testing.T) {
 			}))
 			return response.Result(), err
 		}))
-		if err := follow(t.Context(), nil, skep, watchesOf([]string{"web"}, replicas), func([]string) {}); err != nil {
+		if err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, replicas), func([]string) {}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -278,7 +278,7 @@ func TestWaitWithOlderLeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			var shown []string
-			err = follow(t.Context(), d, skepclient.NewWithTransport("test", transport), watchesOf([]string{"web"}, verdict),
+			err = follow(t.Context(), &feed{docker: d, skep: skepclient.NewWithTransport("test", transport), canStream: true}, watchesOf([]string{"web"}, verdict),
 				func(lines []string) { shown = lines })
 			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || time.Since(start) < time.Minute || shown[1] != legacyNote {
 				t.Errorf("%s: the wait ended after %v with %v and showed %q", last, time.Since(start), err, shown)

@@ -56,6 +56,8 @@ type watch struct {
 	lacksResources bool
 	// unfinished is set once the rollout was seen without a verdict.
 	unfinished bool
+	// sawOutage is set once the managers did not respond. They may not know yet what became of the tasks meanwhile.
+	sawOutage bool
 	// legacy is set if the leader stores no rollouts, and sawUpdate once such a leader has reported an update.
 	legacy, sawUpdate  bool
 	since              time.Time // when it reached the wanted number of tasks; zero if it has not
@@ -71,6 +73,12 @@ func newWatch(serviceID string, g goal) *watch {
 
 // startOver discards the time for which the service has had its tasks, or has not been observed.
 func (w *watch) startOver() { w.since, w.canariesSince, w.done = time.Time{}, time.Time{}, false }
+
+// loseContact notes an outage of the managers.
+func (w *watch) loseContact() {
+	w.sawOutage = true
+	w.startOver()
+}
 
 // observe evaluates one observation. An error means that the service cannot reach the goal.
 func (w *watch) observe(p *skepv1.RolloutProgress, now time.Time) error {
@@ -114,6 +122,8 @@ func (w *watch) stayedUp(p *skepv1.RolloutProgress, now time.Time) bool {
 		return true
 	case w.goal == verdict && !w.legacy && !rollout.Finished(p.GetRollout()):
 		return false
+	case w.goal == verdict && p.GetStayedUp() && !w.changed && !w.sawOutage:
+		return true
 	default: // no rollout monitors its tasks, as after scaling
 		return w.progress.verb == "complete" || now.Sub(w.since) >= p.GetMonitor().AsDuration()
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/platform/buildcontext"
 )
 
 // guardBuilds opens POST /build to operators, for the images of the stacks whose builds an admin has allowed.
@@ -30,14 +31,20 @@ func (a *API) guardBuilds(routes []httpapi.Route) {
 	route.Role, route.Scope = users.Operator, httpapi.Filtered
 	route.Handler = func(w http.ResponseWriter, r *http.Request) error {
 		caller, query := authz.CallerOf(r.Context()), r.URL.Query()
-		if caller.Role == users.Admin {
-			return build(w, r)
+		key, isReduced := strings.CutPrefix(query.Get("buildid"), buildcontext.BuildIDPrefix)
+		if query.Del(buildcontext.KeyParam); isReduced {
+			query.Del("buildid")
 		}
-		if err := a.checkBuild(r.Context(), caller, query); err != nil {
-			return model.Errorf(model.Denied, "permission denied: cannot build an image: %s has the role %s, but %v",
-				caller.Who, caller.Role, err)
+		if caller.Role != users.Admin {
+			if err := a.checkBuild(r.Context(), caller, query); err != nil {
+				return model.Errorf(model.Denied, "permission denied: cannot build an image: %s has the role %s, but %v",
+					caller.Who, caller.Role, err)
+			}
+			query.Set("restricted", "1")
 		}
-		query.Set("restricted", "1")
+		if isReduced {
+			query.Set(buildcontext.KeyParam, buildcontext.KeyOf(caller.Account(), key))
+		}
 		r.URL.RawQuery = query.Encode()
 		return build(w, r)
 	}

@@ -50,6 +50,7 @@ type Swarm interface {
 type Local interface {
 	dockerapi.Local
 	imageresolve.Local
+	skepapi.Builder
 }
 
 // Users knows the swarm's users.
@@ -86,7 +87,7 @@ func NewAPI(cfg APIConfig) *API {
 	})
 	a.own = &skepapi.API{
 		Manager: cfg.Manager, Membership: cfg.Swarm, Images: images, Docker: a, Summary: a.summary,
-		Audit: cfg.Audit, Backups: cfg.Backups, Users: cfg.Users, Browsers: cfg.Browsers, Firewall: cfg.Firewall,
+		Audit: cfg.Audit, Backups: cfg.Backups, Users: cfg.Users, Browsers: cfg.Browsers, Firewall: cfg.Firewall, Builder: cfg.Local,
 	}
 	a.Add(a.docker.Routes()...)
 	a.Add(a.own.Routes()...)

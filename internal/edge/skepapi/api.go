@@ -29,6 +29,7 @@ type API struct {
 	Users    Users
 	Browsers Browsers
 	Firewall Firewall
+	Builder  Builder
 }
 
 // Membership is this node's membership in a swarm.

@@ -35,19 +35,25 @@ func (a *API) awaitEndpoint() Endpoint {
 	}, a.awaitServices)
 }
 
-// awaitServices reads this manager's replica.
 func (a *API) awaitServices(r *http.Request, _ *noBody) (*client.ServicesVersion, error) {
 	timeout, err := readTimeout(r, maxAwait)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), timeout)
+	version, err := a.awaitVersion(r.Context(), r.URL.Query()["service"], r.URL.Query().Get("after"), timeout)
+	return &client.ServicesVersion{Version: version}, err
+}
+
+// awaitVersion returns the version of some services in this manager's replica, once it differs from after or a timeout
+// has passed.
+func (a *API) awaitVersion(ctx context.Context, ids []string, after string, timeout time.Duration) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cursor, err := a.Manager.Follow()
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	ids, after := slices.Compact(slices.Sorted(slices.Values(r.URL.Query()["service"]))), r.URL.Query().Get("after")
+	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
 	concerns := func(e model.Event) bool {
 		_, found := slices.BinarySearch(ids, serviceIDOf(cmp.Or(e.New, e.Old)))
 		return found
@@ -55,16 +61,15 @@ func (a *API) awaitServices(r *http.Request, _ *noBody) (*client.ServicesVersion
 	for {
 		s, err := scope.View(ctx, cursor.Snapshot())
 		if err != nil {
-			return nil, err
+			return "", err
 		}
-		resp := &client.ServicesVersion{Version: versionOf(s, ids)}
-		if resp.Version != after {
-			return resp, nil
+		if version := versionOf(s, ids); version != after {
+			return version, nil
 		}
 		for changed := false; !changed; {
 			events, reset, err := cursor.Next(ctx)
 			if err != nil {
-				return resp, nil // the timeout has passed
+				return after, nil // the timeout has passed
 			}
 			changed = reset || slices.ContainsFunc(events, concerns)
 		}

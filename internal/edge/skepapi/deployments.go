@@ -43,6 +43,7 @@ func (a *API) deploymentEndpoints() []Endpoint {
 			Doc:   "Returns a deployment that is running or has ended recently.",
 			Query: []Param{{"version", Integer, "Waits up to five seconds for a version other than this one."}},
 		}, getDeployment),
+		a.watchDeploymentEndpoint(),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/stacks/{name}/deployment", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled the deployment of",

@@ -38,6 +38,7 @@ func (a *API) historyEndpoints() []Endpoint {
 				{"version", Integer, "Selects the rollout that followed the update which was sent with this version of the service."},
 			},
 		}, serviceRollout),
+		a.watchRolloutsEndpoint(),
 		a.awaitEndpoint(),
 		onLeader(a, Endpoint{
 			Pattern: "GET /skep/v1/services/{id}/history", Role: users.Viewer, Scope: httpapi.Filtered,

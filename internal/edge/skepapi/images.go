@@ -22,6 +22,7 @@ import (
 
 func (a *API) imageEndpoints() []Endpoint {
 	return []Endpoint{
+		a.buildFilesEndpoint(),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/trust", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Lists the rules that require signed images, and the services that they reject.",

@@ -55,8 +55,9 @@ The printed link is single-use and expires after a minute. Press Enter for a new
 
 // managerDialers returns how to connect to the managers. At least the first must be one.
 func managerDialers(ctx context.Context, a *cmdutil.App, contexts []string) ([]uigate.Dial, error) {
+	a.SeparateConnections = true
 	if len(contexts) == 0 {
-		d, _, err := a.Manager(ctx)
+		d, err := a.Manager(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -150,7 +150,7 @@ whose token has all the claims can sign in with skep login. See skep sso --help.
 // userPreview shows which running services a user would see.
 func userPreview(ctx context.Context, a *cmdutil.App, u *skepv1.User) error {
 	name, role := u.GetName(), u.GetRole()
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
 // Env is what the commands need of the process that runs them.
@@ -79,9 +78,14 @@ type App struct {
 	JSON bool
 	// ClientOnly is set in the program that cannot run a node.
 	ClientOnly bool
+	// SeparateConnections is set by a command that runs for days. Each of its TLS connections then finds out at once
+	// whether the manager is still there.
+	SeparateConnections bool
 
 	conn     *client.Client
-	sessions []*sshconn.Dialer
+	sessions []session
+	// isManager is set once the daemon of conn has said that it is one.
+	isManager bool
 }
 
 // AddFlags declares the global flags on the root command.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"strings"
 
@@ -93,11 +92,11 @@ func (a *App) RemoteHost() string {
 	return ""
 }
 
-// disconnect closes the client that Connect returned, if any, and the SSH sessions.
+// disconnect closes the client that Connect returned, if any, and the sessions.
 func (a *App) disconnect() {
 	if a.conn != nil {
 		_ = a.conn.Close() // only idle connections
-		a.conn = nil
+		a.conn, a.isManager = nil, false
 	}
 	for _, s := range a.sessions {
 		s.Close()
@@ -118,33 +117,26 @@ func CheckClientHost(host string) error {
 	return err
 }
 
-// Dial returns a client of a daemon at a socket or a TCP address. The caller closes it.
-func Dial(e Endpoint) (*client.Client, error) {
-	opts := []client.Opt{client.WithHost(e.Host)}
-	switch {
-	case e.file != nil:
-		config, err := e.file.tlsConfig()
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", e.path, err)
-		}
-		opts = []client.Opt{
-			client.WithHTTPClient(&http.Client{Transport: &http.Transport{TLSClientConfig: config}, CheckRedirect: client.CheckRedirect}),
-			client.WithHost(e.Host),
-		}
-	case e.ca != "" || e.cert != "":
-		opts = append(opts, client.WithTLSClientConfig(e.ca, e.cert, e.key))
-	case strings.HasPrefix(e.Host, "tcp://"):
-		opts = append(opts, client.WithTLSClientConfigFromEnv())
+// Manager returns the client of the selected daemon, which must be a manager. That takes only the ping with which the
+// client negotiates its version.
+func (a *App) Manager(ctx context.Context) (*client.Client, error) {
+	c, err := a.Connect()
+	if err != nil || a.isManager {
+		return c, err
 	}
-	c, err := client.New(append(opts, client.WithUserAgent("skep"))...)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", e.Host, err)
+	ping, err := c.Ping(ctx, client.PingOptions{NegotiateAPIVersion: true})
+	if client.IsErrConnectionFailed(err) {
+		return nil, Unreachable(c, err)
 	}
-	return c, nil
+	if a.isManager = err == nil && ping.SwarmStatus != nil && ping.SwarmStatus.ControlAvailable; a.isManager {
+		return c, nil
+	}
+	c, _, err = a.ManagerInfo(ctx) // which says why not
+	return c, err
 }
 
-// Manager returns a client and the description of its node, which must be a manager.
-func (a *App) Manager(ctx context.Context) (*client.Client, swarm.Info, error) {
+// ManagerInfo is like Manager, and also requests the description of the node.
+func (a *App) ManagerInfo(ctx context.Context) (*client.Client, swarm.Info, error) {
 	c, err := a.Connect()
 	if err != nil {
 		return nil, swarm.Info{}, err

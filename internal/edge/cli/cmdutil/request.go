@@ -26,7 +26,7 @@ func Send[Response any](ctx context.Context, d *client.Client, r Request[Respons
 
 // Call sends a request to the selected daemon, which must be a manager.
 func Call[Response any](ctx context.Context, a *App, r Request[Response]) (response Response, err error) {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return response, err
 	}
@@ -36,7 +36,7 @@ func Call[Response any](ctx context.Context, a *App, r Request[Response]) (respo
 // Show sends a request to the selected daemon, which must be a manager, and prints the response: as JSON with --json,
 // otherwise with text.
 func Show[Response any](ctx context.Context, a *App, r Request[Response], text func(Response) error) error {
-	if _, _, err := a.Manager(ctx); err != nil {
+	if _, err := a.Manager(ctx); err != nil {
 		return err
 	}
 	return ShowFromNode(ctx, a, r, text)

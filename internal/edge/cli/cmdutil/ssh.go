@@ -1,19 +1,14 @@
 package cmdutil
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"runtime"
-	"strings"
 
-	"github.com/moby/moby/client"
 	"golang.org/x/term"
 
-	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -50,19 +45,4 @@ func (a *App) askPassword(prompt string) (string, error) {
 		return "", errors.New("no password was given")
 	}
 	return password, nil
-}
-
-// Dial is like the function Dial, but also accepts ssh:// hosts. Their sessions end with the command.
-func (a *App) Dial(e Endpoint) (*client.Client, error) {
-	if !strings.HasPrefix(e.Host, sshconn.Scheme) {
-		return Dial(e)
-	}
-	server, err := a.SSHServer(e.Host)
-	if err != nil {
-		return nil, err
-	}
-	dialer := server.Dialer(e.Engine, strings.TrimPrefix(daemonconfig.DefaultHost, "unix://"))
-	a.sessions = append(a.sessions, dialer)
-	return client.New(client.WithHost(server.URL()), client.WithUserAgent("skep"),
-		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dialer.Dial(ctx) }))
 }

@@ -50,7 +50,7 @@ longer distance also means a longer failover. The change takes effect at once.`,
   skep net distance 0`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

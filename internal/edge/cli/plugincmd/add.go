@@ -131,7 +131,7 @@ variables of the plugin.`,
 			if p.Env, err = withSettings(nil, given[1:]); err != nil {
 				return err
 			}
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
@@ -172,7 +172,7 @@ return to the previous version.`,
   skep plugin upgrade rclone RCLONE_VERBOSE=1`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

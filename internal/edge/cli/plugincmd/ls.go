@@ -34,7 +34,7 @@ docker plugin are not listed.`,
 		Example: `  skep plugin ls`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

@@ -24,7 +24,7 @@ refused. Each node keeps the plugin for as long as it has one of its volumes, or
 		Example: `  skep plugin rm loki`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

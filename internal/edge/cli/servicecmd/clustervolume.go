@@ -39,7 +39,7 @@ func growVolume(ctx context.Context, a *cmdutil.App, name, text string) error {
 	if err != nil || size < 0 {
 		return fmt.Errorf("%q is not a size: write a number with a unit, such as 50G", text)
 	}
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (o *adoption) run(ctx context.Context, a *cmdutil.App, name, id string) err
 	if err != nil {
 		return err
 	}
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

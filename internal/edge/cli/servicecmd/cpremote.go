@@ -38,7 +38,7 @@ type remoteFiles interface {
 
 // findRemote returns the volume that has a path of a service, a task or a volume, or else a running task.
 func findRemote(ctx context.Context, a *cmdutil.App, name, file string, o copyOptions) (remoteFiles, error) {
-	d, node, err := a.Manager(ctx)
+	d, node, err := a.ManagerInfo(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/moby/moby/client"
@@ -20,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 type deployOptions struct {
@@ -139,14 +141,7 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 		return fmt.Errorf("--message: %w", err)
 	}
 	o.compose.Build = o.Build
-	d, _, unreachable := a.Manager(ctx) // errors in the files are reported first
-	if unreachable == nil {
-		o.compose.Stored = func(stack string) (map[string]string, error) {
-			stored, err := deploy.StoredVariables(ctx, skepclient.New(d), stack)
-			return stored[stack], err
-		}
-	}
-	stack, err := compose.Load(ctx, o.compose)
+	stack, unreachable, err := loadStack(ctx, a, o.compose)
 	if err != nil {
 		return err
 	}
@@ -163,6 +158,11 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if unreachable != nil {
 		return unreachable
 	}
+	d, err := a.Manager(ctx)
+	if err != nil {
+		return err
+	}
+	o.Concurrency, o.Streams, o.SendChanges = a.Concurrency(), true, a.RemoteHost() != ""
 	if len(o.load) > 0 {
 		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, d, o.load) }
 	}
@@ -215,6 +215,27 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	}
 	routes.print(a)
 	return nil
+}
+
+// loadStack reads the files with the stack's stored variables, and meanwhile checks that the daemon is a manager. Without
+// one it still reads the files, since their errors are reported first.
+func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *compose.Stack, unreachable, err error) {
+	d, unreachable := a.Connect()
+	if unreachable != nil {
+		stack, err = compose.Load(ctx, o)
+		return stack, unreachable, err
+	}
+	check := sync.OnceFunc(func() { _, unreachable = a.Manager(ctx) })
+	o.Stored = func(name string) (_ map[string]string, err error) {
+		var stored map[string]map[string]string
+		parallel.Do(2, check, func() { stored, err = deploy.StoredVariables(ctx, skepclient.New(d), name) })
+		if unreachable != nil {
+			return map[string]string{}, nil //nolint:nilerr // loadStack returns it
+		}
+		return stored[name], err
+	}
+	stack, err = compose.Load(ctx, o)
+	return stack, unreachable, err
 }
 
 func loadImages(ctx context.Context, a *cmdutil.App, d *client.Client, files []string) error {

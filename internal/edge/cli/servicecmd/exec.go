@@ -18,6 +18,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 func execCommand(a *cmdutil.App) *cobra.Command {
@@ -41,11 +42,15 @@ command.`,
 			if a.JSON {
 				return errors.New("skep exec prints what the command prints, which --json cannot change")
 			}
-			d, node, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
-			t, err := pickTask(c.Context(), d, given[0], node.NodeID)
+			var node swarm.Info
+			var tasks []swarm.Task
+			parallel.Do(a.Concurrency(),
+				func() { _, node, _ = a.ManagerInfo(c.Context()) }, // any task will do
+				func() { tasks, err = runningTasks(c.Context(), d, given[0]) })
 			if err != nil {
 				return err
 			}
@@ -65,7 +70,7 @@ command.`,
 			if o.TTY && o.AttachStdin && stdin == nil {
 				return errors.New("the input is not a terminal: leave -t out")
 			}
-			return runExec(c.Context(), a, d, t.Status.ContainerStatus.ContainerID, o)
+			return runExec(c.Context(), a, d, nearest(tasks, node.NodeID).Status.ContainerStatus.ContainerID, o)
 		},
 	}
 	f := c.Flags()
@@ -103,27 +108,42 @@ func findService(ctx context.Context, d *client.Client, typed string) (_ swarm.S
 
 // pickTask returns the running task that the user named. If several match, it prefers one on the given node.
 func pickTask(ctx context.Context, d *client.Client, typed, node string) (swarm.Task, error) {
-	s, slot, err := findService(ctx, d, typed)
-	if errdefs.IsNotFound(err) {
-		return oneTask(ctx, d, typed)
-	}
+	tasks, err := runningTasks(ctx, d, typed)
 	if err != nil {
 		return swarm.Task{}, err
+	}
+	return nearest(tasks, node), nil
+}
+
+// runningTasks returns the running tasks that the user named. It fails if there is none.
+func runningTasks(ctx context.Context, d *client.Client, typed string) ([]swarm.Task, error) {
+	s, slot, err := findService(ctx, d, typed)
+	if errdefs.IsNotFound(err) {
+		t, err := oneTask(ctx, d, typed)
+		return []swarm.Task{t}, err
+	}
+	if err != nil {
+		return nil, err
 	}
 	service := s.Spec.Name
 	list, err := d.TaskList(ctx, client.TaskListOptions{
 		Filters: client.Filters{}.Add("service", s.ID).Add("desired-state", "running"),
 	})
 	if err != nil {
-		return swarm.Task{}, fmt.Errorf("list the tasks of service %s: %w", service, err)
+		return nil, fmt.Errorf("list the tasks of service %s: %w", service, err)
 	}
 	running := slices.DeleteFunc(list.Items, func(t swarm.Task) bool {
 		return !hasContainer(t) || slot != "" && slot != fmt.Sprint(t.Slot) && slot != t.NodeID
 	})
 	if len(running) == 0 {
-		return swarm.Task{}, fmt.Errorf("no task of %s runs: `skep explain %s` says why", typed, service)
+		return nil, fmt.Errorf("no task of %s runs: `skep explain %s` says why", typed, service)
 	}
-	return slices.MinFunc(running, func(x, y swarm.Task) int {
+	return running, nil
+}
+
+// nearest returns the task with the lowest slot, preferably on a node.
+func nearest(tasks []swarm.Task, node string) swarm.Task {
+	return slices.MinFunc(tasks, func(x, y swarm.Task) int {
 		here := func(t swarm.Task) int {
 			if t.NodeID == node {
 				return 0
@@ -131,7 +151,7 @@ func pickTask(ctx context.Context, d *client.Client, typed, node string) (swarm.
 			return 1
 		}
 		return cmp.Or(here(x)-here(y), x.Slot-y.Slot, strings.Compare(x.ID, y.ID))
-	}), nil
+	})
 }
 
 // oneTask returns the task with an id or a name.

@@ -40,7 +40,8 @@ connect to the local port.`,
 			if err != nil {
 				return err
 			}
-			d, node, err := a.Manager(c.Context())
+			a.SeparateConnections = true
+			d, node, err := a.ManagerInfo(c.Context())
 			if err != nil {
 				return err
 			}

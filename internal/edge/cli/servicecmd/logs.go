@@ -49,7 +49,7 @@ its reason. Each node keeps up to 10 MiB for each service, and --tail applies to
   skep logs --https -f shop_web`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

@@ -34,7 +34,7 @@ or degraded; skep status shows why.`,
   skep ls shop`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

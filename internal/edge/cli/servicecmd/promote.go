@@ -25,7 +25,7 @@ run skep rollback.`,
 		Example: `  skep promote shop_web`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

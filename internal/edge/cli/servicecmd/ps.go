@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -13,9 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 func psCommand(a *cmdutil.App) *cobra.Command {
@@ -29,13 +27,27 @@ and its error. Tasks that ended and were replaced are shown with --all.`,
   skep ps --all shop_web`,
 		Args: cmdutil.Args(0, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
-			tasks, names, err := readTasks(c.Context(), d, given)
+			var (
+				tasks    []swarm.Task
+				known    names
+				nodes    client.NodeListResult
+				nodesErr error
+			)
+			parallel.Do(a.Concurrency(),
+				func() { tasks, known, err = readTasks(c.Context(), d, given, a.Concurrency()) },
+				func() { nodes, nodesErr = d.NodeList(c.Context(), client.NodeListOptions{}) })
 			if err != nil {
 				return err
+			}
+			if nodesErr != nil {
+				return fmt.Errorf("list nodes: %w", nodesErr)
+			}
+			for _, n := range nodes.Items {
+				known[n.ID] = n.Description.Hostname
 			}
 			if !all {
 				tasks = current(tasks)
@@ -47,8 +59,8 @@ and its error. Tasks that ended and were replaced are shown with --all.`,
 				a.Infof("no tasks")
 				return nil
 			}
-			markLost(c.Context(), d, tasks)
-			return a.Table([]string{"ID", "TASK", "NODE", "STATE", "DESIRED", "SINCE", "ERROR"}, taskRows(tasks, names))
+			markLost(tasks, nodes.Items)
+			return a.Table([]string{"ID", "TASK", "NODE", "STATE", "DESIRED", "SINCE", "ERROR"}, taskRows(tasks, known))
 		},
 	}
 	c.Flags().BoolVarP(&all, "all", "a", false, "also show tasks that ended and were replaced")
@@ -56,10 +68,9 @@ and its error. Tasks that ended and were replaced are shown with --all.`,
 }
 
 // markLost gives an error to the unfinished tasks of nodes that are down.
-func markLost(ctx context.Context, d *client.Client, tasks []swarm.Task) {
-	nodes, _ := d.NodeList(ctx, client.NodeListOptions{}) // the tasks are worth showing without it
+func markLost(tasks []swarm.Task, nodes []swarm.Node) {
 	down := map[string]bool{}
-	for _, n := range nodes.Items {
+	for _, n := range nodes {
 		down[n.ID] = n.Status.State == swarm.NodeStateDown
 	}
 	for i, t := range tasks {
@@ -87,39 +98,39 @@ func (n names) task(t swarm.Task) string {
 	return n.of(t.ServiceID) + "." + n.of(t.NodeID)
 }
 
-// readNames reads the names of all services and nodes.
-func readNames(ctx context.Context, d *client.Client) (names, error) {
-	out := names{}
-	services, err := d.ServiceList(ctx, client.ServiceListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list services: %w", err)
+// selectServices returns the named services and those of the named stacks, or all, and a filter for their tasks.
+func selectServices(ctx context.Context, d *client.Client, given []string, concurrency int) ([]swarm.Service, client.Filters, error) {
+	if len(given) == 0 {
+		list, err := d.ServiceList(ctx, client.ServiceListOptions{})
+		if err != nil {
+			return nil, nil, fmt.Errorf("list services: %w", err)
+		}
+		return list.Items, nil, nil
 	}
-	for _, s := range services.Items {
-		out[s.ID] = s.Spec.Name
+	found, errs := make([]serviceOrStack, len(given)), make([]error, len(given))
+	parallel.ForEach(concurrency, given, func(i int, name string) { found[i], errs[i] = resolve(ctx, d, name, concurrency) })
+	var services []swarm.Service
+	filters := client.Filters{}
+	for i, name := range given {
+		if services = append(services, found[i].services...); len(found[i].services) == 0 {
+			filters.Add("service", name)
+		}
 	}
-	nodes, err := d.NodeList(ctx, client.NodeListOptions{})
-	if err != nil {
-		return nil, fmt.Errorf("list nodes: %w", err)
+	for _, s := range services {
+		filters.Add("service", s.ID)
 	}
-	for _, n := range nodes.Items {
-		out[n.ID] = n.Description.Hostname
-	}
-	return out, nil
+	return services, filters, cmp.Or(errs...)
 }
 
-// readTasks returns the tasks of some services, or all, newest first in every slot.
-func readTasks(ctx context.Context, d *client.Client, services []string) ([]swarm.Task, names, error) {
-	names, err := readNames(ctx, d)
+// readTasks returns the tasks of some services or stacks, or all, newest first in every slot, and their services' names.
+func readTasks(ctx context.Context, d *client.Client, given []string, concurrency int) ([]swarm.Task, names, error) {
+	services, filters, err := selectServices(ctx, d, given, concurrency)
 	if err != nil {
 		return nil, nil, err
 	}
-	filters := client.Filters{}
+	names := names{}
 	for _, s := range services {
-		members, err := stackServices(ctx, d, s, names)
-		if err != nil {
-			return nil, nil, err
-		}
-		filters.Add("service", members...)
+		names[s.ID] = s.Spec.Name
 	}
 	list, err := d.TaskList(ctx, client.TaskListOptions{Filters: filters})
 	if err != nil {
@@ -198,25 +209,4 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 		})
 	}
 	return rows
-}
-
-// stackServices returns the ids of a stack's services. Any other name, also that of a service, is returned as it is.
-func stackServices(ctx context.Context, d *client.Client, name string, known names) ([]string, error) {
-	if known[name] != "" || slices.Contains(slices.Collect(maps.Values(known)), name) {
-		return []string{name}, nil
-	}
-	list, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(name)})
-	if err != nil {
-		return nil, fmt.Errorf("list the services of stack %s: %w", name, err)
-	}
-	var ids []string
-	for _, s := range list.Items {
-		if s.Spec.Labels[stackname.Label] == name {
-			ids = append(ids, s.ID)
-		}
-	}
-	if len(ids) == 0 {
-		return []string{name}, nil
-	}
-	return ids, nil
 }

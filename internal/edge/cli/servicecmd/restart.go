@@ -61,7 +61,7 @@ command changes nothing.`,
 
 // restartServices begins a rollout of each service, unless one of them cannot be restarted.
 func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach bool) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

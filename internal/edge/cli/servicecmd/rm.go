@@ -29,7 +29,7 @@ With --service, the arguments are services. The next deployment of a file that h
   skep rm --service shop_db`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

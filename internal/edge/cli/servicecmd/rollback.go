@@ -61,7 +61,7 @@ changed.`,
 }
 
 func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, detach bool) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, 
 }
 
 func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackToRequest, detach bool) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ have stopped. The schedule continues, and a run that waits starts next.`,
 					return nil
 				})
 			}
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
@@ -91,7 +91,7 @@ func cancelRun(ctx context.Context, a *cmdutil.App, service string, detach bool)
 	name, number := canceled.GetServiceName(), canceled.GetNumber()
 	result := fmt.Sprintf("run %d is stopping: see `skep runs %s`", number, name)
 	if !detach {
-		d, _, err := a.Manager(ctx)
+		d, err := a.Manager(ctx)
 		if err != nil {
 			return err
 		}

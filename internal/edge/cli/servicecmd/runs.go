@@ -90,7 +90,7 @@ func printRunLogs(ctx context.Context, a *cmdutil.App, service, number string, l
 	if len(tasks) == 0 {
 		return fmt.Errorf("run %s of job %s has no logs: no task has started, or they are no longer kept", number, service)
 	}
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

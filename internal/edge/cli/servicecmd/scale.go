@@ -38,7 +38,7 @@ it may use.`,
 				counts[name] = count
 				order = append(order, name)
 			}
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

@@ -109,7 +109,7 @@ func (w *rotationOptions) flags(c *cobra.Command) {
 
 // rotateSecret rotates a secret or rolls it back, and waits until the services have converged.
 func rotateSecret(ctx context.Context, a *cmdutil.App, w rotationOptions, secret string, req skepclient.RotationRequest) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func secretCreateCommand(a *cmdutil.App) *cobra.Command {
 				defer f.Close() //nolint:errcheck // only read
 				a.In = f
 			}
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
@@ -61,7 +61,7 @@ func secretLsCommand(a *cmdutil.App) *cobra.Command {
 		Example: `  skep secret ls`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}
@@ -90,7 +90,7 @@ func secretRmCommand(a *cmdutil.App) *cobra.Command {
 		Example: `  skep secret rm shop_db_password`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 func volumeLsCommand(a *cmdutil.App) *cobra.Command {
@@ -30,9 +31,9 @@ docker volume ls --cluster lists cluster volumes.`,
 		RunE: func(c *cobra.Command, given []string) error {
 			service := strings.Join(given, "")
 			return cmdutil.Show(c.Context(), a, func(api *skepclient.Client, ctx context.Context) (*skepv1.VolumeOverview, error) {
-				o, err := volumeOverview(ctx, api, service)
+				o, err := volumeOverview(ctx, api, service, a.Concurrency())
 				if service != "" && len(o.GetCopies()) == 0 {
-					if all, allErr := volumeOverview(ctx, api, ""); allErr == nil && keepVolume(all, service) {
+					if all, allErr := volumeOverview(ctx, api, "", a.Concurrency()); allErr == nil && keepVolume(all, service) {
 						return all, nil
 					}
 				}
@@ -43,25 +44,33 @@ docker volume ls --cluster lists cluster volumes.`,
 }
 
 // volumeOverview returns the records, with as much of the rest as the user may see and the leader's version knows.
-func volumeOverview(ctx context.Context, api *skepclient.Client, service string) (*skepv1.VolumeOverview, error) {
-	records, err := api.ListVolumes(ctx, service)
-	if err != nil {
+func volumeOverview(ctx context.Context, api *skepclient.Client, service string, concurrency int) (*skepv1.VolumeOverview, error) {
+	var (
+		o                                   = new(skepv1.VolumeOverview)
+		err, nodesErr, movesErr, backupsErr error
+	)
+	parallel.Do(concurrency, func() {
+		records, failed := api.ListVolumes(ctx, service)
+		o.Slots, o.Copies, err = records.GetSlots(), volumes.CopiesIn(records), failed
+	}, func() {
+		nodes, failed := api.ListNodeVolumes(ctx)
+		o.Volumes, o.Warnings, nodesErr = nodes.GetVolumes(), nodes.GetWarnings(), failed
+	}, func() {
+		moves, failed := api.ListTransfers(ctx)
+		o.Transfers, movesErr = moves.GetTransfers(), failed
+	}, func() {
+		backups, failed := api.ListBackupStatus(ctx)
+		o.Backups, backupsErr = backups.GetSlots(), failed
+	})
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	o := &skepv1.VolumeOverview{Slots: records.GetSlots(), Copies: volumes.CopiesIn(records)}
-	nodes, err := api.ListNodeVolumes(ctx)
-	if err != nil {
-		o.Warnings = []string{err.Error()}
-		return o, nil //nolint:nilerr // it has become a warning
-	}
-	moves, err := api.ListTransfers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	backups, err := api.ListBackupStatus(ctx)
-	o.Volumes, o.Warnings, o.Transfers, o.Backups = nodes.GetVolumes(), nodes.GetWarnings(), moves.GetTransfers(), backups.GetSlots()
-	if err != nil { // auditors may not read the output of backup commands
-		o.Warnings = append(o.Warnings, "the last backups and tests are not shown: "+err.Error())
+	case nodesErr != nil:
+		o.Warnings = []string{nodesErr.Error()}
+	case movesErr != nil:
+		return nil, movesErr
+	case backupsErr != nil: // auditors may not read the output of backup commands
+		o.Warnings = append(o.Warnings, "the last backups and tests are not shown: "+backupsErr.Error())
 	}
 	if service != "" {
 		has := func(match func(*skepv1.SlotVolumes) bool) bool { return slices.ContainsFunc(o.GetSlots(), match) }

@@ -235,7 +235,7 @@ func transferProgress(t *skepv1.VolumeTransfer, exact bool) string {
 
 // poll repeats a request until done accepts its response. It outlasts a leader change.
 func poll[Response any](ctx context.Context, a *cmdutil.App, request cmdutil.Request[Response], done func(Response) bool) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ can keep running on their own copies.`,
 
 // removeVolumes deletes volumes in turn, or only checks that it could, and returns the sum of the responses.
 func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, node string, dryRun bool) (*skepv1.RemoveVolumeResponse, error) {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return nil, err
 	}

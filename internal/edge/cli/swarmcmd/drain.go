@@ -74,7 +74,7 @@ type drain struct {
 }
 
 func (d *drain) run(ctx context.Context) (err error) {
-	if d.docker, _, err = d.app.Manager(ctx); err != nil {
+	if d.docker, err = d.app.Manager(ctx); err != nil {
 		return err
 	}
 	if d.undo {

@@ -62,7 +62,7 @@ printed as one line.`,
 }
 
 func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions, follow bool) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

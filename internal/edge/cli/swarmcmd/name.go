@@ -50,7 +50,7 @@ removes it. Only admins can set the name.`,
 
 // swarmName returns the swarm's name, after setting it if one is given.
 func swarmName(ctx context.Context, a *cmdutil.App, given []string) (string, error) {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -21,7 +21,7 @@ command talks to. To change nodes, use docker node.`,
 		Example: `  skep nodes`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, self, err := a.Manager(c.Context())
+			d, self, err := a.ManagerInfo(c.Context())
 			if err != nil {
 				return err
 			}

@@ -41,7 +41,7 @@ which has no tasks, publishes one meanwhile. The join token appears in no proces
 }
 
 func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.NodeRole) error {
-	d, self, err := a.Manager(ctx)
+	d, self, err := a.ManagerInfo(ctx)
 	if err != nil {
 		return err
 	}

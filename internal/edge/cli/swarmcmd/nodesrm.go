@@ -30,7 +30,7 @@ those that will start without their data.`,
 		Example: `  skep nodes rm server3`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

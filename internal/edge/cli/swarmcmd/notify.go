@@ -107,7 +107,7 @@ swarm is silent.`,
 // warnOfEmptyStacks names the stacks that have no services, which may be misspelled.
 func warnOfEmptyStacks(ctx context.Context, a *cmdutil.App, stacks []string) {
 	for _, stack := range stacks {
-		d, _, err := a.Manager(ctx)
+		d, err := a.Manager(ctx)
 		if err != nil {
 			return // the target has been added
 		}

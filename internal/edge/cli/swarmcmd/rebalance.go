@@ -71,7 +71,7 @@ func printSkipped(a *cmdutil.App, r *skepv1.RebalanceResponse) {
 
 // rebalance repeats a request until no moves are left. With --json, it prints the moves that it started.
 func rebalance(ctx context.Context, a *cmdutil.App, req *skepv1.RebalanceRequest, timeout time.Duration) error {
-	d, _, err := a.Manager(ctx)
+	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
 	}

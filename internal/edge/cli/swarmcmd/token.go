@@ -30,7 +30,7 @@ expires, see skep token create.`,
 			if len(given) == 1 {
 				role = given[0]
 			}
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

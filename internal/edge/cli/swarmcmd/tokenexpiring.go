@@ -36,7 +36,7 @@ token: skep up --join TOKEN ADDR, or docker swarm join --token TOKEN ADDR.`,
   skep token create --ttl 24h --uses 10 --label rack=7`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

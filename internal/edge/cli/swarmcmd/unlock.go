@@ -54,7 +54,7 @@ key again, the old shares still work.`,
   skep lock share --shares 5 --threshold 3`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, _, err := a.Manager(c.Context())
+			d, err := a.Manager(c.Context())
 			if err != nil {
 				return err
 			}

@@ -57,6 +57,14 @@ func (a *API) pruneBuilds(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
+// BuildFiles lists the digests of the files of a build context that the node keeps under a key.
+func (a *API) BuildFiles(key string) []string {
+	if builder, ok := a.cfg.Engine.(runtime.Builder); ok {
+		return builder.BuildFiles(key)
+	}
+	return []string{}
+}
+
 // buildCache lists the build cache records.
 func (a *API) buildCache(r *http.Request) ([]build.CacheRecord, error) {
 	if builder, ok := a.cfg.Engine.(runtime.Builder); ok && httpapi.VisibilityOf(r.Context()) == nil {

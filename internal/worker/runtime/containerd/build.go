@@ -53,6 +53,9 @@ func (e *Engine) Build(w http.ResponseWriter, r *http.Request, path string) erro
 	return e.builder.Serve(w, r, path)
 }
 
+// BuildFiles implements runtime.Builder.
+func (e *Engine) BuildFiles(key string) []string { return e.builder.Files().List(key) }
+
 // BuildCache implements runtime.Builder.
 func (e *Engine) BuildCache(ctx context.Context) ([]apibuild.CacheRecord, error) {
 	cache, err := e.builder.Cache(ctx)

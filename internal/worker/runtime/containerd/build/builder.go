@@ -22,6 +22,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/buildcontext"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -144,6 +145,16 @@ func (b *Builder) Close() {
 
 // Serve proxies a request to skep-buildkit. It returns an error only before the response has started.
 func (b *Builder) Serve(w http.ResponseWriter, r *http.Request, path string) error {
+	if key := r.URL.Query().Get(buildcontext.KeyParam); key != "" && path == "/build" {
+		return b.serveReduced(w, r, key)
+	}
+	if path == "/build/prune" {
+		_ = os.RemoveAll(b.Files().Dir) // what a running build adds stays
+	}
+	return b.proxy(w, r, path)
+}
+
+func (b *Builder) proxy(w http.ResponseWriter, r *http.Request, path string) error {
 	p, done, err := b.use(r.Context())
 	if err != nil {
 		return err
