@@ -165,7 +165,7 @@ func runService(ctx context.Context, c *client.Client, spec swarm.ServiceSpec) e
 	if _, err := c.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec, QueryRegistry: true}); err != nil {
 		return err
 	}
-	_, err := awaitTasks(ctx, c, spec.Name, image, int(*spec.Mode.Replicated.Replicas))
+	_, err := awaitTasks(ctx, c, spec.Name, int(*spec.Mode.Replicated.Replicas), isNamed(image))
 	return err
 }
 

@@ -65,6 +65,13 @@
 //   - release: examples/shop on three nodes of Skep and three of Docker Engine. The manager has a new image of web, with a
 //     changed layer of 20 MB. The time from `skep deploy`, or from `docker push` followed by `docker stack deploy`, until
 //     both replicas run it and are healthy. Its floor is the time in which a replica waits for its health check.
+//   - commands: a user runs commands on a stack of ten services, over TLS through a proxy with a round-trip time of
+//     100 ms and 20 Mbit/s. The proxy counts the round trips that follow each other, after the handshakes of the first
+//     connection. -against adds another version.
+//   - webapp: over the same link, a release of examples/webapp that changes one source file, on three nodes. It runs
+//     `skep deploy`, or `docker build` on the laptop's own engine, `docker push` and `docker stack deploy`. Docker's API
+//     and its registry have no TLS, and it does not wait for the migration. The release is delivered when the swarm
+//     has updated its first service, and complete when both replicas are healthy. Its floor is as for release.
 //   - reads: 1 and 32 clients inspect a config through the leader and through a follower. A read waits for one round
 //     trip between managers, in which a majority confirms the leader.
 //

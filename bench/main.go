@@ -66,7 +66,7 @@ func run(ctx context.Context) error {
 	only := flag.String("only", "", "comma-separated parts to run (default all)")
 	flag.StringVar(&b.bin, "bin", "bin", "directory of the built binaries")
 	flag.StringVar(&b.against, "against", "",
-		"directory of another version's binaries, which idle, start, everyday, dns, health, leader, scale and reads measure too")
+		"directory of another version's binaries, which idle, start, everyday, dns, health, leader, scale, reads and commands measure too")
 	flag.IntVar(&b.pairs, "pairs", 7, "pairs of Skep and Docker Engine runs")
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a fifth as many for workers")
 	engines := flag.String("engines", "skep,docker,runtime,containerd,memory",
@@ -137,6 +137,8 @@ func run(ctx context.Context) error {
 		{"reads", b.reads},
 		{"distribution", b.distribution},
 		{"release", b.release},
+		{"commands", b.commands},
+		{"webapp", b.webapp},
 	}
 	for name := range strings.SplitSeq(*only, ",") {
 		if name != "" && !slices.ContainsFunc(parts, func(p part) bool { return p.name == name }) {

@@ -43,7 +43,7 @@ func (b *bench) release(ctx context.Context) (err error) {
 		return fmt.Errorf("tools/shop-images.sh: %w", err)
 	}
 	archive, project := filepath.Join(strings.TrimSpace(string(dir)), "images.tar"), filepath.Join(b.work, "shop")
-	if err := errors.Join(os.CopyFS(project, os.DirFS("examples/shop")), writeDockerStack(project)); err != nil {
+	if err := errors.Join(os.CopyFS(project, os.DirFS("examples/shop")), writeDockerStack(project, "")); err != nil {
 		return err
 	}
 	c, err := b.newCluster(ctx, 1, 2)
@@ -116,15 +116,20 @@ func (s *shop) release(ctx context.Context, project, archive string, round int) 
 		return nil
 	})
 	group.Go(func() (err error) {
-		s.starting, err = awaitTasks(running, s.manager.client, "shop_web", web, 2)
+		s.starting, err = awaitTasks(running, s.manager.client, "shop_web", 2, isNamed(web))
 		took = time.Since(begin)
 		return err
 	})
 	if err := group.Wait(); err != nil {
 		return 0, err
 	}
-	return took, poll(ctx, time.Minute, func() error {
-		web, err := s.manager.client.ServiceInspect(ctx, "shop_web", client.ServiceInspectOptions{})
+	return took, awaitUpdate(ctx, s.manager.client, "shop_web")
+}
+
+// awaitUpdate waits until the update of a service is complete, if it has one.
+func awaitUpdate(ctx context.Context, c *client.Client, service string) error {
+	return poll(ctx, time.Minute, func() error {
+		web, err := c.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
 		if u := web.Service.UpdateStatus; err == nil && u != nil && u.State != swarm.UpdateStateCompleted {
 			return fmt.Errorf("the update is %s", u.State)
 		}
@@ -148,16 +153,16 @@ func (s *shop) prepare(ctx context.Context, archive, db string) error {
 	return err
 }
 
-// writeDockerStack writes the shop's compose file as docker.yaml, without what `docker stack deploy` lacks. Its services
-// are found by DNS, since Docker's virtual addresses need IPVS.
-func writeDockerStack(project string) error {
+// writeDockerStack writes an example's compose file as docker.yaml, without what `docker stack deploy` lacks. Its
+// services are found by DNS, since Docker's virtual addresses need IPVS. built is the image of those with a build.
+func writeDockerStack(project, built string) error {
 	text, err := os.ReadFile(filepath.Join(project, "compose.yaml"))
 	if err != nil {
 		return err
 	}
 	var file struct {
 		Services                  map[string]map[string]any
-		Configs, Secrets, Volumes any
+		Configs, Secrets, Volumes any `yaml:",omitempty"`
 	}
 	if err := yaml.Unmarshal(text, &file); err != nil {
 		return err
@@ -165,9 +170,16 @@ func writeDockerStack(project string) error {
 	for name, s := range file.Services {
 		deploy, ok := s["deploy"].(map[string]any)
 		if !ok {
-			return fmt.Errorf("service %s of the shop has no deploy section", name)
+			return fmt.Errorf("service %s has no deploy section", name)
 		}
 		delete(s, "depends_on")
+		if s["build"] != nil {
+			delete(s, "build")
+			s["image"] = built
+		}
+		if labels, _ := deploy["labels"].(map[string]any); labels["skep.schedule"] != nil {
+			delete(file.Services, name)
+		}
 		if deploy["endpoint_mode"] = "dnsrr"; name == "migrate" {
 			deploy["restart_policy"] = map[string]any{"condition": "on-failure"}
 		}
@@ -178,9 +190,16 @@ func writeDockerStack(project string) error {
 	return os.WriteFile(filepath.Join(project, "docker.yaml"), text, 0o644)
 }
 
-// awaitTasks waits until n tasks of a service run an image, and returns for how long one of them was starting. A task
+// isNamed matches the references to an image, with any digest.
+func isNamed(name string) func(image string) bool {
+	return func(image string) bool { return image == name || strings.HasPrefix(image, name+"@") }
+}
+
+// awaitTasks waits until n tasks of a service run a new image, and returns for how long one of them was starting. A task
 // with a health check is starting until it is healthy.
-func awaitTasks(ctx context.Context, c *client.Client, service, image string, n int) (starting time.Duration, err error) {
+func awaitTasks(
+	ctx context.Context, c *client.Client, service string, n int, isNew func(image string) bool,
+) (starting time.Duration, err error) {
 	last := time.Now()
 	err = poll(ctx, 2*time.Minute, func() error {
 		tasks, err := c.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
@@ -194,7 +213,7 @@ func awaitTasks(ctx context.Context, c *client.Client, service, image string, n 
 		var running int
 		var others []string
 		for _, t := range tasks.Items {
-			if name, _, _ := strings.Cut(t.Spec.ContainerSpec.Image, "@"); name == image && t.Status.State == swarm.TaskStateRunning {
+			if isNew(t.Spec.ContainerSpec.Image) && t.Status.State == swarm.TaskStateRunning {
 				running++
 			} else {
 				others = append(others, fmt.Sprint(t.Status.State, " ", t.Status.Err))

@@ -7,36 +7,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 )
-
-// pythonImage builds what stands in for python:3.11-slim: the shop's Python with the libraries of PostgreSQL, pip, and
-// the requirements of examples/webapp, all from the packages of Debian.
-const pythonImage = `
-mkdir python; cd python; mkdir packages
-for name in pip flask gunicorn psycopg2 werkzeug jinja2 markupsafe itsdangerous click pkg_resources setuptools; do
-	find /usr/lib/python3/dist-packages -maxdepth 1 \( -iname "$name" -o -iname "$name-*" \) -exec cp -rL {} packages \;
-done
-mv packages/psycopg2-*.egg-info packages/psycopg2_binary.egg-info
-sed -i 's/^Name: .*/Name: psycopg2-binary/' packages/psycopg2_binary.egg-info/PKG-INFO
-cp -r /usr/lib/python3.11/distutils .
-cat >Dockerfile <<END
-FROM $POSTGRES_IMAGE AS libraries
-USER root
-RUN rm /usr/lib/*/libicu*
-FROM $PYTHON_IMAGE
-COPY --from=libraries /lib/x86_64-linux-gnu /lib/x86_64-linux-gnu
-COPY --from=libraries /usr/lib/x86_64-linux-gnu /usr/lib/x86_64-linux-gnu
-COPY packages /usr/lib/python3/dist-packages
-COPY distutils /usr/lib/python3.11/distutils
-RUN rm /usr/lib/python3.11/EXTERNALLY-MANAGED && python3 -m compileall -q /usr/lib/python3.11
-END
-DOCKER_BUILDKIT=0 docker build --quiet --tag python:3.11-slim .
-docker tag "$POSTGRES_IMAGE" postgres:15
-cd ..; rm -r python`
 
 // WebApp is a copy of examples/webapp, with a visitor outside the swarm.
 type WebApp struct {
@@ -51,12 +25,10 @@ func (s *Swarm) NewWebApp(t *testing.T) *WebApp {
 	if _, err := os.Stat("/usr/lib/python3/dist-packages/psycopg2"); err != nil {
 		t.Skip("needs python3-flask, python3-gunicorn, python3-pip and python3-psycopg2")
 	}
-	images, err := Try(t, 15*time.Minute, "../../tools/shop-images.sh")
-	if err != nil {
+	w := &WebApp{Example: s.NewExample(t, "webapp"), Visitor: s.NewExternalHost(t)}
+	if _, err := Try(t, 20*time.Minute, "env", "DOCKER_HOST=unix://"+s.Node(t, "m1").Socket, "../../tools/webapp-images.sh"); err != nil {
 		t.Fatalf("build the images: %v", err)
 	}
-	w := &WebApp{Example: s.NewExample(t, "webapp"), Visitor: s.NewExternalHost(t)}
-	w.Sh(t, fmt.Sprintf("skep load '%s/images.tar'; . '%[1]s/images.env'", strings.TrimSpace(images))+pythonImage)
 	return w
 }
 

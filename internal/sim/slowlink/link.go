@@ -94,7 +94,9 @@ func (l *Link) carry(to, from net.Conn, forth, back *direction) {
 			if err != nil {
 				return
 			}
-			inFlight <- l.send(data[:n], forth, back)
+			s := l.send(data[:n], forth, back)
+			inFlight <- s
+			time.Sleep(time.Until(s.arrives) - l.RTT) // the link's queue is short
 		}
 	}()
 	for s := range inFlight {
