@@ -113,7 +113,9 @@ func (f *feed) receive(ctx context.Context, watches []*watch) (readings []readin
 		for _, w := range watches {
 			f.stream.requests = append(f.stream.requests, proto.CloneOf(w.request))
 		}
-		f.stream.next, f.stream.stop = iter.Pull2(f.skep.WatchRollouts(ctx, f.stream.requests))
+		f.stream.next, f.stream.stop = iter.Pull2(untilSilent(ctx, func(ctx context.Context) iter.Seq2[*skepv1.RolloutChanges, error] {
+			return f.skep.WatchRollouts(ctx, f.stream.requests)
+		}))
 	}
 	changes, err, ok := f.stream.next()
 	if maps.Copy(f.stream.latest, changes.GetChanged()); err != nil || !ok || len(f.stream.latest) != len(watches) {
@@ -131,5 +133,24 @@ func (f *feed) close() {
 	if f.stream != nil {
 		f.stream.stop()
 		f.stream = nil
+	}
+}
+
+// maxSilence is how long a stream may take for a message. A client's session counts as stalled before that, so the
+// next request gets a new connection.
+const maxSilence = 10 * time.Second
+
+// untilSilent yields the messages of a stream, and cancels it after maxSilence without one.
+func untilSilent[T any](ctx context.Context, open func(context.Context) iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		silence := time.AfterFunc(maxSilence, cancel)
+		defer silence.Stop()
+		for message, err := range open(ctx) {
+			if silence.Reset(maxSilence); !yield(message, err) {
+				return
+			}
+		}
 	}
 }

@@ -22,11 +22,12 @@ import (
 func TestWaitStreams(t *testing.T) {
 	const takes = 15 * time.Second
 	for name, c := range map[string]struct {
-		lifetime       time.Duration // of a stream; zero if the manager has none
+		lifetime       time.Duration // of a stream; zero if the manager has none, negative if it stalls
 		polls, streams int
 	}{
 		"stream":        {time.Hour, 1, 1},
 		"leader change": {10 * time.Second, 2, 2},
+		"silent stream": {-1, int((takes-maxSilence)/pollInterval) + 1, 1},
 		"older manager": {0, int(takes/pollInterval) + 1, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -43,6 +44,9 @@ func TestWaitStreams(t *testing.T) {
 				switch requests[endpoint]++; {
 				case endpoint == "rollout":
 					response.WriteString(protojson.Format(progress()))
+				case c.lifetime < 0 && endpoint == "rollouts":
+					<-r.Context().Done()
+					return nil, r.Context().Err()
 				case c.lifetime > 0 && r.URL.Query().Get("rollout") == "web:7:0":
 					return &http.Response{StatusCode: http.StatusOK, Body: streamOf(progress, c.lifetime)}, nil
 				default:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"slices"
 	"strings"
@@ -65,7 +66,10 @@ type follower struct {
 // follow returns the outcome of the deployment. It outlasts leader changes, but not an outage longer than the timeout.
 func (f *follower) follow(ctx context.Context) error {
 	if f.o.Streams {
-		for resp, err := range f.skep.WatchDeployment(ctx, f.stack.Name, f.request.GetId()) {
+		watch := func(ctx context.Context) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
+			return f.skep.WatchDeployment(ctx, f.stack.Name, f.request.GetId())
+		}
+		for resp, err := range untilSilent(ctx, watch) {
 			if err == nil { // otherwise polls take over
 				f.observe(resp.GetDeployment())
 			}

@@ -13,6 +13,8 @@ func (p *Deployment) ExplainMixed(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, maxSilence)
+	defer cancel()
 	overview, _ := p.skep.Overview(ctx) // the deployment's own error says more
 	for _, problem := range overview.GetDetails() {
 		if problem.GetCode() == health.MixedStack && slices.Contains(problem.GetNames(), p.stack.Name) {

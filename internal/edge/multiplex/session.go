@@ -21,6 +21,9 @@ const Protocol = "skep-yamux"
 // window is what a stream buffers, and so carries in one round trip, in bytes.
 const window = 4 << 20
 
+// A client pings at pingInterval. Its session is stalled once it has received nothing for stallTime.
+const pingInterval, stallTime = 2 * time.Second, 8 * time.Second
+
 // Session is one end of a multiplexed connection. It is safe for concurrent use.
 type Session struct {
 	mux     *yamux.Session
@@ -29,8 +32,10 @@ type Session struct {
 
 // Client starts the end that opens streams. The session owns conn.
 func Client(conn io.ReadWriteCloser) (*Session, error) {
-	c := &carrier{ReadWriteCloser: conn}
-	mux, err := yamux.Client(c, newConfig())
+	c, config := &carrier{ReadWriteCloser: conn}, newConfig()
+	c.received.Store(new(time.Now()))
+	config.KeepAliveInterval = pingInterval
+	mux, err := yamux.Client(c, config)
 	return &Session{mux, c}, err
 }
 
@@ -76,6 +81,11 @@ func (s *Session) Streams() int { return s.mux.NumStreams() }
 // IsClosed reports whether the session has ended.
 func (s *Session) IsClosed() bool { return s.mux.IsClosed() }
 
+// isAlive reports whether a client's session is neither closed nor stalled.
+func (s *Session) isAlive() bool {
+	return !s.IsClosed() && time.Since(*s.carrier.received.Load()) < stallTime
+}
+
 // Close ends the session and its streams.
 func (s *Session) Close() { _ = s.mux.Close() } // it returns no error
 
@@ -91,11 +101,13 @@ func (s *Session) explain(err error) error {
 type carrier struct {
 	io.ReadWriteCloser
 
-	failure atomic.Pointer[error]
+	failure  atomic.Pointer[error]
+	received atomic.Pointer[time.Time] // the end of the last read
 }
 
 func (c *carrier) Read(p []byte) (int, error) {
 	n, err := c.ReadWriteCloser.Read(p)
+	c.received.Store(new(time.Now()))
 	if err != nil && !errors.Is(err, io.EOF) {
 		c.failure.CompareAndSwap(nil, new(err))
 	}

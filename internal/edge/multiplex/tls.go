@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,8 @@ type TLSDialer struct {
 
 	mu      sync.Mutex
 	session *Session
+	// started includes stalled sessions, whose streams may yet recover.
+	started []*Session
 	// spare is the connection on which the server has declined, until a caller takes it.
 	spare net.Conn
 }
@@ -35,7 +38,7 @@ func NewTLSDialer(addr string, config *tls.Config) *TLSDialer {
 	return &TLSDialer{addr: addr, config: config}
 }
 
-// Dial opens a connection. It starts a session the first time, and again after one was lost.
+// Dial opens a connection. It starts a session the first time, and again after one was lost or has stalled.
 func (d *TLSDialer) Dial(ctx context.Context) (net.Conn, error) {
 	// Concurrent callers share one attempt and its error, so that their timeouts do not add up.
 	attempt := d.connecting.DoChan("", func() (any, error) { return nil, d.negotiate(context.WithoutCancel(ctx)) })
@@ -60,12 +63,12 @@ func (d *TLSDialer) Dial(ctx context.Context) (net.Conn, error) {
 	return session.Open()
 }
 
-// negotiate starts a session unless one is open, or the server has declined.
+// negotiate starts a session unless one is alive, or the server has declined.
 func (d *TLSDialer) negotiate(ctx context.Context) error {
 	d.mu.Lock()
-	isOpen := d.session != nil && !d.session.IsClosed()
+	isAlive := d.session != nil && d.session.isAlive()
 	d.mu.Unlock()
-	if isOpen || d.separate.Load() {
+	if isAlive || d.separate.Load() {
 		return nil
 	}
 	conn, err := d.connect(ctx, Protocol, "http/1.1")
@@ -75,7 +78,10 @@ func (d *TLSDialer) negotiate(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c, ok := conn.(*tls.Conn); ok && c.ConnectionState().NegotiatedProtocol == Protocol {
-		d.session, err = Client(conn)
+		session, err := Client(conn)
+		if err == nil {
+			d.session, d.started = session, append(slices.DeleteFunc(d.started, (*Session).IsClosed), session)
+		}
 		return err
 	}
 	d.spare = conn
@@ -95,11 +101,11 @@ func (d *TLSDialer) connect(ctx context.Context, protocols ...string) (net.Conn,
 	return conn, err
 }
 
-// Close ends the session.
+// Close ends the sessions.
 func (d *TLSDialer) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.session != nil {
-		d.session.Close()
+	for _, s := range d.started {
+		s.Close()
 	}
 }

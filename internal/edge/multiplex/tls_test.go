@@ -20,6 +20,7 @@ import (
 type pair struct {
 	*httptest.Server
 
+	dialer      *TLSDialer
 	client      *http.Client
 	connections atomic.Int32
 }
@@ -43,6 +44,7 @@ func newPair(t *testing.T, config *tls.Config, trusted bool) *pair {
 	t.Cleanup(p.Close)
 	d := NewTLSDialer(p.Listener.Addr().String(), p.Client().Transport.(*http.Transport).TLSClientConfig)
 	t.Cleanup(d.Close)
+	p.dialer = d
 	p.client = &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return d.Dial(ctx) },
 	}}
@@ -89,6 +91,16 @@ func TestLostSessionIsReplaced(t *testing.T) {
 	p.echo("finds the loss")
 	if err := p.echo("after"); err != nil || p.connections.Load() != 2 {
 		t.Errorf("%v, with %d connections", err, p.connections.Load())
+	}
+}
+
+func TestStalledSessionGetsNoNewStreams(t *testing.T) {
+	p := newPair(t, multiplexing(), true)
+	p.dialer.negotiate(t.Context())
+	stalled := p.dialer.session
+	stalled.carrier.received.Store(new(time.Now().Add(-stallTime)))
+	if err := p.echo("text"); err != nil || p.connections.Load() != 2 || stalled.IsClosed() {
+		t.Errorf("%v, with %d connections; the first is closed: %v", err, p.connections.Load(), stalled.IsClosed())
 	}
 }
 
