@@ -276,6 +276,9 @@ func TestCrashLoop(t *testing.T) {
 		id = w.add(12*i, 1, "n1", running, running)
 	}
 	w.wantSince(w.want(40, health.Degraded, "crash-loop: 3 exits in 24s: task: non-zero exit (1)"), 12)
+	if p := health.ProgressOf(w.state, w.state.Service("s"), at(50)); p.GetStayedUp() || len(p.GetWarnings()) != 1 {
+		t.Errorf("a deployment does not see the loop: %v", p)
+	}
 	w.want(67, health.Healthy)
 	w.set(5000, id, shutdown, failed, "task: non-zero exit (2)")
 	w.add(5000, 1, "n1", ready, ready)
@@ -610,5 +613,14 @@ func TestRolloutShowsImageProgress(t *testing.T) {
 	w.put(5, task)
 	if r := health.ProgressOf(w.state, w.state.Service("s"), at(6)); r.Waiting != progress {
 		t.Errorf("waiting for %q", r.Waiting)
+	}
+}
+
+func TestStayedUp(t *testing.T) {
+	w := newWorld(t, nil)
+	w.add(10, 1, "n1", running, running)
+	early, late := health.ProgressOf(w.state, w.state.Service("s"), at(14)), health.ProgressOf(w.state, w.state.Service("s"), at(15))
+	if early.GetStayedUp() || !late.GetStayedUp() {
+		t.Errorf("during the monitor period: %v, after it: %v", early.GetStayedUp(), late.GetStayedUp())
 	}
 }

@@ -33,6 +33,9 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	}
 	r.RollbackWarnings = rollbackWarnings(state, record, v.rollout)
 	r.StayedUp = v.stayedUp(now.Add(-r.GetMonitor().AsDuration()))
+	if v.code == "crash-loop" { // its tasks may outlast the monitor period
+		r.Warnings = append(r.Warnings, v.GetReason())
+	}
 	var exits []*api.Task
 	var slowest *api.Task
 	var slowestSlot *slot
