@@ -21,7 +21,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -88,7 +88,7 @@ const (
 	sealRuns  = 400
 )
 
-// seal measures the cost of encrypting the raft log: the same synced batches, through platform/disk and through the
+// seal measures the cost of encrypting the raft log: the same synced batches, through platform/raftstore and through the
 // bare log below it, alternately.
 func (b *bench) seal(ctx context.Context) error {
 	var sealed, plain, ratios []float64
@@ -126,10 +126,10 @@ func (b *bench) accepted(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		data, key := bytes.Repeat([]byte("x"), sealSize), bytes.Repeat([]byte("k"), disk.KeySize)
+		data, key := bytes.Repeat([]byte("x"), sealSize), bytes.Repeat([]byte("k"), raftstore.KeySize)
 		begin := time.Now()
 		for range acceptedClients * acceptedWrites {
-			if _, err := disk.Seal(key, data); err != nil {
+			if _, err := raftstore.Seal(key, data); err != nil {
 				return err
 			}
 		}
@@ -149,7 +149,7 @@ func oneAccepted(ctx context.Context, dir string) (time.Duration, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r := replica.New(replica.Config{
-		NodeID: "bench", Addr: "127.0.0.1:1", Dir: dir, Keys: replica.StaticKey(strings.Repeat("k", disk.KeySize)),
+		NodeID: "bench", Addr: "127.0.0.1:1", Dir: dir, Keys: replica.StaticKey(strings.Repeat("k", raftstore.KeySize)),
 		Caller: wire.CallerNode, Log: slog.New(slog.DiscardHandler),
 	})
 	done := make(chan error, 1)
@@ -181,9 +181,9 @@ func oneAccepted(ctx context.Context, dir string) (time.Duration, error) {
 }
 
 func sealedWrites(dir string) (float64, error) {
-	key := make([]byte, disk.KeySize)
+	key := make([]byte, raftstore.KeySize)
 	rand.Read(key)
-	l, err := disk.Create(dir, []byte("bench"), key, slog.New(slog.DiscardHandler))
+	l, err := raftstore.Create(dir, []byte("bench"), key, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return 0, err
 	}

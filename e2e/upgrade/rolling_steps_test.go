@@ -22,7 +22,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/control/backup"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 )
 
 // oldCommit is the version that TestUpgrade begins with.
@@ -316,7 +316,7 @@ func (u *upgrade) state(m string, key *age.X25519Identity) (uint64, *api.Snapsho
 	if err != nil {
 		return 0, nil, err
 	}
-	info, state, err := backup.Parse(data)
+	info, state, err := statebackup.Parse(data)
 	return info.Index, state, err
 }
 

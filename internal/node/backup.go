@@ -15,9 +15,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -52,7 +52,7 @@ func (r *managerRole) backup(ctx context.Context, version string) ([]byte, error
 	if len(state.GetStore().GetClusters()) == 0 {
 		return nil, model.Errorf(model.Unavailable, "this manager has no state of the swarm yet")
 	}
-	return backup.Encode(backup.Info{
+	return statebackup.Encode(statebackup.Info{
 		ClusterID: state.GetStore().GetClusters()[0].GetId(), NodeID: r.creds.NodeID(),
 		Index: index, CreatedAt: time.Now(), Version: version,
 	}, state)
@@ -86,7 +86,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if s.Status().LocalNodeState != swarm.LocalNodeStateInactive {
 		return client.Restored{}, errInSwarm()
 	}
-	info, state, err := backup.Parse(data)
+	info, state, err := statebackup.Parse(data)
 	if err != nil {
 		return client.Restored{}, err
 	}
@@ -99,19 +99,19 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 		return client.Restored{}, err
 	}
 	if level := cmp.Or(s.cfg.Level, feature.LevelNewest); level >= feature.LevelSafety {
-		if err := backup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
+		if err := statebackup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
 			return client.Restored{}, err
 		}
 	}
-	if err := backup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
+	if err := statebackup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
 		return client.Restored{}, err
 	}
-	if err := backup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
+	if err := statebackup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
 		return client.Restored{}, err
 	}
 	nodes := state.GetStore().GetNodes()
-	removed := backup.Adapt(state, req.Alone, time.Now())
-	warnings := backup.Warnings(nodes, state)
+	removed := statebackup.Adapt(state, req.Alone, time.Now())
+	warnings := statebackup.Warnings(nodes, state)
 	cluster := state.GetStore().GetClusters()[0]
 	id, err := recovery.RestoredIdentity(cluster)
 	if err != nil {

@@ -43,7 +43,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/stackrollback"
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/control/volumectl"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -158,7 +158,7 @@ func (r *managerRole) register(m *member) {
 	images := copier.New(copier.Config{
 		State: r.replica, Caller: wire.CallerNode, Random: rand.Reader, Log: r.log,
 		Call: func(ctx context.Context, nodeID string) (io.ReadWriteCloser, error) {
-			return tunnel.Open(ctx, r.route(), nodeID, copies.Handler)
+			return tunnel.Open(ctx, r.route(), nodeID, imagecopies.Handler)
 		},
 	})
 	tunnels := tunnelbroker.New(tunnelbroker.Config{State: r.replica, Caller: wire.CallerNode, Log: r.log})

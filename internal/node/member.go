@@ -30,9 +30,9 @@ import (
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/discovery"
 	"github.com/skep-dev/skep/internal/platform/backoff"
-	"github.com/skep-dev/skep/internal/platform/disk"
 	"github.com/skep-dev/skep/internal/platform/enroll"
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/worker/agent"
 	"github.com/skep-dev/skep/internal/worker/gossip"
@@ -401,7 +401,7 @@ func (m *member) forgetRaft() error {
 
 func (m *member) raftDir() string { return filepath.Join(m.dir, "raft") }
 
-func (m *member) hasRaft() bool { return disk.Exists(m.raftDir()) }
+func (m *member) hasRaft() bool { return raftstore.Exists(m.raftDir()) }
 
 // onSession applies a session message: this node's record, the managers and the root certificate.
 func (m *member) onSession(msg *api.SessionMessage) {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/recovery"
@@ -52,7 +52,7 @@ func aDisk(t *testing.T, root string, kek []byte) string {
 			Secrets:  []*api.Secret{{Id: "s"}},
 		},
 	}
-	backup.Adapt(state, false, time.Now())
+	statebackup.Adapt(state, false, time.Now())
 	log := slog.New(slog.DiscardHandler)
 	if err := replica.Restore(filepath.Join(root, "swarm", "raft"), keys, certs[0].Subject.CommonName,
 		saved.AdvertiseAddr, state, 70, log); err != nil {

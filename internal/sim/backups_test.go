@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/control/backup"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 )
@@ -41,7 +41,7 @@ func openBackup(t *testing.T, file string, key age.Identity) *api.StoreSnapshot 
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, state, err := backup.Parse(data)
+	_, state, err := statebackup.Parse(data)
 	if err != nil {
 		t.Fatalf("%s: %v", file, err)
 	}

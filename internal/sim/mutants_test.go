@@ -55,7 +55,7 @@ var volumeMutants = []mutant{
 	{"tasks follow", "to the protected volume", []edit{
 		{"core/volumes/choose.go", "if hasReplicas && !anyOn(", "if true || hasReplicas && !anyOn("},
 	}},
-	{"state restore", "starts without", []edit{{"control/backup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
+	{"state restore", "starts without", []edit{{"control/statebackup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
 	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(rs.splits(r), ", "slices.Concat("}}},
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},

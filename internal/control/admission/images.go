@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -32,7 +32,7 @@ func SkipImageAccess(ctx context.Context) context.Context {
 func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) error {
 	had := slices.Concat(model.ImagesOf(old.GetSpec().GetTask().GetContainer()),
 		model.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
-	kept := copies.Kept(s)
+	kept := imagecopies.Kept(s)
 	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
 		if slices.Contains(had, image) {
 			continue
@@ -41,7 +41,7 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 			return model.Errorf(model.Denied, "service %s: image %s may be an image ID, which user %s may not use: write NAME:TAG",
 				spec.GetAnnotations().GetName(), image, v.User)
 		}
-		if local := kept[copies.Digest(image)]; local != nil {
+		if local := kept[imagecopies.Digest(image)]; local != nil {
 			if stackname.ImageOwner(local.GetName(), users.Stacks(s)) != "" && !v.Scope.HoldsImage(local.GetName()) {
 				return model.Errorf(model.Denied, "service %s: image %s was built or loaded for a stack that is not in the scope of user %s: "+
 					"use an image of your own, or have an admin push this one to a registry", spec.GetAnnotations().GetName(), image, v.User)
@@ -50,7 +50,7 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 				continue
 			}
 			// A private image is kept too if it was deployed while its registry was unreachable.
-			if copies.WithoutTag(image) != copies.WithoutTag(local.GetName()) {
+			if imagecopies.WithoutTag(image) != imagecopies.WithoutTag(local.GetName()) {
 				return model.Errorf(model.Denied, "service %s: image %s is from a private registry: use the name that it has there",
 					spec.GetAnnotations().GetName(), image)
 			}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -26,8 +26,8 @@ func TestImagesOfOthers(t *testing.T) {
 	shops, free := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
 	private := "sha256:" + strings.Repeat("d", 64)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
-		return errors.Join(copies.Keep(tx, rand.Reader, shops, "shop-web:1", "n1"), copies.Keep(tx, rand.Reader, free, "tools:1", "n1"),
-			copies.Keep(tx, rand.Reader, private, "registry.test/app:2", "n1"),
+		return errors.Join(imagecopies.Keep(tx, rand.Reader, shops, "shop-web:1", "n1"), imagecopies.Keep(tx, rand.Reader, free, "tools:1", "n1"),
+			imagecopies.Keep(tx, rand.Reader, private, "registry.test/app:2", "n1"),
 			logins.Put(tx, rand.Reader, &skepv1.RegistryLogin{Registry: "registry.test", Username: "shop", Password: "x", Stack: "shop"}))
 	}); err != nil {
 		t.Fatal(err)

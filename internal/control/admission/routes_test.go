@@ -75,7 +75,7 @@ func (s routeSwarm) mustGrant(host, stack string) {
 func (s routeSwarm) wantServed(want string) {
 	s.Helper()
 	var got []string
-	for _, c := range routes.Claims(s.state.View()) {
+	for _, c := range routes.ServedHosts(s.state.View()) {
 		got = append(got, c.Host+"="+c.Service)
 	}
 	if strings.Join(got, " ") != want {

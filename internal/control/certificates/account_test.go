@@ -157,7 +157,7 @@ func TestDeactivatedAccountIsReplaced(t *testing.T) {
 func TestFormerKeyPlacesNoOrder(t *testing.T) {
 	withAccount(t, func(w *world) {
 		c, state := w.controller(0), w.state.View()
-		h := newHost(c, routes.Claims(state)[0], routes.Settings().Get(state).GetAcme(), certs.Keys().Get(state))
+		h := newHost(c, routes.ServedHosts(state)[0], routes.Settings().Get(state).GetAcme(), certs.Keys().Get(state))
 		h.authority = newAuthority(c, h.settings, h.keys)
 		w.must(w.admin.RenewAccount(w.t.Context(), &skepv1.RenewAccountRequest{Replace: true}))
 		w.pass(time.Minute)

@@ -153,14 +153,14 @@ func (t *term) reconcileAll(ctx context.Context, s *store.Snapshot) {
 
 // wanted returns the claim that the goroutine of a host must have, or the zero value if it needs none. The record of a
 // host that does not use it has a claim without a service.
-func (t *term) wanted(s *store.Snapshot, name string) routes.Claim {
-	if c, served := t.table.Claim(name); served && certs.Source(t.settings, c) != certs.Secret {
+func (t *term) wanted(s *store.Snapshot, name string) routes.ServedHost {
+	if c, served := t.table.ServedHost(name); served && certs.Source(t.settings, c) != certs.Secret {
 		return c
 	}
 	if certs.Records().Resource(s, name) != nil {
-		return routes.Claim{Host: name}
+		return routes.ServedHost{Host: name}
 	}
-	return routes.Claim{}
+	return routes.ServedHost{}
 }
 
 // reconcile starts and stops the goroutines of some hosts to match the state.

@@ -356,7 +356,7 @@ func TestAliasToAnotherTeamIsRefused(t *testing.T) {
 			w.route("web", shop, "example.com")
 			w.records("_acme-challenge.example.org", "CNAME "+target+".")
 			h := newHost(&Controller{cfg: Config{State: w.state, Log: slog.New(slog.DiscardHandler), Exchange: w.exchange}},
-				routes.Claim{Host: "*.example.org", Tenant: "blog"}, &skepv1.ACMESettings{Resolver: "192.0.2.53"}, nil)
+				routes.ServedHost{Host: "*.example.org", Tenant: "blog"}, &skepv1.ACMESettings{Resolver: "192.0.2.53"}, nil)
 			if name, err := h.challengeName(w.t.Context()); (err != nil) != refused || !refused && name != target+"." {
 				w.t.Errorf("an alias of %s leads to %q, error %v", target, name, err)
 			}

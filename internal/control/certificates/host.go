@@ -30,7 +30,7 @@ type host struct {
 
 	controller *Controller
 	// claim has no service if the certificate is unused.
-	claim     routes.Claim
+	claim     routes.ServedHost
 	settings  *skepv1.ACMESettings
 	keys      *skepv1.HTTPSKeys
 	authority *authority // nil unless the host needs ACME
@@ -38,7 +38,7 @@ type host struct {
 	log       *slog.Logger
 }
 
-func newHost(c *Controller, claim routes.Claim, settings *skepv1.ACMESettings, keys *skepv1.HTTPSKeys) *host {
+func newHost(c *Controller, claim routes.ServedHost, settings *skepv1.ACMESettings, keys *skepv1.HTTPSKeys) *host {
 	return &host{
 		controller: c, claim: claim, settings: settings, keys: keys, log: c.cfg.Log.With(slog.String("host", claim.Host)),
 		resolver: resolver{server: settings.GetResolver(), send: c.cfg.Exchange},

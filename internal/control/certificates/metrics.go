@@ -24,7 +24,7 @@ func (m *metrics) Describe(out chan<- *prometheus.Desc) { out <- m.expiry }
 // Collect implements prometheus.Collector.
 func (m *metrics) Collect(out chan<- prometheus.Metric) {
 	s, now := m.controller.cfg.State.View(), m.controller.cfg.Clock()
-	for _, claim := range routes.Claims(s) {
+	for _, claim := range routes.ServedHosts(s) {
 		status := certs.Status(s, claim, now)
 		out <- prometheus.MustNewConstMetric(m.expiry, prometheus.GaugeValue, float64(status.GetNotAfter().GetSeconds()),
 			claim.Host, status.GetSource())

@@ -82,7 +82,7 @@ func (h *host) challengeName(ctx context.Context) (string, error) {
 	}
 	zone, _ := h.resolver.zone(ctx, name) // if it is unknown, no host is exempt
 	wildcard := routes.WildcardFor(strings.TrimSuffix(strings.TrimPrefix(name, challengeLabel), "."))
-	for _, other := range routes.Claims(h.controller.cfg.State.View()) {
+	for _, other := range routes.ServedHosts(h.controller.cfg.State.View()) {
 		host := dns.Fqdn(other.Host)
 		if other.Tenant != h.claim.Tenant && (other.Host == wildcard || host != zone && dns.IsSubDomain(host, name)) {
 			return "", &failureError{Outcome: certs.Rejected, Text: fmt.Sprintf(

@@ -135,7 +135,7 @@ func (w *world) remove(name string) {
 // served returns the certificate that routers have under a name, or nil, and the account's thumbprint.
 func (w *world) served(name string) (*x509.Certificate, string) {
 	s := w.state.View()
-	list, thumbprint := certs.Served(s, routes.Claims(s)), certs.Account().Get(s).GetThumbprint()
+	list, thumbprint := certs.Served(s, routes.ServedHosts(s)), certs.Account().Get(s).GetThumbprint()
 	for _, c := range list {
 		if c.GetName() == name {
 			pair, err := tls.X509KeyPair(c.GetChain(), c.GetKey())
@@ -150,7 +150,7 @@ func (w *world) served(name string) (*x509.Certificate, string) {
 
 // responses returns what routers answer to HTTP-01 challenges.
 func (w *world) responses() map[string]string {
-	responses, _ := certs.HTTPResponses(w.state.View(), routes.Claims(w.state.View()))
+	responses, _ := certs.HTTPResponses(w.state.View(), routes.ServedHosts(w.state.View()))
 	return responses
 }
 

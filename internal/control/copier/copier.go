@@ -15,9 +15,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -106,9 +106,9 @@ func (c *Copier) Keep(ctx context.Context, req *skepv1.KeepImageRequest) (*skepv
 			return model.Errorf(model.Precondition, "not all managers support images without a registry: upgrade those that `skep status` names")
 		}
 		if req.GetInRegistry() {
-			return copies.Forget(tx, c.cfg.Random, []string{req.GetDigest()})
+			return imagecopies.Forget(tx, c.cfg.Random, []string{req.GetDigest()})
 		}
-		return copies.Keep(tx, c.cfg.Random, req.GetDigest(), req.GetName(), nodeID)
+		return imagecopies.Keep(tx, c.cfg.Random, req.GetDigest(), req.GetName(), nodeID)
 	})
 	if err != nil {
 		return nil, err
@@ -123,10 +123,10 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 		return nil, err
 	}
 	if req.GetReferenced() {
-		return &skepv1.NeededImagesResponse{Digests: copies.Referenced(s, req.GetDigests()), Referenced: true}, nil
+		return &skepv1.NeededImagesResponse{Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true}, nil
 	}
 	resp := new(skepv1.NeededImagesResponse)
-	for _, i := range copies.Look(s, new(history.Images)).Images {
+	for _, i := range imagecopies.Look(s, new(history.Images)).Images {
 		if i.Used && slices.Contains(req.GetDigests(), i.Digest) {
 			resp.Digests = append(resp.Digests, i.Digest)
 		}
@@ -141,13 +141,13 @@ func tasksOf(s *store.Snapshot, nodeID string) []*api.Task {
 }
 
 // access returns the name under which a node asks for an image, if that is private.
-func access(s *store.Snapshot, nodeID, image string) copies.Access {
-	return copies.AccessOf(s, tasksOf(s, nodeID), image)
+func access(s *store.Snapshot, nodeID, image string) imagecopies.Access {
+	return imagecopies.AccessOf(s, tasksOf(s, nodeID), image)
 }
 
 // may reports whether a node may fetch an image: it has or is about to get a task that uses it, or it has a grant.
 func (c *Copier) may(s *store.Snapshot, nodeID, image string) bool {
-	if slices.ContainsFunc(tasksOf(s, nodeID), func(t *api.Task) bool { return copies.Needs(t, image) }) {
+	if slices.ContainsFunc(tasksOf(s, nodeID), func(t *api.Task) bool { return imagecopies.Needs(t, image) }) {
 		return true
 	}
 	c.mu.Lock()
@@ -163,7 +163,7 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 		return err
 	}
 	s, image := c.cfg.State.View(), req.GetImage()
-	kept := copies.Kept(s)[image]
+	kept := imagecopies.Kept(s)[image]
 	switch {
 	case image == "" || !c.may(s, nodeID, image):
 		return model.Errorf(model.Denied, "node %s has no task of image %s", nodeID, image)
@@ -202,7 +202,7 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 // missing returns the error, with advice, for a kept image that no node can provide.
 func missing(s *store.Snapshot, image string, kept *skepv1.KeptImage, unreachable []string) error {
 	for _, id := range kept.GetNodeIds() {
-		if n := s.Node(id); n != nil && !copies.Up(n) {
+		if n := s.Node(id); n != nil && !imagecopies.Up(n) {
 			unreachable = append(unreachable, n.GetDescription().GetHostname())
 		}
 	}
@@ -219,10 +219,10 @@ func missing(s *store.Snapshot, image string, kept *skepv1.KeptImage, unreachabl
 // holders returns the nodes to ask for an image, the likeliest first. For a kept image it also lists the other
 // nodes that are up, since a user may have loaded it again on any of them.
 func (c *Copier) holders(s *store.Snapshot, image, asker string, kept bool) []string {
-	list := copies.Holders(s, image, access(s, asker, image))
+	list := imagecopies.Holders(s, image, access(s, asker, image))
 	if kept {
 		for n := range s.Nodes() {
-			if copies.Up(n) && model.TakesImages(n.GetDescription()) && !slices.Contains(list, n.GetId()) {
+			if imagecopies.Up(n) && model.TakesImages(n.GetDescription()) && !slices.Contains(list, n.GetId()) {
 				list = append(list, n.GetId())
 			}
 		}
@@ -249,11 +249,11 @@ func (c *Copier) lacking(ctx context.Context, image, nodeID string) {
 	}
 	c.lacks[grant{image, nodeID}] = now.Add(lackPause)
 	c.mu.Unlock()
-	kept := copies.Kept(c.cfg.State.View())[image]
+	kept := imagecopies.Kept(c.cfg.State.View())[image]
 	if !slices.Contains(kept.GetNodeIds(), nodeID) {
 		return
 	}
-	if _, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error { return copies.Lost(tx, c.cfg.Random, image, nodeID) }); err != nil {
+	if _, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error { return imagecopies.Lost(tx, c.cfg.Random, image, nodeID) }); err != nil {
 		c.cfg.Log.LogAttrs(ctx, slog.LevelDebug, "cannot record the loss of an image", slog.String("image", image), slog.Any("error", err))
 	}
 }

@@ -24,8 +24,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -219,14 +219,14 @@ func TestOpen(t *testing.T) {
 	if from, err := r.open("a", true); err != nil || from != "d" {
 		t.Errorf("from %q, %v", from, err)
 	}
-	if ids := copies.Kept(r.state.View())[image].GetNodeIds(); len(ids) > 0 {
+	if ids := imagecopies.Kept(r.state.View())[image].GetNodeIds(); len(ids) > 0 {
 		t.Errorf("it is still believed to be on %v", ids)
 	}
 	// The error gives the next step when no node sends the image.
 	r.update(func(tx *store.Tx) error {
 		d := model.Clone(tx.Snapshot().Node("d"))
 		d.Status.State = api.NodeStatus_DOWN
-		return errors.Join(copies.Keep(tx, rand.Reader, image, "app:1", "d"), tx.Update(d))
+		return errors.Join(imagecopies.Keep(tx, rand.Reader, image, "app:1", "d"), tx.Update(d))
 	})
 	want := "No such image: app:1@" + image + " is in no registry, and no node that can be reached has it: load it with `skep load` on any node, " +
 		"or wait for host-d, which may have it. An image that was built again has another digest: deploy again to use it"
@@ -251,7 +251,7 @@ func TestFind(t *testing.T) {
 	if d := gocmp.Diff([]string{"c app:1@" + image}, r.pinned); d != "" {
 		t.Error(d)
 	}
-	if ids := copies.Kept(r.state.View())[image].GetNodeIds(); !gocmp.Equal(ids, []string{"c"}) {
+	if ids := imagecopies.Kept(r.state.View())[image].GetNodeIds(); !gocmp.Equal(ids, []string{"c"}) {
 		t.Errorf("kept on %v", ids)
 	}
 	r.has["d"], r.others = true, map[string]string{"d": "sha256:" + strings.Repeat("b", 64)}
@@ -315,11 +315,11 @@ func TestSecondCopy(t *testing.T) {
 			t.Errorf("needed without a service: %v", got)
 		}
 		time.Sleep(time.Minute)
-		if len(copies.Kept(r.state.View())) != 1 {
+		if len(imagecopies.Kept(r.state.View())) != 1 {
 			t.Error("forgotten at once")
 		}
 		time.Sleep(10 * time.Minute)
-		if kept := copies.Kept(r.state.View()); len(kept) != 0 {
+		if kept := imagecopies.Kept(r.state.View()); len(kept) != 0 {
 			t.Errorf("not forgotten: %v", kept)
 		}
 		cancel()

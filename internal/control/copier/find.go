@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -40,7 +40,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 	ask, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	for n := range s.Nodes() {
-		if !copies.Up(n) || !model.TakesImages(n.GetDescription()) {
+		if !imagecopies.Up(n) || !model.TakesImages(n.GetDescription()) {
 			continue
 		}
 		all.Go(func() {
@@ -95,7 +95,7 @@ func (c *Copier) find(ctx context.Context, nodeID, name string) (*skepv1.FoundIm
 // findCopy asks a node whether it has all of an image, wherever it got it from. A node checks that before it
 // describes the image's top-level file.
 func (c *Copier) findCopy(ctx context.Context, nodeID, ref string) (*skepv1.FoundImage, error) {
-	digest := copies.Digest(ref)
+	digest := imagecopies.Digest(ref)
 	var image *skepv1.FoundImage
 	_, err := c.relay(ctx, nodeID, &skepv1.OpenImageFileRequest{Image: digest, File: digest}, func(part *skepv1.ImageFilePart) error {
 		if image == nil {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -33,7 +33,7 @@ const (
 // layerOf names a layer of one image. Nodes with different access to the image do not share it.
 type layerOf struct {
 	image, layer string
-	access       copies.Access
+	access       imagecopies.Access
 }
 
 // layers holds the sources of the layers that nodes have downloaded recently.
@@ -43,7 +43,7 @@ type layers struct {
 }
 
 type layer struct {
-	copies.Sources
+	imagecopies.Sources
 
 	downloads int
 	idleSince time.Time
@@ -123,7 +123,7 @@ func (c *Copier) offer(ctx context.Context, nodeID string, offer *skepv1.LayerOf
 }
 
 // start assigns a source to a node. Call end when its download is over.
-func (ls *layers) start(s *store.Snapshot, nodeID string, req *skepv1.LocateLayerRequest) (_ *copies.Download, end func(), _ error) {
+func (ls *layers) start(s *store.Snapshot, nodeID string, req *skepv1.LocateLayerRequest) (_ *imagecopies.Download, end func(), _ error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l, err := ls.get(s, layerOf{req.GetImage(), req.GetLayer(), access(s, nodeID, req.GetImage())})
@@ -153,7 +153,7 @@ func (ls *layers) get(s *store.Snapshot, key layerOf) (*layer, error) {
 		return nil, model.Errorf(model.Exhausted, "the swarm is distributing %d layers already", maxLayers)
 	}
 	l := new(layer)
-	for _, id := range copies.Holders(s, key.image, key.access) {
+	for _, id := range imagecopies.Holders(s, key.image, key.access) {
 		l.Add(id, s.Node(id).GetRole() == api.NodeRole_MANAGER)
 	}
 	ls.all[key] = l
@@ -162,6 +162,6 @@ func (ls *layers) get(s *store.Snapshot, key layerOf) (*layer, error) {
 
 // canServe reports whether a node can be the source of another. On another architecture, an image has other layers.
 func canServe(n, asker *api.Node) bool {
-	return copies.Up(n) && model.PeerAddr(n) != "" &&
+	return imagecopies.Up(n) && model.PeerAddr(n) != "" &&
 		n.GetDescription().GetPlatform().GetArchitecture() == asker.GetDescription().GetPlatform().GetArchitecture()
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -28,20 +28,20 @@ type keeper struct {
 	// since holds each image's current need and when it arose.
 	since map[string]need
 	// coming holds the transfers in progress; not holds the failed ones and when they may be retried.
-	coming map[copies.Transfer]bool
-	not    map[copies.Transfer]time.Time
+	coming map[imagecopies.Transfer]bool
+	not    map[imagecopies.Transfer]time.Time
 	ended  chan ended
 	group  sync.WaitGroup
 }
 
 type need struct {
-	copies.Need
+	imagecopies.Need
 
 	since time.Time
 }
 
 type ended struct {
-	copies.Transfer
+	imagecopies.Transfer
 
 	err error
 }
@@ -49,7 +49,8 @@ type ended struct {
 // Run keeps enough copies for one term of leadership, until ctx ends.
 func (c *Copier) Run(ctx context.Context) error {
 	k := &keeper{
-		c: c, since: map[string]need{}, coming: map[copies.Transfer]bool{}, not: map[copies.Transfer]time.Time{}, ended: make(chan ended),
+		c: c, since: map[string]need{}, coming: map[imagecopies.Transfer]bool{}, not: map[imagecopies.Transfer]time.Time{},
+		ended: make(chan ended),
 	}
 	defer k.group.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -75,7 +76,7 @@ func (c *Copier) Run(ctx context.Context) error {
 
 // step reconciles once and returns the time of the next step, or zero if none is due.
 func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) time.Time {
-	v := copies.Look(s, &k.revisions)
+	v := imagecopies.Look(s, &k.revisions)
 	was := k.since
 	k.since = map[string]need{}
 	for n := range v.Images {
@@ -96,7 +97,7 @@ func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) tim
 		}
 		k.since[i.Digest], i.Since = since, since.since
 	}
-	plan := copies.Decide(v, now)
+	plan := imagecopies.Decide(v, now)
 	for _, t := range plan.Copy {
 		k.coming[t] = true
 		k.group.Go(func() {
@@ -108,7 +109,10 @@ func (k *keeper) step(ctx context.Context, s *store.Snapshot, now time.Time) tim
 		})
 	}
 	if len(plan.Forget) > 0 {
-		if _, err := k.c.cfg.State.Update(ctx, func(tx *store.Tx) error { return copies.Forget(tx, k.c.cfg.Random, plan.Forget) }); err != nil &&
+		if _, err := k.c.cfg.State.Update(ctx, func(tx *store.Tx) error {
+			return imagecopies.Forget(tx, k.c.cfg.Random,
+				plan.Forget)
+		}); err != nil &&
 			ctx.Err() == nil {
 			k.c.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "cannot release unused images", slog.Any("error", err))
 			plan.Wake = now.Add(again)
@@ -138,7 +142,7 @@ func (k *keeper) note(ctx context.Context, e ended) {
 }
 
 // bring makes a node fetch an image that none of its tasks uses, and records the new copy.
-func (c *Copier) bring(ctx context.Context, t copies.Transfer) error {
+func (c *Copier) bring(ctx context.Context, t imagecopies.Transfer) error {
 	g := grant{t.Digest, t.NodeID}
 	c.mu.Lock()
 	c.granted[g]++
@@ -161,6 +165,6 @@ func (c *Copier) bring(ctx context.Context, t copies.Transfer) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return copies.Keep(tx, c.cfg.Random, t.Digest, t.Name, t.NodeID) })
+	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return imagecopies.Keep(tx, c.cfg.Random, t.Digest, t.Name, t.NodeID) })
 	return err
 }

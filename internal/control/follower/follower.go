@@ -27,9 +27,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -239,7 +239,7 @@ func (f *Follower) ask(ctx context.Context, answers map[question]*answer) {
 // same reports whether a service would run the same on another image of its tag. It would not if the registry has deleted
 // the one that it has.
 func (f *Follower) same(ctx context.Context, s *store.Snapshot, c check, image string) (bool, error) {
-	running := copies.Digest(c.service.GetSpec().GetTask().GetContainer().GetImage())
+	running := imagecopies.Digest(c.service.GetSpec().GetTask().GetContainer().GetImage())
 	if running == "" {
 		return false, nil
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -109,7 +109,7 @@ func advance(st *sched.State, s *store.Snapshot, events []model.Event, reset boo
 func follow(st *sched.State, s *store.Snapshot) {
 	st.SetRules(policy.Of(s))
 	st.Harden(s.Defaults())
-	st.KeepImages(copies.Digests(s))
+	st.KeepImages(imagecopies.Digests(s))
 }
 
 // place proposes placements, in entries of a bounded size. A placement is dropped if its task has

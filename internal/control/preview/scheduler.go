@@ -7,7 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -26,7 +26,7 @@ func Scheduler(s *store.Snapshot, tasks iter.Seq[*api.Task]) *sched.State {
 	state.SetClusterVolumes(clustervol.All(s))
 	state.SetRules(policy.Of(s))
 	state.Harden(s.Defaults())
-	state.KeepImages(copies.Digests(s))
+	state.KeepImages(imagecopies.Digests(s))
 	state.Close(s.ClosedNetworks(), reach.RulesIn(s))
 	state.Trust(func(service, image string) string { return trust.Refuses(s, service, image) }, false)
 	return state

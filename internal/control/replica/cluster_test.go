@@ -29,7 +29,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 	"github.com/skep-dev/skep/internal/sim/memnet"
 )
 
@@ -293,7 +293,7 @@ func (s *testSwarm) checkMembers() {
 			}
 		}
 		seen[index] = now
-		p, err := disk.Peek(n.dir, testLog(), testKey())
+		p, err := raftstore.Peek(n.dir, testLog(), testKey())
 		if err != nil || p.Snapshot == nil {
 			continue // it is being written
 		}

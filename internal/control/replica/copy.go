@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // Copy returns a consistent copy of this manager's state and membership, and its log index. The
@@ -62,10 +62,10 @@ func Restore(dir string, keys Keys, nodeID, addr string, state *api.Snapshot, in
 	if err != nil {
 		return fmt.Errorf("get raft log key: %w", err)
 	}
-	if err := errors.Join(disk.RemoveAll(dir), removeVoteState(dir)); err != nil {
+	if err := errors.Join(raftstore.RemoveAll(dir), removeVoteState(dir)); err != nil {
 		return err
 	}
-	l, err := disk.Create(dir, self, key, log)
+	l, err := raftstore.Create(dir, self, key, log)
 	if err != nil {
 		return err
 	}

@@ -10,12 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // forceAlone makes this member the only one. It discards entries not known to be committed and
 // appends, as committed, entries that remove all other members. It updates loaded and hard to match.
-func (m *member) forceAlone(loaded *disk.Loaded, hard *raftpb.HardState) error {
+func (m *member) forceAlone(loaded *raftstore.Loaded, hard *raftpb.HardState) error {
 	commit := hard.GetCommit()
 	loaded.Entries = slices.DeleteFunc(loaded.Entries, func(e *raftpb.Entry) bool { return e.GetIndex() > commit })
 	ids, err := votesAfter(loaded.Snapshot, loaded.Entries, commit)

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // TestForceNewClusterWithoutVote: what is left of a swarm is a manager that had no vote yet,
@@ -41,7 +41,7 @@ func TestForceNewClusterWithoutVote(t *testing.T) {
 					add(kind, self)
 				}
 				dir := filepath.Join(s.base, "9")
-				log, err := disk.Create(dir, marshal(self), testKey(), testLog())
+				log, err := raftstore.Create(dir, marshal(self), testKey(), testLog())
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // ErrLost is returned by Run when the log lacks entries that this member had acknowledged, because the
@@ -32,18 +32,19 @@ func (r *Replica) giveUp(w VoteState) error {
 	if err := w.save(r.cfg.Dir); err != nil { // first, to record why the log is missing
 		return err
 	}
-	if err := disk.SetAside(r.cfg.Dir); err != nil {
+	if err := raftstore.SetAside(r.cfg.Dir); err != nil {
 		return err
 	}
 	r.cfg.Log.Error("the raft log lacks entries that this manager had acknowledged: it is set aside, and this manager comes back "+
 		"as a new member",
-		slog.String("raft_id", fmt.Sprintf("%x", w.RaftID)), slog.Uint64("acknowledged", w.Agreed), slog.String("aside", disk.Aside(r.cfg.Dir)))
+		slog.String("raft_id", fmt.Sprintf("%x", w.RaftID)), slog.Uint64("acknowledged", w.Agreed),
+		slog.String("aside", raftstore.Aside(r.cfg.Dir)))
 	return ErrLost
 }
 
 // replace asks the other members to remove the member that lost its log, and joins as a new one.
 func (r *Replica) replace(ctx context.Context, old VoteState) (*member, error) {
-	if err := disk.SetAside(r.cfg.Dir); err != nil { // the previous attempt may have been interrupted
+	if err := raftstore.SetAside(r.cfg.Dir); err != nil { // the previous attempt may have been interrupted
 		return nil, err
 	}
 	if r.cfg.JoinAddr == "" {
@@ -65,8 +66,8 @@ func Reclaim(dir string) error {
 	if err != nil || !w.Lost {
 		return nil //nolint:nilerr // without a readable file nothing is known to be set aside
 	}
-	if !disk.Exists(dir) {
-		if err := disk.TakeBack(dir); err != nil {
+	if !raftstore.Exists(dir) {
+		if err := raftstore.TakeBack(dir); err != nil {
 			return err
 		}
 	}
@@ -108,7 +109,7 @@ func recoverRaft(err *error) {
 
 // checkVoteState verifies the log against this member's recorded vote and acknowledgements, and raises hard's
 // commit index to the recorded one. A sole manager continues with what is left, since no other copy exists.
-func (m *member) checkVoteState(loaded *disk.Loaded, hard *raftpb.HardState) error {
+func (m *member) checkVoteState(loaded *raftstore.Loaded, hard *raftpb.HardState) error {
 	w, last := m.voteState, loaded.Snapshot.GetMetadata().GetIndex()
 	if n := len(loaded.Entries); n > 0 {
 		last = loaded.Entries[n-1].GetIndex()

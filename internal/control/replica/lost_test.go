@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // tear leaves the trace of a write that a loss of power cut short.
@@ -65,7 +65,7 @@ func (s *testSwarm) revive(n *testNode) *testNode {
 	for _, other := range s.others(n) {
 		<-n.done
 		join := other.addr
-		if disk.Exists(n.dir) {
+		if raftstore.Exists(n.dir) {
 			join = ""
 		}
 		again := s.start(n.id, n.dir, n.addr, join)
@@ -197,7 +197,7 @@ func TestDamagedLog(t *testing.T) {
 				damage(t, files[0])
 				n = s.restart(n)
 				waitFor(t, "it gives up its seat", func() bool { return n.ended(ErrLost) })
-				if w, err := LoadVoteState(n.dir); err != nil || !w.Lost || disk.Exists(n.dir) {
+				if w, err := LoadVoteState(n.dir); err != nil || !w.Lost || raftstore.Exists(n.dir) {
 					t.Errorf("its word is %+v, %v", w, err)
 				}
 				n = s.revive(n)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // member is what the owner goroutine owns: raft, the log and the state. Nothing else
@@ -23,7 +23,7 @@ type member struct {
 	id      uint64
 	raw     *raft.RawNode
 	storage *raft.MemoryStorage
-	log     *disk.Log
+	log     *raftstore.Log
 
 	state   *store.Snapshot // after the entry applied
 	applied uint64          // index of the last entry applied

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // Peeked is the content of a manager's log, read without running the manager.
@@ -21,7 +21,7 @@ type Peeked struct {
 	State   *api.StoreSnapshot
 	// Removed are the raft IDs of former members.
 	Removed []uint64
-	Disk    *disk.Peeked
+	Disk    *raftstore.Peeked
 	// Votes reports which members are voters. If no key decrypts the log, it comes from the snapshot.
 	Votes map[uint64]bool
 	// VoteState is the recorded vote state. Aside reports that the log lacked acknowledged entries and was moved aside.
@@ -32,11 +32,11 @@ type Peeked struct {
 // Peek reads the log in dir, as far as keys decrypt it, without modifying anything.
 func Peek(dir string, log *slog.Logger, keys ...[]byte) (*Peeked, error) {
 	voteState, _ := LoadVoteState(dir) // a corrupt file counts as empty until it is rewritten
-	aside := voteState.Lost && !disk.Exists(dir)
+	aside := voteState.Lost && !raftstore.Exists(dir)
 	if aside {
-		dir = disk.Aside(dir)
+		dir = raftstore.Aside(dir)
 	}
-	raw, err := disk.Peek(dir, log, keys...)
+	raw, err := raftstore.Peek(dir, log, keys...)
 	if err != nil {
 		return nil, err
 	}

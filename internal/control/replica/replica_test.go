@@ -23,7 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 func TestFirstMemberWritesAndRestarts(t *testing.T) {
@@ -345,7 +345,7 @@ func createLog(t *testing.T, dir string, self *api.RaftMember) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log, err := disk.Create(dir, data, testKey(), testLog())
+	log, err := raftstore.Create(dir, data, testKey(), testLog())
 	if err == nil {
 		err = log.Close()
 	}
@@ -422,7 +422,7 @@ func TestSecondOfTwoVotesOnceMore(t *testing.T) {
 		first.stop()
 		second.stop()
 		for n, missing := range map[*testNode]uint64{first: 1, second: 0} {
-			log, loaded, err := disk.Load(n.dir, testLog(), testKey())
+			log, loaded, err := raftstore.Load(n.dir, testLog(), testKey())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -545,7 +545,7 @@ func TestJoinedWithoutLog(t *testing.T) {
 		first, second := s.nodes[0], s.nodes[1]
 		first.stop()
 		second.stop()
-		if err := errors.Join(disk.RemoveAll(second.dir), removeVoteState(second.dir)); err != nil {
+		if err := errors.Join(raftstore.RemoveAll(second.dir), removeVoteState(second.dir)); err != nil {
 			t.Fatal(err)
 		}
 		createLog(t, second.dir, &api.RaftMember{RaftId: second.members.Load().self, NodeId: second.id, Addr: second.addr})

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // backAgain revives a member until it votes again, and checks that it has what there was.
@@ -52,7 +52,7 @@ func TestGiveUpCutShort(t *testing.T) {
 			}
 		}},
 		{"the log is aside", func(t *testing.T, _ *testSwarm, n *testNode, _ VoteState) {
-			if err := disk.SetAside(n.dir); err != nil {
+			if err := raftstore.SetAside(n.dir); err != nil {
 				t.Fatal(err)
 			}
 		}},

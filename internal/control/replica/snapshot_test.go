@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // remove takes a member out through the leader, which may be itself, and waits for its end.
@@ -96,7 +96,7 @@ func (n *testNode) firstIndex(t *testing.T) (first uint64) {
 // it: with the voters of now.
 func inOlderForm(t *testing.T, n *testNode, now *raftpb.ConfState) {
 	t.Helper()
-	log, loaded, err := disk.Load(n.dir, testLog(), testKey())
+	log, loaded, err := raftstore.Load(n.dir, testLog(), testKey())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestRepairConf(t *testing.T) {
 // TestRotateBesideSnapshot: a snapshot that is being written may be sealed with the old key. So the old key is needed
 // until there is another one.
 func TestRotateBesideSnapshot(t *testing.T) {
-	m := &member{log: new(disk.Log), last: 42, applied: 42, snap: snapshots{last: 30, busy: true, next: 42}}
+	m := &member{log: new(raftstore.Log), last: 42, applied: 42, snap: snapshots{last: 30, busy: true, next: 42}}
 	m.rotateTo(testKey())
 	if m.snap.rotateAt <= 42 {
 		t.Errorf("the old key goes with the snapshot at %d", m.snap.rotateAt)

@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // start initializes this member: from disk, by joining, or by bootstrapping a new swarm.
@@ -40,20 +40,20 @@ func (r *Replica) start(ctx context.Context) (*member, error) {
 	switch {
 	case voteState.Lost:
 		return r.replace(ctx, voteState)
-	case disk.Exists(r.cfg.Dir):
+	case raftstore.Exists(r.cfg.Dir):
 		m, err := r.restart(ctx, voteState)
-		if errors.Is(err, errLostEnd) || errors.Is(err, disk.ErrDamaged) && voteState.RaftID != raft.None && !voteState.Alone {
+		if errors.Is(err, errLostEnd) || errors.Is(err, raftstore.ErrDamaged) && voteState.RaftID != raft.None && !voteState.Alone {
 			r.cfg.Log.Error("cannot use the raft log", slog.Any("error", err))
 			return nil, r.giveUp(voteState)
 		}
-		if errors.Is(err, disk.ErrDamaged) {
+		if errors.Is(err, raftstore.ErrDamaged) {
 			err = fmt.Errorf("%w. If other managers run, remove this node (`docker swarm leave --force`) and join it again; "+
 				"otherwise restore a backup (`skep backup restore`)", err)
 		}
 		return m, err
 	case voteState.RaftID != raft.None && !voteState.Alone:
 		return nil, r.giveUp(voteState) // its files are gone
-	case voteState.RaftID != raft.None || disk.Missing(r.cfg.Dir):
+	case voteState.RaftID != raft.None || raftstore.Missing(r.cfg.Dir):
 		return nil, model.Errorf(model.Internal, "the files of the raft log in %s are gone: put them back from a copy of the disk, "+
 			"or remove the node (`docker swarm leave --force`) and restore a backup (`skep backup restore`) or join again", r.cfg.Dir)
 	case r.cfg.JoinAddr != "":
@@ -157,7 +157,7 @@ func (r *Replica) restart(ctx context.Context, voteState VoteState) (*member, er
 	return m, nil
 }
 
-func (m *member) continueFrom(ctx context.Context, loaded *disk.Loaded) error {
+func (m *member) continueFrom(ctx context.Context, loaded *raftstore.Loaded) error {
 	joined, err := loadJoined(m.r.cfg.Dir)
 	if err != nil {
 		m.r.cfg.Log.Warn("cannot read the list of managers saved when joining; taking it from the raft log", slog.Any("error", err))
@@ -243,26 +243,26 @@ func raiseState(hard *raftpb.HardState, snap *raftpb.Snapshot) *raftpb.HardState
 
 // load opens the log with the available keys. rotating is the pending key if the log is not yet
 // fully encrypted with it.
-func (r *Replica) load() (log *disk.Log, loaded *disk.Loaded, rotating []byte, err error) {
+func (r *Replica) load() (log *raftstore.Log, loaded *raftstore.Loaded, rotating []byte, err error) {
 	current, pending, err := r.cfg.Keys.DEKs()
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("get raft log key: %w", err)
 	}
 	if pending == nil {
-		log, loaded, err = disk.Load(r.cfg.Dir, r.cfg.Log, current)
+		log, loaded, err = raftstore.Load(r.cfg.Dir, r.cfg.Log, current)
 		return log, loaded, nil, err
 	}
-	log, loaded, err = disk.Load(r.cfg.Dir, r.cfg.Log, pending)
+	log, loaded, err = raftstore.Load(r.cfg.Dir, r.cfg.Log, pending)
 	if err == nil { // the rotation was complete
 		if err := r.cfg.Keys.FinishRotation(); err != nil {
 			return nil, nil, nil, errors.Join(fmt.Errorf("rotate raft log key: %w", err), log.Close())
 		}
 		return log, loaded, nil, nil
 	}
-	if !errors.Is(err, disk.ErrDecrypt) {
+	if !errors.Is(err, raftstore.ErrDecrypt) {
 		return nil, nil, nil, err
 	}
-	log, loaded, err = disk.Load(r.cfg.Dir, r.cfg.Log, pending, current)
+	log, loaded, err = raftstore.Load(r.cfg.Dir, r.cfg.Log, pending, current)
 	return log, loaded, bytes.Clone(pending), err
 }
 
@@ -290,7 +290,7 @@ func (r *Replica) createLog(m *member) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode member: %w", err)
 	}
-	m.log, err = disk.Create(r.cfg.Dir, self, key, r.cfg.Log)
+	m.log, err = raftstore.Create(r.cfg.Dir, self, key, r.cfg.Log)
 	return self, err
 }
 

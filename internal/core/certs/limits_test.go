@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
-func newView(account *skepv1.ACMEAccount, c routes.Claim) View {
+func newView(account *skepv1.ACMEAccount, c routes.ServedHost) View {
 	account.Url, account.Directory = "https://ca.example/account", LetsEncrypt
 	return View{Claim: c, Settings: &skepv1.ACMESettings{Directory: LetsEncrypt}, Record: new(skepv1.HostCertificate), Account: account}
 }
@@ -27,7 +27,7 @@ func TestBackoff(t *testing.T) {
 		"closed ports":       {Failure{Outcome: Invalid, Type: "connection"}, true, []int{0, 10, 50, 60, 60}},
 		"no challenge helps": {Failure{Outcome: Invalid, Type: "caa"}, true, []int{2, 10, 48, 60}},
 	} {
-		v, now := newView(new(skepv1.ACMEAccount), routes.Claim{Host: "example.com"}), start()
+		v, now := newView(new(skepv1.ACMEAccount), routes.ServedHost{Host: "example.com"}), start()
 		var got []int
 		for range c.want {
 			if v.Begin(nil, now); c.challenge {
@@ -46,7 +46,7 @@ func TestBackoff(t *testing.T) {
 func TestWeeklyLimit(t *testing.T) {
 	account := new(skepv1.ACMEAccount)
 	order := func(tenant string, now time.Time) View {
-		v := newView(account, routes.Claim{Host: "example.com", Tenant: tenant, WeeklyLimit: 2})
+		v := newView(account, routes.ServedHost{Host: "example.com", Tenant: tenant, WeeklyLimit: 2})
 		v.Begin(nil, now)
 		return v
 	}
@@ -72,7 +72,7 @@ func TestWeeklyLimit(t *testing.T) {
 func TestOrdersPerAccount(t *testing.T) {
 	account, placed := new(skepv1.ACMEAccount), 0
 	for i := range 400 {
-		v := newView(account, routes.Claim{Host: fmt.Sprintf("h%d.example.com", i)})
+		v := newView(account, routes.ServedHost{Host: fmt.Sprintf("h%d.example.com", i)})
 		if v.Begin(nil, start()); v.Record.GetOrder() != nil {
 			placed++
 		} else if wake := v.Next(start()).Wake; !wake.Equal(start().Add(3 * time.Hour)) {
@@ -86,7 +86,7 @@ func TestOrdersPerAccount(t *testing.T) {
 
 func TestUnusableCertificateIsNotStored(t *testing.T) {
 	keys := localKeys(t)
-	v := newView(new(skepv1.ACMEAccount), routes.Claim{Host: "example.com"})
+	v := newView(new(skepv1.ACMEAccount), routes.ServedHost{Host: "example.com"})
 	good, _ := issue(t, keys, valid(start(), day, "example.com"))
 	other, otherKey := issue(t, keys, valid(start(), day, "example.org"))
 	expired, expiredKey := issue(t, keys, valid(start().Add(-week), day, "example.com"))

@@ -77,7 +77,7 @@ func TestCheckOwn(t *testing.T) {
 	}
 
 	secret := &api.Secret{Spec: &api.SecretSpec{Data: windows}}
-	served := Served(store.Empty(), []routes.Claim{
+	served := Served(store.Empty(), []routes.ServedHost{
 		{Host: "example.com", Own: "tls", Secret: secret}, {Host: "example.org", Own: "tls", Secret: secret}, {Host: "example.net", Own: "gone"},
 	})
 	if len(served) != 1 || !bytes.Equal(served[0].GetChain(), slices.Concat(leaf, root)) {
@@ -87,7 +87,7 @@ func TestCheckOwn(t *testing.T) {
 		t.Error(err)
 	}
 	for age, want := range map[time.Duration]string{-time.Hour: Unusable, 19 * time.Hour: Valid, 20 * time.Hour: Expiring, day: Expired} {
-		got := Status(store.Empty(), routes.Claim{Host: "example.com", Own: "tls", Secret: secret}, start().Add(age))
+		got := Status(store.Empty(), routes.ServedHost{Host: "example.com", Own: "tls", Secret: secret}, start().Add(age))
 		if got.GetState() != want {
 			t.Errorf("after %s: got %v, want %s", age, got, want)
 		}

@@ -59,7 +59,7 @@ func HostOf(r *api.Resource) string {
 }
 
 // Source returns where the certificate of a claim comes from.
-func Source(settings *skepv1.ACMESettings, c routes.Claim) string {
+func Source(settings *skepv1.ACMESettings, c routes.ServedHost) string {
 	domain := c.Host[strings.LastIndexByte(c.Host, '.')+1:]
 	switch {
 	case c.Own != "":
@@ -73,7 +73,7 @@ func Source(settings *skepv1.ACMESettings, c routes.Claim) string {
 // View is all that the decisions about one host depend on. Its methods with a result of a step change Record and
 // Account in place.
 type View struct {
-	Claim    routes.Claim
+	Claim    routes.ServedHost
 	Settings *skepv1.ACMESettings
 	// Record and Account are never nil.
 	Record  *skepv1.HostCertificate
@@ -81,10 +81,10 @@ type View struct {
 }
 
 // Read returns the view of a claim, regardless of the snapshot's scope. The caller owns it.
-func Read(s *store.Snapshot, c routes.Claim) View { return readCommon(s).with(s, c) }
+func Read(s *store.Snapshot, c routes.ServedHost) View { return readCommon(s).with(s, c) }
 
 // ReadAll yields the views of some claims. They share their settings and account, so they must not be changed.
-func ReadAll(s *store.Snapshot, claims []routes.Claim) iter.Seq[View] {
+func ReadAll(s *store.Snapshot, claims []routes.ServedHost) iter.Seq[View] {
 	return func(yield func(View) bool) {
 		common := readCommon(s)
 		for _, c := range claims {
@@ -100,7 +100,7 @@ func readCommon(s *store.Snapshot) View {
 	return View{Settings: routes.Settings().Get(s).GetAcme(), Account: cmp.Or(Account().Get(s), new(skepv1.ACMEAccount))}
 }
 
-func (v View) with(s *store.Snapshot, c routes.Claim) View {
+func (v View) with(s *store.Snapshot, c routes.ServedHost) View {
 	if v.Claim, v.Record = c, Records().Get(s.Whole(), c.Host); v.Record == nil {
 		v.Record = &skepv1.HostCertificate{Host: c.Host}
 	}
@@ -108,7 +108,7 @@ func (v View) with(s *store.Snapshot, c routes.Claim) View {
 }
 
 // Edit passes the view of a claim to change, and stores the records that it changed. IDs are taken from random.
-func Edit(tx *store.Tx, random io.Reader, c routes.Claim, change func(View)) error {
+func Edit(tx *store.Tx, random io.Reader, c routes.ServedHost, change func(View)) error {
 	before, v := Read(tx.Snapshot(), c), Read(tx.Snapshot(), c)
 	change(v)
 	if !proto.Equal(before.Account, v.Account) {

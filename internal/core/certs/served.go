@@ -16,7 +16,7 @@ func ServedNames(host string) []string { return []string{host, alpnPrefix + host
 // Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
 // challenges. The result depends only on resources and on the claims: an expired certificate is served until it is
 // replaced.
-func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.RouterCertificate) {
+func Served(s *store.Snapshot, claims []routes.ServedHost) (certificates []*skepv1.RouterCertificate) {
 	s = s.Whole()
 	add := func(name string, chain, key []byte) {
 		if len(chain) > 0 {
@@ -45,7 +45,7 @@ func Served(s *store.Snapshot, claims []routes.Claim) (certificates []*skepv1.Ro
 
 // HTTPResponses returns the responses to the pending HTTP-01 challenges of the claims, by HOST/TOKEN. If there are any, it
 // also returns the thumbprint of the ACME account key, which older routers need.
-func HTTPResponses(s *store.Snapshot, claims []routes.Claim) (responses map[string]string, thumbprint string) {
+func HTTPResponses(s *store.Snapshot, claims []routes.ServedHost) (responses map[string]string, thumbprint string) {
 	for _, c := range claims {
 		if token := Records().Get(s.Whole(), c.Host).GetOrder().GetToken(); token != "" && c.Own == "" {
 			if responses == nil {

@@ -40,7 +40,7 @@ const (
 
 // Status describes the certificate of a claim at a time by the leader's clock. It reads regardless of the snapshot's
 // scope, and mentions no other host.
-func Status(s *store.Snapshot, c routes.Claim, now time.Time) *skepv1.CertificateStatus {
+func Status(s *store.Snapshot, c routes.ServedHost, now time.Time) *skepv1.CertificateStatus {
 	return Read(s, c).Status(s, now)
 }
 
@@ -185,7 +185,7 @@ func (v View) addressAdvice(s *store.Snapshot) string {
 	}
 }
 
-func ownStatus(c routes.Claim, now time.Time) *skepv1.CertificateStatus {
+func ownStatus(c routes.ServedHost, now time.Time) *skepv1.CertificateStatus {
 	out := &skepv1.CertificateStatus{Host: c.Host, Source: Secret, State: Unusable}
 	if c.Secret == nil {
 		out.Notes = []string{"secret " + c.Own + " does not exist: create it, or remove the label skep.https.certificate"}

@@ -17,9 +17,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/cron"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -82,11 +82,11 @@ func Check(spec *api.ServiceSpec) error {
 // KeepImage gives an update the image that a service has followed its tag to, if the update has no digest or only
 // repeats the one in an unchanged compose file. A redeployment would otherwise undo the followed updates.
 func KeepImage(old, spec *api.ServiceSpec) {
-	if !Follows(old) || !Follows(spec) || Tag(spec) == "" || Tag(old) != Tag(spec) || copies.Digest(imageOf(old)) == "" {
+	if !Follows(old) || !Follows(spec) || Tag(spec) == "" || Tag(old) != Tag(spec) || imagecopies.Digest(imageOf(old)) == "" {
 		return
 	}
-	digest, inFile := copies.Digest(imageOf(spec)), spec.GetAnnotations().GetLabels()[stackImageLabel]
-	if digest != "" && (digest != copies.Digest(inFile) || inFile != old.GetAnnotations().GetLabels()[stackImageLabel]) {
+	digest, inFile := imagecopies.Digest(imageOf(spec)), spec.GetAnnotations().GetLabels()[stackImageLabel]
+	if digest != "" && (digest != imagecopies.Digest(inFile) || inFile != old.GetAnnotations().GetLabels()[stackImageLabel]) {
 		return
 	}
 	spec.GetTask().GetContainer().Image = imageOf(old)
@@ -125,7 +125,7 @@ func Decide(s *store.Snapshot, service *api.Service, clock time.Time) Plan {
 		r.Checked = timestamppb.New(clock)
 	}
 	r.Schedule = schedule.String()
-	if r.GetDigest() != "" && r.GetDigest() == copies.Digest(imageOf(spec)) {
+	if r.GetDigest() != "" && r.GetDigest() == imagecopies.Digest(imageOf(spec)) {
 		r.Error = "" // a user has deployed it
 	}
 	next := schedule.Next(schedule.Align(r.GetChecked().AsTime()))
@@ -149,7 +149,7 @@ func Answer(s *store.Snapshot, service *api.Service, r *skepv1.FollowRecord, clo
 	case failure != nil:
 		r.Digest, r.Error = "", fmt.Sprintf("the registry did not resolve %s: %.500s", r.GetTag(), failure)
 		return ""
-	case digest == copies.Digest(imageOf(service.GetSpec())) || slices.Contains(r.GetRolledBack(), digest):
+	case digest == imagecopies.Digest(imageOf(service.GetSpec())) || slices.Contains(r.GetRolledBack(), digest):
 		return ""
 	default:
 		return r.GetTag() + "@" + digest
@@ -160,7 +160,7 @@ func Answer(s *store.Snapshot, service *api.Service, r *skepv1.FollowRecord, clo
 func rolledBack(known []string, revisions []history.Revision) []string {
 	var earlier []string
 	for _, r := range slices.Backward(revisions) {
-		digest := copies.Digest(imageOf(r.Spec))
+		digest := imagecopies.Digest(imageOf(r.Spec))
 		known = slices.DeleteFunc(known, func(d string) bool { return d == digest })
 		if n := len(earlier); n > 0 && earlier[n-1] != digest && earlier[n-1] != "" && r.Who != Author &&
 			(r.Who == history.AutomaticRollback || slices.Contains(earlier, digest)) {
@@ -187,7 +187,7 @@ func Notes(s *store.Snapshot, service *api.Service, clock time.Time) []string {
 	switch r := p.Record; {
 	case r.GetError() != "":
 		return []string{note, "the last check changed nothing: " + r.GetError()}
-	case slices.Contains(r.GetRolledBack(), r.GetDigest()) && r.GetDigest() != copies.Digest(imageOf(service.GetSpec())):
+	case slices.Contains(r.GetRolledBack(), r.GetDigest()) && r.GetDigest() != imagecopies.Digest(imageOf(service.GetSpec())):
 		return []string{note, fmt.Sprintf("the tag names %.19s, which was rolled back and is not tried again", r.GetDigest())}
 	default:
 		return []string{note}

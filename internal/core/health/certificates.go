@@ -18,7 +18,7 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	var missing, renewal, expiring, flawed Groups
-	for v := range certs.ReadAll(e.State, routes.ClaimsOf(e.State, e.sites)) {
+	for v := range certs.ReadAll(e.State, routes.ServedHostsOf(e.State, e.sites)) {
 		c := v.Claim
 		e.validUntil = model.Earlier(e.validUntil, e.now.Add(time.Minute)) // certificates expire, and notes count down
 		status := v.Status(e.State, e.now)

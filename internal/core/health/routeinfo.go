@@ -31,7 +31,7 @@ func RoutesOfStack(in Input, stack string, now time.Time) *skepv1.ListRoutesResp
 func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRoutesResponse {
 	e, settings := newEvaluation(in, now), routes.Settings().Get(in.State)
 	resp := &skepv1.ListRoutesResponse{Enabled: settings.GetEnabled()}
-	claims := routes.ClaimsOf(in.State, sites)
+	claims := routes.ServedHostsOf(in.State, sites)
 	for _, site := range sites {
 		for _, text := range faultTexts(settings, site) {
 			resp.Faults = append(resp.Faults, "service "+site.Name()+": "+text)
@@ -55,16 +55,16 @@ func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRou
 	return resp
 }
 
-func (e *evaluation) certificateOf(host string, claims []routes.Claim) *skepv1.CertificateStatus {
-	i, _ := slices.BinarySearchFunc(claims, host, func(c routes.Claim, host string) int { return cmp.Compare(c.Host, host) })
+func (e *evaluation) certificateOf(host string, claims []routes.ServedHost) *skepv1.CertificateStatus {
+	i, _ := slices.BinarySearchFunc(claims, host, func(c routes.ServedHost, host string) int { return cmp.Compare(c.Host, host) })
 	return certs.Status(e.State, claims[i], e.now)
 }
 
-func (e *evaluation) redirectInfo(site routes.Site, host string, claims []routes.Claim) *skepv1.RouteInfo {
+func (e *evaluation) redirectInfo(site routes.Site, host string, claims []routes.ServedHost) *skepv1.RouteInfo {
 	return &skepv1.RouteInfo{Host: host, Service: site.Name(), Redirect: site.Routes[0].GetHost(), Certificate: e.certificateOf(host, claims)}
 }
 
-func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []routes.Claim) *skepv1.RouteInfo {
+func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []routes.ServedHost) *skepv1.RouteInfo {
 	info := &skepv1.RouteInfo{
 		Host: r.GetHost(), Path: r.GetPath(), Service: site.Name(), Desired: e.service(site.Service).GetDesired(),
 		Ports: []uint32{r.GetPort()}, Certificate: e.certificateOf(r.GetHost(), claims),
@@ -94,7 +94,7 @@ func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRou
 	if !ok || !settings.GetEnabled() {
 		return &skepv1.ExplainRouteResponse{Notes: whyNoRoute(settings, sites, host, path)}
 	}
-	resp, claims := new(skepv1.ExplainRouteResponse), routes.ClaimsOf(in.State, sites)
+	resp, claims := new(skepv1.ExplainRouteResponse), routes.ServedHostsOf(in.State, sites)
 	var failing []string
 	if r == nil {
 		if !slices.Contains(site.Redirects, host) {

@@ -113,9 +113,9 @@ func forRouting(n *api.Node) *api.Node {
 }
 
 // claimsOf returns the claims of those hosts that are served.
-func (m *Map) claimsOf(hosts iter.Seq[string]) (claims []routes.Claim) {
+func (m *Map) claimsOf(hosts iter.Seq[string]) (claims []routes.ServedHost) {
 	for host := range hosts {
-		if c, served := m.table.Claim(host); served {
+		if c, served := m.table.ServedHost(host); served {
 			claims = append(claims, c)
 		}
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
-// Table has the results of Sites and Claims for a swarm, and follows its events. A change of a service costs only the
+// Table has the results of Sites and ServedHosts for a swarm, and follows its events. A change of a service costs only the
 // evaluation of those that share a host with it. The table is empty while HTTPS is disabled. It is not safe for
 // concurrent use.
 type Table struct {
 	enabled bool
-	sites   map[string]Site  // by service ID
-	claims  map[string]Claim // by host
+	sites   map[string]Site       // by service ID
+	served  map[string]ServedHost // by host
 }
 
 // Affected lists the IDs of the services whose sites may have changed, and the hosts whose claims may have.
@@ -29,20 +29,20 @@ type Affected struct{ Services, Hosts []string }
 // Site returns the site of a service. It is the zero value if there is none.
 func (t *Table) Site(serviceID string) Site { return t.sites[serviceID] }
 
-// Claim returns the claim of a host, if it is served.
-func (t *Table) Claim(host string) (Claim, bool) {
-	c, ok := t.claims[host]
+// ServedHost returns a host, if it is served.
+func (t *Table) ServedHost(host string) (ServedHost, bool) {
+	c, ok := t.served[host]
 	return c, ok
 }
 
 // Reset evaluates all services. A zero Table needs it first.
 func (t *Table) Reset(s *store.Snapshot) Affected {
-	services, hosts := slices.Collect(maps.Keys(t.sites)), slices.Collect(maps.Keys(t.claims))
-	t.enabled, t.sites, t.claims = Settings().Get(s).GetEnabled(), map[string]Site{}, map[string]Claim{}
+	services, hosts := slices.Collect(maps.Keys(t.sites)), slices.Collect(maps.Keys(t.served))
+	t.enabled, t.sites, t.served = Settings().Get(s).GetEnabled(), map[string]Site{}, map[string]ServedHost{}
 	if t.enabled {
 		t.put(s, labeled(s))
 	}
-	return Affected{sorted(slices.AppendSeq(services, maps.Keys(t.sites))), sorted(slices.AppendSeq(hosts, maps.Keys(t.claims)))}
+	return Affected{sorted(slices.AppendSeq(services, maps.Keys(t.sites))), sorted(slices.AppendSeq(hosts, maps.Keys(t.served)))}
 }
 
 // Apply applies the events that led to a snapshot.
@@ -67,7 +67,7 @@ func (t *Table) Apply(s *store.Snapshot, events []model.Event) Affected {
 	}
 	others, hosts := sharing(s, hosts)
 	for _, host := range hosts {
-		delete(t.claims, host)
+		delete(t.served, host)
 	}
 	for _, v := range others {
 		ids = append(ids, v.GetId())
@@ -81,8 +81,8 @@ func (t *Table) put(s *store.Snapshot, services []*api.Service) {
 	for _, site := range sites {
 		t.sites[site.Service.GetId()] = site
 	}
-	for _, c := range ClaimsOf(s, sites) {
-		t.claims[c.Host] = c
+	for _, c := range ServedHostsOf(s, sites) {
+		t.served[c.Host] = c
 	}
 }
 

@@ -142,7 +142,7 @@ func (d *deriver) certificate(old, c *skepv1.HostCertificate) {
 		return
 	}
 	about := new(skepv1.Event) // only users without a scope see it if the host has no route
-	if service := routes.ClaimOf(d.state, c.GetHost()).Service; service != "" {
+	if service := routes.ServedHostOf(d.state, c.GetHost()).Service; service != "" {
 		about = d.aboutNamed(service)
 	}
 	about.Host = c.GetHost()

@@ -11,9 +11,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -135,7 +135,7 @@ func sweep(tx *store.Tx) error {
 	used := map[string]bool{}
 	use := func(spec *api.ServiceSpec) {
 		for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
-			used[recordName(copies.Digest(image))] = true
+			used[recordName(imagecopies.Digest(image))] = true
 		}
 	}
 	for service := range s.Services() {
@@ -146,7 +146,7 @@ func sweep(tx *store.Tx) error {
 		use(revision.Spec)
 	}
 	for _, image := range deployments.Images(s) {
-		used[recordName(copies.Digest(image))] = true
+		used[recordName(imagecopies.Digest(image))] = true
 	}
 	for _, r := range old {
 		if !used[r.GetAnnotations().GetName()] {
@@ -173,7 +173,7 @@ func violation(s *store.Snapshot, service, image string, warn bool) string {
 		if rule.GetWarn() != warn {
 			continue
 		}
-		if why := Refusal(rule, image, Known(s, copies.Digest(image)).GetSignatures()); why != "" {
+		if why := Refusal(rule, image, Known(s, imagecopies.Digest(image)).GetSignatures()); why != "" {
 			return why
 		}
 	}
@@ -202,7 +202,7 @@ func Given(s *store.Snapshot, t *api.Task) *api.Task {
 		return t
 	}
 	// The scheduler has checked all rules. One is enough for the node to tie the image to its digest.
-	data, err := proto.Marshal(&skepv1.TaskTrust{Rule: rules[0], Known: Known(s, copies.Digest(image))})
+	data, err := proto.Marshal(&skepv1.TaskTrust{Rule: rules[0], Known: Known(s, imagecopies.Digest(image))})
 	if err != nil {
 		return t // unreachable: these messages always marshal
 	}
@@ -236,5 +236,5 @@ func Check(t *api.Task) (digest string, err error) {
 	if why := Refusal(given.GetRule(), image, given.GetKnown().GetSignatures()); why != "" {
 		return "", model.Errorf(model.Precondition, "%s", why)
 	}
-	return copies.Digest(image), nil
+	return imagecopies.Digest(image), nil
 }

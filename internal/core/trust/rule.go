@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -14,7 +14,7 @@ import (
 // Repository returns the repository of an image with its registry, as rules name it: docker.io/library/nginx
 // for nginx:1.
 func Repository(image string) string {
-	image = copies.WithoutTag(image)
+	image = imagecopies.WithoutTag(image)
 	registry := logins.Registry(image)
 	first, rest, ok := strings.Cut(image, "/")
 	if ok && (logins.Registry(first+"/x") != logins.Hub || first == logins.Hub || first == "index.docker.io") {
@@ -147,7 +147,7 @@ func Refusal(rule *skepv1.TrustRule, image string, known []*skepv1.ImageSignatur
 		verb = " warns of"
 	}
 	begin := "rule " + name + verb + " image " + image + ": "
-	digest := copies.Digest(image)
+	digest := imagecopies.Digest(image)
 	switch {
 	case digest == "":
 		return begin + "its digest is unknown, so no signature can be verified: pin it with @sha256:…, " +

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -37,7 +37,7 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 	a, b := existing.GetTask().GetContainer(), spec.GetTask().GetContainer()
 	hasJob := model.IsJob(existing) || model.IsJob(spec)
 	isStopped := existing.GetReplicated() != nil && model.Replicas(existing) == 0
-	if hasJob || isStopped || copies.WithoutTag(a.GetImage()) != copies.WithoutTag(b.GetImage()) {
+	if hasJob || isStopped || imagecopies.WithoutTag(a.GetImage()) != imagecopies.WithoutTag(b.GetImage()) {
 		return ""
 	}
 	for _, m := range a.GetMounts() {

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -98,7 +98,7 @@ func program(spec swarm.ServiceSpec) []string {
 	if c == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s %q %q", copies.WithoutTag(c.Image), c.Command, c.Args)}
+	return []string{fmt.Sprintf("%s %q %q", imagecopies.WithoutTag(c.Image), c.Command, c.Args)}
 }
 
 // exclusive describes what two services may be unable to have at once: writable mounts, ports and routes.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -76,7 +76,7 @@ func (a *Resolver) withImages(ctx context.Context, old, spec *api.ServiceSpec, r
 			return ctx, err
 		}
 		p.Images = append(p.Images, image)
-		if copies.Digest(image) == "" { // also allow the normalized name, as it appears once pinned
+		if imagecopies.Digest(image) == "" { // also allow the normalized name, as it appears once pinned
 			p.Images = append(p.Images, strings.TrimSuffix(withDigest(image, ""), "@"))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -22,7 +22,7 @@ import (
 // findImage resolves a reference, and remembers what a tag meant.
 func (a *Resolver) findImage(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	found, err := a.locateImage(ctx, ref, auth)
-	if err == nil && copies.Digest(ref) == "" {
+	if err == nil && imagecopies.Digest(ref) == "" {
 		a.noteResolved(ref, found)
 	}
 	return found, err
@@ -53,7 +53,7 @@ func (a *Resolver) locateImage(ctx context.Context, ref string, auth *registry.A
 		a.images.note(found.Descriptor.Digest.String(), lookup{inRegistry: true})
 		return found, nil
 	}
-	if pulled && copies.Digest(ref) == "" && !unreachable(err) {
+	if pulled && imagecopies.Digest(ref) == "" && !unreachable(err) {
 		return nil, err // the tag may have moved since this node pulled it
 	}
 	a.images.note(here.Descriptor.Digest.String(), lookup{})
@@ -63,7 +63,7 @@ func (a *Resolver) locateImage(ctx context.Context, ref string, auth *registry.A
 // askRegistry resolves a reference in its registry, and remembers for a tag whether that failed.
 func (a *Resolver) askRegistry(ctx context.Context, ref string, auth *registry.AuthConfig) (*registry.DistributionInspect, error) {
 	found, err := a.distribution(ctx, ref, auth)
-	if copies.Digest(ref) == "" && !errors.Is(ctx.Err(), context.Canceled) {
+	if imagecopies.Digest(ref) == "" && !errors.Is(ctx.Err(), context.Canceled) {
 		a.images.note(nameKey(ref), lookup{failure: err})
 	}
 	return found, err

@@ -8,8 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -45,7 +45,7 @@ func (a *Resolver) keepImage(ctx context.Context, name, digest string, asked loo
 
 func (a *Resolver) askToKeep(ctx context.Context, name, digest string, asked lookup) error {
 	cursor, err := a.manager.Follow()
-	if err != nil || asked.inRegistry && copies.Kept(cursor.Snapshot())[digest] == nil {
+	if err != nil || asked.inRegistry && imagecopies.Kept(cursor.Snapshot())[digest] == nil {
 		return err
 	}
 	images, err := cluster.Client(a.manager, skepv1.NewImagesClient)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
@@ -77,7 +77,7 @@ func keepRunningImage(old, spec *api.ServiceSpec) {
 func (a *Resolver) replacesRegistryImage(from, to string) bool {
 	asked, known := a.images.get(to)
 	cursor, err := a.manager.Follow()
-	return known && !asked.inRegistry && err == nil && copies.Kept(cursor.Snapshot())[from] == nil
+	return known && !asked.inRegistry && err == nil && imagecopies.Kept(cursor.Snapshot())[from] == nil
 }
 
 // addDigest adds the digest to the image of a service, where clients leave that to the daemon: those before
@@ -125,7 +125,7 @@ func (a *Resolver) pinMounts(ctx context.Context, old, spec *api.ServiceSpec, r 
 	container := spec.GetTask().GetContainer()
 	for _, m := range container.GetMounts() {
 		name := model.MountedImage(m)
-		if name == "" || copies.Digest(name) != "" {
+		if name == "" || imagecopies.Digest(name) != "" {
 			continue
 		}
 		if a.local == nil || !a.copiesImages() {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -50,13 +50,13 @@ func (a *Resolver) checkImages(ctx context.Context, container *api.ContainerSpec
 	if err != nil {
 		return err
 	}
-	kept := copies.Kept(cursor.Snapshot())
+	kept := imagecopies.Kept(cursor.Snapshot())
 	for _, image := range images {
-		if copies.Digest(image) == "" {
+		if imagecopies.Digest(image) == "" {
 			continue // each node resolves the name
 		}
 		holder, missing := swarm.Find(ctx, &skepv1.FindImageRequest{Name: image, AnyCopy: true})
-		if missing == nil && (!keep || kept[copies.Digest(image)] != nil) {
+		if missing == nil && (!keep || kept[imagecopies.Digest(image)] != nil) {
 			continue
 		}
 		timeout := pulledImageTimeout

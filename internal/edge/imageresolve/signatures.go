@@ -17,7 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/edge/cluster"
@@ -40,7 +40,7 @@ func (a *Resolver) SignaturesFor(ctx context.Context, services []*api.Service, p
 	wanted := map[string]*api.ContainerSpec{}
 	for _, s := range services {
 		c := s.GetSpec().GetTask().GetContainer()
-		if digest := copies.Digest(c.GetImage()); digest != "" && trust.RuleFor(rules, c.GetImage()) != nil {
+		if digest := imagecopies.Digest(c.GetImage()); digest != "" && trust.RuleFor(rules, c.GetImage()) != nil {
 			wanted[digest] = c
 		}
 	}
@@ -126,7 +126,7 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 	if err != nil {
 		return image, err
 	}
-	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image), Image: image, Service: service})
+	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: imagecopies.Digest(image), Image: image, Service: service})
 	if status.Code(err) == codes.Unimplemented { // a leader that has no rules
 		return image, nil
 	}
@@ -138,7 +138,7 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 		return image, nil
 	}
 	auth := login()
-	if copies.Digest(image) == "" {
+	if imagecopies.Digest(image) == "" {
 		found, err := a.findImage(ctx, image, auth)
 		if err != nil {
 			return image, fmt.Errorf("the registry did not return the digest: %w", err)
@@ -156,7 +156,7 @@ func (a *Resolver) fetchImageSignatures(ctx context.Context, service, image stri
 		return image, nil
 	}
 	_, err = c.KeepSignatures(ctx, &skepv1.KeepSignaturesRequest{
-		Found: &skepv1.ImageSignatures{Digest: copies.Digest(image), Signatures: found},
+		Found: &skepv1.ImageSignatures{Digest: imagecopies.Digest(image), Signatures: found},
 	})
 	return image, err
 }
@@ -194,11 +194,11 @@ func (a *Resolver) Verdict(ctx context.Context, service, image string, r Request
 	if err != nil {
 		return nil, err
 	}
-	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: copies.Digest(image), Image: image, Service: service})
+	known, err := c.AskTrust(ctx, &skepv1.AskTrustRequest{Digest: imagecopies.Digest(image), Image: image, Service: service})
 	if err != nil {
 		return nil, err
 	}
-	verdict := &skepv1.ImageVerdict{Image: image, Digest: copies.Digest(image)}
+	verdict := &skepv1.ImageVerdict{Image: image, Digest: imagecopies.Digest(image)}
 	rules := slices.DeleteFunc(required(known, image), (*skepv1.TrustRule).GetWarn)
 	if len(rules) == 0 {
 		return verdict, nil

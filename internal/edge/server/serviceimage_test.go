@@ -13,8 +13,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -76,7 +76,7 @@ func TestServiceOfALocalImage(t *testing.T) {
 				len(made.Warnings) > 0 != test.wantsWarnings {
 				t.Errorf("image %s, warnings %q", image, made.Warnings)
 			}
-			if kept := copies.Kept(d.state.View()); (kept[copies.Digest(image)] != nil) != test.kept || len(kept) > 1 {
+			if kept := imagecopies.Kept(d.state.View()); (kept[imagecopies.Digest(image)] != nil) != test.kept || len(kept) > 1 {
 				t.Errorf("kept: %v", kept)
 			}
 		})
@@ -100,7 +100,7 @@ func TestMountedImages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept := copies.Kept(d.state.View())
+	kept := imagecopies.Kept(d.state.View())
 	for i, m := range d.state.View().Service(made.ID).GetSpec().GetTask().GetContainer().GetMounts() {
 		image, digest, pinned := strings.Cut(model.MountedImage(m), "@")
 		if local := i < 2; image != spec.TaskTemplate.ContainerSpec.Mounts[i].Source || pinned != local || (kept[digest] != nil) != local {

@@ -14,16 +14,16 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 	"github.com/skep-dev/skep/internal/platform/checks"
-	"github.com/skep-dev/skep/internal/platform/disk"
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 const (
@@ -127,7 +127,7 @@ func (b *AutoBackups) BeforeUpgrade(raftDir string, keys *keystore.Store, kek []
 	if before == b.Version {
 		return
 	}
-	if disk.Exists(raftDir) {
+	if raftstore.Exists(raftDir) {
 		begin := time.Now()
 		file, err := b.saveStored(raftDir, keys, kek)
 		if err != nil {
@@ -174,7 +174,7 @@ func (b *AutoBackups) saveStored(raftDir string, keys *keystore.Store, kek []byt
 	if len(state.GetStore().GetClusters()) == 0 {
 		return "", model.Errorf(model.NotFound, "the raft log has no swarm yet")
 	}
-	data, err := backup.Encode(backup.Info{
+	data, err := statebackup.Encode(statebackup.Info{
 		ClusterID: state.GetStore().GetClusters()[0].GetId(), Index: index, CreatedAt: time.Now(), Version: b.Version,
 	}, state)
 	if err != nil {

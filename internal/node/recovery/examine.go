@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/rescue"
 	"github.com/skep-dev/skep/internal/node/address"
-	"github.com/skep-dev/skep/internal/platform/disk"
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // Examine reports the contents of a data root. It is read-only, and may be used while the daemon is running. unlockKey
@@ -62,7 +62,7 @@ func Examine(dataRoot, unlockKey string) (rescue.Facts, error) {
 	}
 	f.InSwarm = ok && err == nil
 	raft := filepath.Join(dir, "raft")
-	if f.Manager && (disk.Exists(raft) || disk.Exists(disk.Aside(raft))) {
+	if f.Manager && (raftstore.Exists(raft) || raftstore.Exists(raftstore.Aside(raft))) {
 		if err := logFacts(&f, raft, keys); err != nil {
 			f.Damage = append(f.Damage, err.Error())
 		}
@@ -112,7 +112,7 @@ func logFacts(f *rescue.Facts, dir string, keys keystore.Peeked) error {
 		}
 	}
 	if p.Aside {
-		f.Log.Aside = disk.Aside(dir)
+		f.Log.Aside = raftstore.Aside(dir)
 	}
 	if p.Disk.Sealed && (!f.Locked || f.Opened) {
 		f.Damage = append(f.Damage, "no key of this node opens its log")

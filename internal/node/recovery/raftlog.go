@@ -9,13 +9,13 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/pki"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // IdentityInLog finds in the raft log in dir, if there is one, the swarm's root and the
 // certificate that belongs to key; nil for what is not there.
 func IdentityInLog(dir string, key crypto.Signer, deks [][]byte, log *slog.Logger) (rootPEM, chainPEM []byte) {
-	if !disk.Exists(dir) {
+	if !raftstore.Exists(dir) {
 		return nil, nil
 	}
 	p, err := replica.Peek(dir, slog.New(slog.DiscardHandler), deks...)
@@ -52,7 +52,7 @@ func IdentityInLog(dir string, key crypto.Signer, deks [][]byte, log *slog.Logge
 
 // AddressInLog returns this manager's address according to the raft log in dir, or "" if there is none that can be read.
 func AddressInLog(dir string, deks [][]byte) string {
-	if !disk.Exists(dir) {
+	if !raftstore.Exists(dir) {
 		return ""
 	}
 	p, err := replica.Peek(dir, slog.New(slog.DiscardHandler), deks...)

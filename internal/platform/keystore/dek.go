@@ -12,7 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // Headers of the key file that hold the data encryption keys.
@@ -190,7 +190,7 @@ func (s *Store) TaskKeys() ([][]byte, error) {
 		err := s.sealKeys(maps.Clone(s.file.Headers), map[string][]byte{taskHeader: current})
 		return [][]byte{current}, err
 	}
-	return append([][]byte{current}, slices.Collect(slices.Chunk(old, disk.KeySize))...), nil
+	return append([][]byte{current}, slices.Collect(slices.Chunk(old, raftstore.KeySize))...), nil
 }
 
 // ForgetOldTaskKey deletes the older task keys. Call it once no record is encrypted with them.
@@ -220,7 +220,7 @@ func (s *Store) ForgetDEKs() error {
 }
 
 func newDEK() []byte {
-	key := make([]byte, disk.KeySize)
+	key := make([]byte, raftstore.KeySize)
 	rand.Read(key)
 	return key
 }
@@ -235,7 +235,7 @@ func (s *Store) openKey(header string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s of the key file: %w", header, err)
 	}
-	key, err := disk.Open(record, s.kek)
+	key, err := raftstore.Open(record, s.kek)
 	if err != nil {
 		return nil, fmt.Errorf("read %s of the key file: %w", header, err)
 	}
@@ -251,7 +251,7 @@ func (s *Store) sealKeys(headers map[string]string, keys map[string][]byte) erro
 		var record []byte
 		var err error
 		if len(s.kek) > 0 {
-			record, err = disk.Seal(s.kek, key)
+			record, err = raftstore.Seal(s.kek, key)
 		} else {
 			record, err = proto.Marshal(&api.MaybeEncryptedRecord{Data: key})
 		}

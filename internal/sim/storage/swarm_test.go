@@ -13,11 +13,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -97,8 +97,8 @@ func (s *swarm) lead() {
 func (s *swarm) restoreState(saved *store.Snapshot) {
 	s.stop()
 	state := proto.CloneOf(&api.Snapshot{Store: store.Encode(saved)})
-	if err := errors.Join(backup.RecordVolumes(state, saved.Index(), feature.LevelNewest, rand.Reader, time.Now()),
-		backup.ForgetTransfers(state, saved.Index(), rand.Reader, time.Now())); err != nil {
+	if err := errors.Join(statebackup.RecordVolumes(state, saved.Index(), feature.LevelNewest, rand.Reader, time.Now()),
+		statebackup.ForgetTransfers(state, saved.Index(), rand.Reader, time.Now())); err != nil {
 		s.Fatal(err)
 	}
 	s.state, s.restored = replica.NewMemory(store.Decode(state.GetStore(), saved.Index())), true

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/bolt"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 )
 
 // The buckets and keys of tasks.db, as SwarmKit lays it out: v1/tasks/<id>/{data,status,assigned}.
@@ -50,7 +50,7 @@ func (d *database) seal(record []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return disk.Seal(keys[0], record)
+	return raftstore.Seal(keys[0], record)
 }
 
 // open decrypts a stored record. Unencrypted records were written by Docker Engine or an older Skep. fresh reports
@@ -66,10 +66,10 @@ func (d *database) open(record []byte) (plain []byte, fresh bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	if plain, err = disk.Open(record, keys[0]); err == nil || len(keys) == 1 {
+	if plain, err = raftstore.Open(record, keys[0]); err == nil || len(keys) == 1 {
 		return plain, true, err
 	}
-	plain, err = disk.Open(record, keys[1:]...)
+	plain, err = raftstore.Open(record, keys[1:]...)
 	return plain, false, err
 }
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
@@ -27,7 +27,7 @@ import (
 // TakeImage copies an image from other nodes; ref must include a digest. With onlyKept, it returns NotFound unless
 // the swarm stores the image itself. progress may be nil.
 func (a *Agent) TakeImage(ctx context.Context, ref string, onlyKept bool, progress func(runtime.Progress)) error {
-	image := copies.Digest(ref)
+	image := imagecopies.Digest(ref)
 	from := func(ctx context.Context, file string, offset int64) (ocispec.Descriptor, io.ReadCloser, error) {
 		return a.openImage(ctx, &skepv1.OpenImageFileRequest{Image: image, File: file, Offset: offset, OnlyKept: onlyKept})
 	}
@@ -97,7 +97,7 @@ func (a *Agent) withOwn(others map[string]tunnel.Handler) map[string]tunnel.Hand
 	if all == nil {
 		all = map[string]tunnel.Handler{}
 	}
-	all[copies.Handler], all[logflow.Handler], all[volumecall.Handler] = a.serveImages, a.serveLogs, a.serveVolumes
+	all[imagecopies.Handler], all[logflow.Handler], all[volumecall.Handler] = a.serveImages, a.serveLogs, a.serveVolumes
 	return all
 }
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -62,7 +62,7 @@ type sharingPuller struct {
 
 // Pull implements Puller.
 func (p sharingPuller) Pull(ctx context.Context, ref, platform string, auth *registry.AuthConfig, progress func(runtime.Progress)) error {
-	image := copies.Digest(ref)
+	image := imagecopies.Digest(ref)
 	if image == "" || platform != "" || p.agent.layers == nil {
 		return p.Puller.Pull(ctx, ref, platform, auth, progress)
 	}

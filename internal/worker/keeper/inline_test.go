@@ -9,19 +9,19 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 )
 
 // A response that bypasses the dns.Server is the one that the server would have sent.
 func FuzzRespond(f *testing.F) {
-	var table names.Table
-	table.Merge(names.Update{
-		Complete: true, Networks: []names.Network{{ID: "n", Name: "front", Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}},
-		Endpoints: []names.Endpoint{
-			{Key: names.Key{Network: "n", Task: "1"}, Name: "db", Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2")}, Routable: true},
+	var table dnsnames.Table
+	table.Merge(dnsnames.Update{
+		Complete: true, Networks: []dnsnames.Network{{ID: "n", Name: "front", Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}},
+		Endpoints: []dnsnames.Endpoint{
+			{Key: dnsnames.Key{Network: "n", Task: "1"}, Name: "db", Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2")}, Routable: true},
 		},
 	})
-	r := &resolver{Sandbox: Sandbox{Networks: []string{"n"}}, lookup: func(f func(*names.Table)) { f(&table) }, counts: new(counts)}
+	r := &resolver{Sandbox: Sandbox{Networks: []string{"n"}}, lookup: func(f func(*dnsnames.Table)) { f(&table) }, counts: new(counts)}
 	socket, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		f.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 	"github.com/skep-dev/skep/internal/platform/detached"
 )
 
@@ -54,7 +54,7 @@ type Keeper struct {
 	work  chan struct{} // signaled when a keeper is needed
 
 	mu        sync.Mutex
-	names     names.Table
+	names     dnsnames.Table
 	sandboxes map[string]*held
 	leases    map[string]time.Duration
 	link      *link         // nil while no keeper runs
@@ -150,7 +150,7 @@ func (k *Keeper) End(ctx context.Context) error {
 
 // Learn applies an update to the DNS records. With wait, it blocks until the keeper has applied it or callTimeout
 // has passed.
-func (k *Keeper) Learn(u names.Update, wait bool) {
+func (k *Keeper) Learn(u dnsnames.Update, wait bool) {
 	if u.Empty() {
 		return
 	}

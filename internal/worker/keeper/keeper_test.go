@@ -19,7 +19,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 	"github.com/skep-dev/skep/internal/platform/detached"
 	"github.com/skep-dev/skep/internal/platform/process"
 )
@@ -248,11 +248,11 @@ func (n *node) asking(at Ports, name, want string) (stop func()) {
 	}
 }
 
-func web(addr string) names.Update {
-	return names.Update{
-		Networks: []names.Network{{ID: "n1", Name: "net"}},
-		Endpoints: []names.Endpoint{
-			{Key: names.Key{Network: "n1", Task: "t1"}, Name: "web", Routable: true, Addrs: []netip.Addr{netip.MustParseAddr(addr)}},
+func web(addr string) dnsnames.Update {
+	return dnsnames.Update{
+		Networks: []dnsnames.Network{{ID: "n1", Name: "net"}},
+		Endpoints: []dnsnames.Endpoint{
+			{Key: dnsnames.Key{Network: "n1", Task: "t1"}, Name: "web", Routable: true, Addrs: []netip.Addr{netip.MustParseAddr(addr)}},
 		},
 	}
 }

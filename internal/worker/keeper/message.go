@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 )
 
 // Messages are sent with detached.Send. The daemon and the keeper may be of different versions, so fields may be added
@@ -40,8 +40,8 @@ func (s Sandbox) equal(o Sandbox) bool {
 // request is a message from the daemon to the keeper. Its fields are processed in order.
 type request struct {
 	// ID is echoed in the reply; zero means that no reply is wanted.
-	ID    uint64        `json:",omitempty"`
-	Names *names.Update `json:",omitempty"`
+	ID    uint64           `json:",omitempty"`
+	Names *dnsnames.Update `json:",omitempty"`
 	// Sandbox comes with its two sockets, for UDP and TCP.
 	Sandbox *Sandbox `json:",omitempty"`
 	// Drop lists sandboxes to remove.

@@ -18,7 +18,7 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 )
 
 const (
@@ -33,7 +33,7 @@ type resolver struct {
 	Sandbox
 
 	sockets sockets
-	lookup  func(f func(t *names.Table))
+	lookup  func(f func(t *dnsnames.Table))
 	outside *outside
 	counts  *counts
 	space   int // the sandbox's network namespace, for querying Servers; else -1
@@ -187,7 +187,7 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 	if addr, ok := parseReverse(question.Name); ok {
 		var name string
 		var known bool
-		r.lookup(func(t *names.Table) { name, known = t.Reverse(r.Networks, addr) })
+		r.lookup(func(t *dnsnames.Table) { name, known = t.Reverse(r.Networks, addr) })
 		switch {
 		case !known:
 			return false
@@ -199,8 +199,8 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 		return true
 	}
 	name := strings.ToLower(strings.TrimSuffix(question.Name, "."))
-	var answer names.Answer
-	r.lookup(func(t *names.Table) {
+	var answer dnsnames.Answer
+	r.lookup(func(t *dnsnames.Table) {
 		if to := r.Links[name]; to != "" {
 			answer = t.Lookup(r.Networks, to)
 		}
@@ -209,7 +209,7 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 		}
 	})
 	if own, ok := r.Own[name]; ok && len(answer.Addrs) == 0 {
-		answer = names.Answer{Known: true, Addrs: slices.Clone(own)}
+		answer = dnsnames.Answer{Known: true, Addrs: slices.Clone(own)}
 	}
 	if !answer.Known {
 		return false
@@ -229,7 +229,7 @@ func (r *resolver) ours(m *dns.Msg, question dns.Question) bool {
 
 // stack returns the container's stack. It uses the container's own names, which are known before the managers have
 // published its endpoints.
-func (r *resolver) stack(t *names.Table) string {
+func (r *resolver) stack(t *dnsnames.Table) string {
 	for name := range r.Own {
 		if stack := t.StackOf(name); stack != "" {
 			return stack

@@ -6,7 +6,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 )
 
 // A name that parses as an address is that address's reverse name.
@@ -47,15 +47,15 @@ func TestParseReverse(t *testing.T) {
 
 // A link gives one container a private alias for another.
 func TestLink(t *testing.T) {
-	var table names.Table
-	table.Merge(names.Update{Complete: true, Networks: []names.Network{{ID: "n"}}, Endpoints: []names.Endpoint{
-		{Key: names.Key{Network: "n", Task: "1"}, Name: "db-1", Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2")}, Routable: true},
+	var table dnsnames.Table
+	table.Merge(dnsnames.Update{Complete: true, Networks: []dnsnames.Network{{ID: "n"}}, Endpoints: []dnsnames.Endpoint{
+		{Key: dnsnames.Key{Network: "n", Task: "1"}, Name: "db-1", Addrs: []netip.Addr{netip.MustParseAddr("10.0.0.2")}, Routable: true},
 	}})
 	for _, c := range []struct {
 		links map[string]string
 		want  int
 	}{{map[string]string{"db": "db-1"}, 1}, {nil, 0}} {
-		r := &resolver{Sandbox: Sandbox{Networks: []string{"n"}, Links: c.links}, lookup: func(f func(*names.Table)) { f(&table) }}
+		r := &resolver{Sandbox: Sandbox{Networks: []string{"n"}, Links: c.links}, lookup: func(f func(*dnsnames.Table)) { f(&table) }}
 		m := new(dns.Msg)
 		r.ours(m, dns.Question{Name: "DB.", Qtype: dns.TypeA, Qclass: dns.ClassINET})
 		if len(m.Answer) != c.want {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 	"github.com/skep-dev/skep/internal/platform/detached"
 )
 
@@ -24,7 +24,7 @@ type server struct {
 	counts  counts
 
 	mu        sync.RWMutex
-	names     names.Table
+	names     dnsnames.Table
 	sandboxes map[string]*resolver
 }
 
@@ -37,7 +37,7 @@ func newServer(hostNetNS int, log *slog.Logger) (*server, error) {
 	return &server{log: log, outside: newOutside(hostNetNS), leases: l, sandboxes: map[string]*resolver{}}, nil
 }
 
-func (s *server) lookup(f func(t *names.Table)) {
+func (s *server) lookup(f func(t *dnsnames.Table)) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	f(&s.names)

@@ -57,7 +57,7 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 	for hosts := range slices.Chunk(slices.Sorted(maps.Keys(changes)), renewBatch) {
 		if s, err = h.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 			for _, host := range hosts {
-				if err := certs.Edit(tx, h.random, routes.Claim{Host: host}, changes[host]); err != nil {
+				if err := certs.Edit(tx, h.random, routes.ServedHost{Host: host}, changes[host]); err != nil {
 					return err
 				}
 			}
@@ -74,14 +74,14 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 }
 
 // selectClaims returns the claims in the snapshot's scope that a request names.
-func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]routes.Claim, error) {
+func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]routes.ServedHost, error) {
 	if req.GetAll() == (req.GetHost() != "") {
 		return nil, model.Invalidf("specify either a host or --all")
 	}
 	if !routes.Settings().Get(s).GetEnabled() {
 		return nil, errDisabled()
 	}
-	claims := routes.Claims(s)
+	claims := routes.ServedHosts(s)
 	if req.GetAll() {
 		return claims, nil
 	}
@@ -89,7 +89,7 @@ func selectClaims(s *store.Snapshot, req *skepv1.RenewCertificatesRequest) ([]ro
 	if err != nil {
 		return nil, model.Invalidf("%v", err)
 	}
-	i := slices.IndexFunc(claims, func(c routes.Claim) bool { return c.Host == host })
+	i := slices.IndexFunc(claims, func(c routes.ServedHost) bool { return c.Host == host })
 	if i < 0 {
 		return nil, model.Errorf(model.NotFound, "no service has a route for %s: see `skep https ls`", host)
 	}

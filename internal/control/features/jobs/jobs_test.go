@@ -10,8 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/backup"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -113,7 +113,7 @@ func TestUpdateDuringRun(t *testing.T) {
 	wantError(t, err, "out of sequence")
 
 	saved, later := &api.Snapshot{Store: store.Encode(state.View())}, time.Now().Add(72*time.Hour)
-	if err := backup.ResetSchedules(saved, state.View().Index(), rand.Reader, later); err != nil {
+	if err := statebackup.ResetSchedules(saved, state.View().Index(), rand.Reader, later); err != nil {
 		t.Fatal(err)
 	}
 	restored := store.Decode(saved.GetStore(), state.View().Index())

@@ -14,9 +14,9 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/core/copies"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
@@ -320,10 +320,10 @@ func TestRevisionsKeepTheirImages(t *testing.T) {
 	r := newDeployments(t)
 	for i := range history.Kept + 1 {
 		digest := fmt.Sprintf("sha256:%064d", i)
-		r.write(func(tx *store.Tx, _ *api.Service) error { return copies.Keep(tx, rand.Reader, digest, "app", "n") })
+		r.write(func(tx *store.Tx, _ *api.Service) error { return imagecopies.Keep(tx, rand.Reader, digest, "app", "n") })
 		r.play("app@" + digest)
 	}
-	for i, image := range copies.Look(r.state.View(), new(history.Images)).Images {
+	for i, image := range imagecopies.Look(r.state.View(), new(history.Images)).Images {
 		if image.Used != (i > 0) {
 			t.Errorf("image %d of %d: used is %t", i, history.Kept+1, image.Used)
 		}

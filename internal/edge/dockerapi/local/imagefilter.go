@@ -9,7 +9,7 @@ import (
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/image"
 
-	"github.com/skep-dev/skep/internal/core/copies"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
@@ -111,11 +111,11 @@ func onlyNamed(i *image.Summary, patterns []string) bool {
 		if !referenceMatches(patterns, tag) {
 			return true
 		}
-		repos[copies.WithoutTag(tag)] = true
+		repos[imagecopies.WithoutTag(tag)] = true
 		return false
 	})
 	i.RepoDigests = slices.DeleteFunc(slices.Clone(i.RepoDigests), func(digest string) bool {
-		return !repos[copies.WithoutTag(digest)] && !referenceMatches(patterns, digest)
+		return !repos[imagecopies.WithoutTag(digest)] && !referenceMatches(patterns, digest)
 	})
 	return len(i.RepoTags)+len(i.RepoDigests) > 0
 }
@@ -123,7 +123,7 @@ func onlyNamed(i *image.Summary, patterns []string) bool {
 // referenceMatches reports whether a name, whole or without its tag, matches one of the shell patterns. Docker Hub may
 // be left out or not: docker.io/library/alpine is alpine.
 func referenceMatches(patterns []string, name string) bool {
-	names := []string{name, copies.WithoutTag(name)}
+	names := []string{name, imagecopies.WithoutTag(name)}
 	if full, err := reference.ParseNormalizedNamed(name); err == nil {
 		names = append(names, full.String(), full.Name())
 	}

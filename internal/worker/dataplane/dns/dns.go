@@ -11,7 +11,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/names"
+	"github.com/skep-dev/skep/internal/core/dnsnames"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/worker/keeper"
 )
@@ -27,12 +27,12 @@ func (n Directory) Merge(p netplan.Plan) { n.Learn(meanings(p.Update), true) }
 
 // SetLocal gives an address of this node its names in a network.
 func (n Directory) SetLocal(network string, a netip.Addr, called []string) {
-	n.Learn(names.Update{Locals: []names.Local{{Place: names.Place{Network: network, Addr: a}, Names: called}}}, false)
+	n.Learn(dnsnames.Update{Locals: []dnsnames.Local{{Place: dnsnames.Place{Network: network, Addr: a}, Names: called}}}, false)
 }
 
 // UnsetLocal removes the names that SetLocal added.
 func (n Directory) UnsetLocal(network string, a netip.Addr) {
-	n.Learn(names.Update{GoneLocals: []names.Place{{Network: network, Addr: a}}}, false)
+	n.Learn(dnsnames.Update{GoneLocals: []dnsnames.Place{{Network: network, Addr: a}}}, false)
 }
 
 // Describe implements prometheus.Collector.
@@ -57,10 +57,10 @@ func questions() *prometheus.Desc {
 }
 
 // meanings returns the DNS changes in an update.
-func meanings(u *skepv1.NetworkUpdate) names.Update {
-	out := names.Update{GoneNetworks: u.GetRemovedNetworks(), GoneServices: u.GetRemovedServices()}
+func meanings(u *skepv1.NetworkUpdate) dnsnames.Update {
+	out := dnsnames.Update{GoneNetworks: u.GetRemovedNetworks(), GoneServices: u.GetRemovedServices()}
 	for _, n := range u.GetNetworks() {
-		m := names.Network{ID: n.GetId(), Name: n.GetName(), Ingress: n.GetIngress(), Shared: n.GetShared()}
+		m := dnsnames.Network{ID: n.GetId(), Name: n.GetName(), Ingress: n.GetIngress(), Shared: n.GetShared()}
 		for _, sub := range n.GetSubnets() {
 			if p, err := netip.ParsePrefix(sub.GetSubnet()); err == nil {
 				m.Subnets = append(m.Subnets, p)
@@ -69,16 +69,16 @@ func meanings(u *skepv1.NetworkUpdate) names.Update {
 		out.Networks = append(out.Networks, m)
 	}
 	for _, v := range u.GetServices() {
-		m := names.Service{ID: v.GetId(), Name: v.GetName(), Stack: v.GetStack(), Virtual: v.GetVirtual()}
+		m := dnsnames.Service{ID: v.GetId(), Name: v.GetName(), Stack: v.GetStack(), Virtual: v.GetVirtual()}
 		for _, vip := range v.GetVips() {
 			if a := bareAddr(vip.GetAddr()); a.IsValid() && v.GetVirtual() {
-				m.VIPs = append(m.VIPs, names.VIP{Network: vip.GetNetworkId(), Addr: a})
+				m.VIPs = append(m.VIPs, dnsnames.VIP{Network: vip.GetNetworkId(), Addr: a})
 			}
 		}
 		out.Services = append(out.Services, m)
 	}
 	for _, e := range u.GetEndpoints() {
-		m := names.Endpoint{
+		m := dnsnames.Endpoint{
 			Key: nameKey(e.GetKey()), Service: e.GetServiceId(), Name: e.GetName(), Aliases: e.GetAliases(), Names: e.GetNames(),
 			Routable: e.GetRoutable(), Discoverable: e.GetDiscoverable(), Filtered: e.GetNamesFiltered(),
 		}
@@ -95,8 +95,8 @@ func meanings(u *skepv1.NetworkUpdate) names.Update {
 	return out
 }
 
-func nameKey(k *skepv1.EndpointKey) names.Key {
-	return names.Key{Network: k.GetNetworkId(), Task: k.GetTaskId()}
+func nameKey(k *skepv1.EndpointKey) dnsnames.Key {
+	return dnsnames.Key{Network: k.GetNetworkId(), Task: k.GetTaskId()}
 }
 
 // bareAddr reads an address with or without its prefix length; zero when it is none.

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/platform/disk"
+	"github.com/skep-dev/skep/internal/platform/raftstore"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 )
@@ -84,7 +84,7 @@ func (e *Engine) onDisk(s saved) (saved, error) {
 	if err != nil {
 		return s, fmt.Errorf("seal record of container %s: %w", s.ID, err)
 	}
-	s.Sealed, err = disk.Seal(keys[0], plain)
+	s.Sealed, err = raftstore.Seal(keys[0], plain)
 	return s, err
 }
 
@@ -139,10 +139,10 @@ func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
 		}
 		return nil
 	}
-	plain, err := disk.Open(s.Sealed, keys[0])
+	plain, err := raftstore.Open(s.Sealed, keys[0])
 	fresh := err == nil
 	if !fresh {
-		plain, err = disk.Open(s.Sealed, keys[1:]...)
+		plain, err = raftstore.Open(s.Sealed, keys[1:]...)
 	}
 	var h hidden
 	if err == nil {
