@@ -129,7 +129,7 @@ func TestImports(t *testing.T) {
 			}
 			for _, bad := range forbidden[rule] {
 				if (local == strings.TrimSuffix(bad, "/") || strings.HasPrefix(local, strings.TrimSuffix(bad, "/")+"/")) &&
-					!strings.HasPrefix(local, rule+"/") {
+					!strings.HasPrefix(local+"/", rule+"/") {
 					t.Errorf("%s: %s must not import %s", f.path, rule, local)
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -28,7 +29,7 @@ import (
 // creates sandboxes for its tasks.
 func simulate(ctx context.Context, m *scaleProcess, creds *wire.Credentials, plane *netNode, last *string, joined func()) error {
 	labels := map[string]string{
-		containeropt.OptionsLabel: containeropt.OptionsNewest, model.ImagesLabel: "true", model.NoRootLabel: "true",
+		containeropt.OptionsLabel: containeropt.OptionsNewest, imagespec.ImagesLabel: "true", model.NoRootLabel: "true",
 		netmap.DataAddrLabel: addrOf(creds.NodeID()).String(), // no two nodes of a swarm share one
 	}
 	if plane != nil {

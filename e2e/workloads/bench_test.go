@@ -19,7 +19,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
@@ -114,8 +114,8 @@ func TestBenchLeader(t *testing.T) {
 		}
 	}
 	for i := range services {
-		create(fmt.Sprint("web", i), model.ScaleLabel, "2..10, cpus=0.5", "serve", swarm.ServiceMode{Replicated: new(swarm.ReplicatedService)})
-		create(fmt.Sprint("job", i), model.ScheduleLabel, fmt.Sprintf("%d * * * *", i%60), "exit 0 after 2s",
+		create(fmt.Sprint("web", i), workload.ScaleLabel, "2..10, cpus=0.5", "serve", swarm.ServiceMode{Replicated: new(swarm.ReplicatedService)})
+		create(fmt.Sprint("job", i), workload.ScheduleLabel, fmt.Sprintf("%d * * * *", i%60), "exit 0 after 2s",
 			swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: new(uint64(0)), TotalCompletions: new(uint64(0))}})
 	}
 	harness.Eventually(t, 5*time.Minute, "the last service is measured", func() error {

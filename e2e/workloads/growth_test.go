@@ -24,7 +24,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/e2e/harness"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -187,7 +187,7 @@ func (s *grownSwarm) createStack(ctx context.Context, n int) error {
 		case "db":
 			c.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: stack + "_data", Target: "/data"}}
 		case "report":
-			spec.Labels[model.ScheduleLabel], c.Args = fmt.Sprintf("%d %d * * *", n%60, n/60%24), []string{"exit 0 after 1s"}
+			spec.Labels[workload.ScheduleLabel], c.Args = fmt.Sprintf("%d %d * * *", n%60, n/60%24), []string{"exit 0 after 1s"}
 			spec.Mode.ReplicatedJob = &swarm.ReplicatedJob{MaxConcurrent: new(uint64(0)), TotalCompletions: new(uint64(0))}
 		}
 		if err := s.createWithRevision(ctx, spec); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -451,10 +452,10 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 		k, v, _ := strings.Cut(l, "=")
 		labels[k] = v
 	}
-	for _, name := range model.Protections() {
-		labels[model.ProtectsLabel+name] = "no"
+	for _, name := range nodespec.Protections() {
+		labels[nodespec.ProtectsLabel+name] = "no"
 		if slices.Contains(info.Protections, name) {
-			labels[model.ProtectsLabel+name] = "yes"
+			labels[nodespec.ProtectsLabel+name] = "yes"
 		}
 	}
 	if m.saved.DataPathAddr != "" {

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -53,7 +53,7 @@ func (p *directPeers) forAgent() agent.Peers {
 // announce adds the port for layers to the node's engine labels.
 func (p *directPeers) announce(labels map[string]string) {
 	if port := cmp.Or(address.Port(p.m.saved.AdvertiseAddr), address.Port(p.m.saved.ListenAddr)); port != 0 && p.m.cfg.ShareLayers {
-		labels[model.LayersPortLabel] = strconv.Itoa(int(port))
+		labels[imagespec.LayersPortLabel] = strconv.Itoa(int(port))
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // TestRandomAutomation runs services with the workload labels through rounds of a load change, a drain or a release,
@@ -67,19 +67,19 @@ func deployAutomated(w *world, seed uint64) *automated {
 		return s
 	}
 	const probe = `["exit 0 after 500ms"]`
-	steady := labeled(service("steady", 3), model.MinReadyLabel, strconv.Itoa(minReady), model.RebalanceLabel, "true", model.ReadyLabel, probe)
+	steady := labeled(service("steady", 3), workload.MinReadyLabel, strconv.Itoa(minReady), workload.RebalanceLabel, "true", workload.ReadyLabel, probe)
 	steady.UpdateConfig = &swarm.UpdateConfig{Parallelism: 0}
 	scaled := labeled(service("scaled", 1),
-		model.ScaleLabel, fmt.Sprint("1..8, cpus=", scaleTarget), model.CanaryLabel, "1, promote=45s", model.ReadyLabel, probe)
+		workload.ScaleLabel, fmt.Sprint("1..8, cpus=", scaleTarget), workload.CanaryLabel, "1, promote=45s", workload.ReadyLabel, probe)
 	scaled.TaskTemplate.ContainerSpec.Healthcheck = &container.HealthConfig{Test: []string{"CMD", "check"}, Interval: time.Second, Retries: 2}
-	report := labeled(service("report", 0, "exit 0 after 2s"), model.ScheduleLabel, "* * * * *")
+	report := labeled(service("report", 0, "exit 0 after 2s"), workload.ScheduleLabel, "* * * * *")
 	report.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: new(uint64(0)), TotalCompletions: new(uint64(0))}}
 	report.TaskTemplate.RestartPolicy = nil
 	a.watchAutomation()
 	a.setLoad(1)
 	for _, s := range []swarm.ServiceSpec{
-		steady, scaled, report, labeled(service("primary", 1)), labeled(service("standby", 2), model.ApartLabel, "primary"),
-		labeled(service("sidecar", 1), model.WithLabel, "primary"),
+		steady, scaled, report, labeled(service("primary", 1)), labeled(service("standby", 2), workload.ApartLabel, "primary"),
+		labeled(service("sidecar", 1), workload.WithLabel, "primary"),
 	} {
 		a.ids[s.Name] = w.mustCreate(s)
 	}

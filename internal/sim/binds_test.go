@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // The simulated nodes share the file system of the test, so these tests look at where tasks run.
@@ -25,8 +25,8 @@ func binding(name, source string, labels ...string) swarm.ServiceSpec {
 
 // creating is like binding, for a directory that the swarm creates.
 func creating(name, dir string) swarm.ServiceSpec {
-	s := binding(name, dir, model.StayLabel)
-	s.Labels[model.HostDirsLabel] = dir
+	s := binding(name, dir, volumespec.StayLabel)
+	s.Labels[volumespec.HostDirsLabel] = dir
 	return s
 }
 
@@ -71,18 +71,18 @@ func TestBindSharersArePlacedTogether(t *testing.T) {
 	dir := t.TempDir()
 	inWorld(t, 161, 3, func(w *world) {
 		w.initSwarm(1)
-		w.mustCreate(binding("web", dir+"/a", model.StayLabel))
-		w.mustCreate(binding("proxy", dir+"/a/proxy/", model.StayLabel))
+		w.mustCreate(binding("web", dir+"/a", volumespec.StayLabel))
+		w.mustCreate(binding("proxy", dir+"/a/proxy/", volumespec.StayLabel))
 		home := w.together(2, "web", "proxy")
 
 		// A service that has no task yet links a volume to the directory.
-		link := withVolume(binding("link", dir+"/a", model.StayLabel), "db")
+		link := withVolume(binding("link", dir+"/a", volumespec.StayLabel), "db")
 		*link.Mode.Replicated.Replicas = 0
 		w.mustCreate(link)
 		w.mustCreate(database("db"))
 		w.await("the volume is beside the directory", time.Minute, w.onlyOn("db", home))
 
-		w.mustCreate(binding("other", dir+"/ab", model.StayLabel))
+		w.mustCreate(binding("other", dir+"/ab", volumespec.StayLabel))
 		if w.together(1, "other") == home {
 			w.t.Error("a service with another directory went to the busiest node")
 		}
@@ -94,11 +94,11 @@ func TestBindSharerWaitsOutAnOutage(t *testing.T) {
 	inWorld(t, 162, 2, func(w *world) {
 		w.initSwarm(1)
 		home := w.machines[1]
-		w.createOn(home, binding("web", dir, model.StayLabel))
+		w.createOn(home, binding("web", dir, volumespec.StayLabel))
 		home.powerOff()
 		w.sleep(time.Minute)
-		w.mustCreate(binding("worker", dir, model.StayLabel))
-		apart := binding("apart", dir, model.StayLabel)
+		w.mustCreate(binding("worker", dir, volumespec.StayLabel))
+		apart := binding("apart", dir, volumespec.StayLabel)
 		constrainedTo(w.machines[0])(&apart)
 		w.mustCreate(apart)
 		w.stays("it waits", 2*time.Minute, w.onlyOn("worker", nil))
@@ -114,7 +114,7 @@ func TestBindDataLeftBehind(t *testing.T) {
 		inWorld(t, 163, 2, func(w *world) {
 			w.initSwarm(1)
 			home, shared := w.machines[1], binding("shared", dir)
-			shared.Labels[model.StayLabel] = "false"
+			shared.Labels[volumespec.StayLabel] = "false"
 			id := w.createOn(home, binding("db", dir))
 			w.createOn(home, shared)
 			w.createOn(home, binding("system", "/proc"))
@@ -151,7 +151,7 @@ func TestBindSharersAreSplit(t *testing.T) {
 				}
 				ids := []string{w.createOn(home, binding("web", dir)), w.createOn(w.machines[1], worker)}
 				for i := 0; way != "constraint" && i < len(ids); i++ {
-					w.check(w.update(ids[i], func(s *swarm.ServiceSpec) { s.Labels = map[string]string{model.StayLabel: "true"} }))
+					w.check(w.update(ids[i], func(s *swarm.ServiceSpec) { s.Labels = map[string]string{volumespec.StayLabel: "true"} }))
 				}
 				w.stays("no task moves", 20*time.Second, w.onlyOn("worker", w.machines[1]))
 				w.check(w.names("service worker uses "+dir, "service web uses", advice)())
@@ -187,7 +187,7 @@ func TestBindAdviceConverges(t *testing.T) {
 		c.Mounts = append(c.Mounts, mount.Mount{Type: mount.TypeBind, Source: b, Target: "/b", ReadOnly: true})
 		w.createOn(w.machines[0], binding("first", a))
 		for _, id := range []string{w.createOn(w.machines[1], binding("second", b)), w.createOn(w.machines[1], both)} {
-			w.check(w.update(id, func(s *swarm.ServiceSpec) { s.Labels = map[string]string{model.StayLabel: "true"} }))
+			w.check(w.update(id, func(s *swarm.ServiceSpec) { s.Labels = map[string]string{volumespec.StayLabel: "true"} }))
 		}
 		for _, name := range []string{"both", "second"} {
 			w.await("status advises a move", time.Minute, w.names("`skep volume assign "+name+".1 m1`"))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // monitorCase is an outage that begins while an update monitors its new task, which runs on the fourth machine. The
@@ -24,7 +24,7 @@ type monitorCase struct {
 // adds random cases.
 func TestOutageDuringMonitorPeriod(t *testing.T) {
 	node, manager, quorum := []int{3}, []int{0}, []int{0, 1}
-	stay, fenced, both := []string{model.StayLabel}, []string{model.FenceLabel}, []string{model.StayLabel, model.FenceLabel}
+	stay, fenced, both := []string{volumespec.StayLabel}, []string{volumespec.FenceLabel}, []string{volumespec.StayLabel, volumespec.FenceLabel}
 	cases := []monitorCase{
 		{node, cableCut, 70 * time.Second, both},
 		{node, daemonKilled, 70 * time.Second, fenced},
@@ -96,7 +96,7 @@ func TestUpdateBegunDuringOutage(t *testing.T) {
 				w.withKeepers()
 				w.initSwarm(1)
 				a, o := &application{world: w}, &outage{m: w.machines[1], kind: kind}
-				id := w.createOn(o.m, database("store", model.StayLabel))
+				id := w.createOn(o.m, database("store", volumespec.StayLabel))
 				a.beginOutage(o)
 				w.sleep(time.Second)
 				w.check(w.update(id, func(s *swarm.ServiceSpec) { s.TaskTemplate.ForceUpdate++ }))

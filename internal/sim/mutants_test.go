@@ -26,8 +26,8 @@ type mutant struct {
 
 // rolloutMutants remove one rule of rollouts each. TestRandomReleases in the package releases detects them.
 var rolloutMutants = []mutant{
-	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case model.Stays(labels) &&", "case false &&"}}},
-	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= model.MinReady(labels) &&", "case false &&"}}},
+	{"stay", "with skep.stay was taken out", []edit{{"core/orch/availability.go", "case volumespec.Stays(labels) &&", "case false &&"}}},
+	{"min-ready", "ready while others are down", []edit{{"core/orch/availability.go", "case a.ready <= workload.MinReady(labels) &&", "case false &&"}}},
 	{"scaling down", "served and was removed", []edit{{"core/orch/replicated.go", "occupied = w.bestFirst(occupied)", "slices.SortFunc(occupied, byNumber)"}}},
 	{"parallelism", "was taken out of service beside", []edit{
 		{"core/orch/availability.go", "case exceeds(len(a.switching)):", "case false:"},

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // TestRandomSafety runs an application through rounds of a release and overlapping faults. The invariants are in
@@ -97,7 +98,7 @@ func deploy(w *world, seed uint64) *application {
 	job := when(swarm.RestartPolicyConditionOnFailure, service("job", 0, "code 0; exit 0 after "+jobTime.String()))
 	job.Mode = swarm.ServiceMode{ReplicatedJob: new(swarm.ReplicatedJob)}
 	for _, s := range []swarm.ServiceSpec{
-		database("db", model.StayLabel), database("cache"), shared(fence(service(fencedName, 1))), shared(service("files", 1)),
+		database("db", volumespec.StayLabel), database("cache"), shared(fence(service(fencedName, 1))), shared(service("files", 1)),
 		service("web", 3), edge,
 		agent, job, when(swarm.RestartPolicyConditionNone, service("migrate", 1, "exit 0 after 200ms")),
 	} {

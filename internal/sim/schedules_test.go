@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // runLog collects the runs of a scheduled job.
@@ -27,7 +27,7 @@ type runLog struct {
 func (w *world) schedule(name, schedule string) *runLog {
 	spec := service(name, 0, "exit 0 after 2s")
 	spec.Mode = swarm.ServiceMode{ReplicatedJob: &swarm.ReplicatedJob{MaxConcurrent: new(uint64), TotalCompletions: new(uint64)}}
-	spec.Labels = map[string]string{model.ScheduleLabel: schedule}
+	spec.Labels = map[string]string{workload.ScheduleLabel: schedule}
 	return &runLog{w: w, id: w.mustCreate(spec), due: map[uint64]time.Time{}, tasks: map[uint64]string{}}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // transfer is what the tests read of a move.
@@ -99,7 +99,7 @@ func (c *writer) settle() *machine {
 func TestRandomMoves(t *testing.T) {
 	simulate(t, []uint64{1}, 0, func(w *world, seed uint64, length time.Duration) {
 		w.initSwarm(3)
-		dice, id := rand.New(rand.NewPCG(seed, 7)), w.createOn(w.machines[4], database("db", model.StayLabel, model.MoveDataLabel))
+		dice, id := rand.New(rand.NewPCG(seed, 7)), w.createOn(w.machines[4], database("db", volumespec.StayLabel, volumespec.MoveDataLabel))
 		c, steps, moved := w.startWriter(), []string{"COPYING", "STOPPING", "INSTALLING", "DONE"}, 0
 		for round, end := 0, time.Now().Add(length); round < 3*len(steps) || time.Now().Before(end); round++ {
 			source, drain := c.settle(), dice.IntN(2) == 0
@@ -170,7 +170,7 @@ func TestDrainWaitsForTheMove(t *testing.T) {
 	inWorld(t, 91, 2, func(w *world) {
 		w.initSwarm(1)
 		other, home := w.machines[0], w.machines[1]
-		id := w.createOn(home, database("db", model.StayLabel, model.MoveDataLabel))
+		id := w.createOn(home, database("db", volumespec.StayLabel, volumespec.MoveDataLabel))
 		c := w.startWriter()
 		other.must("POST", "/volumes/create", map[string]any{"Name": "db"}, nil)
 		w.makeAvailable(home, swarm.NodeAvailabilityDrain)
@@ -197,7 +197,7 @@ func TestNodeRemovedDuringMove(t *testing.T) {
 			inWorld(t, 92, 3, func(w *world) {
 				w.initSwarm(1)
 				source, target := w.machines[1], w.machines[2]
-				w.createOn(source, database("db", model.StayLabel, model.MoveDataLabel))
+				w.createOn(source, database("db", volumespec.StayLabel, volumespec.MoveDataLabel))
 				w.check(w.move("db", target))
 				gone, step := map[bool]*machine{true: source, false: target}[lost == "source"], "STOPPING"
 				if lost == "new node" {
@@ -237,7 +237,7 @@ func TestStateRestoredFromBeforeTheSwitch(t *testing.T) {
 			inWorld(t, 93, 3, func(w *world) {
 				w.initSwarm(1)
 				manager, source, newest := w.machines[0], w.machines[1], w.machines[2]
-				w.createOn(source, database("db", model.StayLabel))
+				w.createOn(source, database("db", volumespec.StayLabel))
 				c := w.startWriter()
 				w.check(w.move("db", newest))
 				w.await("the old copy is locked", time.Minute, w.lastTransfer("INSTALLING"))

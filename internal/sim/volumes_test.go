@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // database returns a service of one replica with a local volume of the same name, and labels that are "true".
@@ -32,7 +32,7 @@ func database(name string, labels ...string) swarm.ServiceSpec {
 // cache is like database, for a service that does not wait for its data.
 func cache(name string) swarm.ServiceSpec {
 	s := database(name)
-	s.Labels[model.StayLabel] = "false"
+	s.Labels[volumespec.StayLabel] = "false"
 	return s
 }
 
@@ -149,11 +149,11 @@ func TestVolumeRecordOutlivesServiceAndNodeID(t *testing.T) {
 	inWorld(t, 81, 3, func(w *world) {
 		w.initSwarm(1)
 		home := w.machines[2]
-		id := w.createOn(home, database("db", model.StayLabel))
+		id := w.createOn(home, database("db", volumespec.StayLabel))
 		w.createOn(home, service("filler", 1))
 		w.check(w.any("DELETE", "/services/"+id, nil, nil))
 		w.await("it has stopped", time.Minute, w.onlyOn("db", nil))
-		w.mustCreate(database("db", model.StayLabel))
+		w.mustCreate(database("db", volumespec.StayLabel))
 		w.await("it runs on its data", time.Minute, w.onlyOn("db", home))
 
 		former := home.id
@@ -171,7 +171,7 @@ func TestStayWaitsForItsNode(t *testing.T) {
 			inWorld(t, 82, 2, func(w *world) {
 				w.initSwarm(1)
 				manager, home := w.machines[0], w.machines[1]
-				id := w.createOn(home, database("db", model.StayLabel))
+				id := w.createOn(home, database("db", volumespec.StayLabel))
 				if err := w.volume("release", "db"); err == nil {
 					w.t.Error("a slot that runs on its data was released")
 				}
@@ -226,7 +226,7 @@ func TestScalingKeepsTheSlotWithTheData(t *testing.T) {
 	inWorld(t, 89, 2, func(w *world) {
 		w.initSwarm(1)
 		home := w.machines[1]
-		id := w.createOn(home, database("db", model.StayLabel))
+		id := w.createOn(home, database("db", volumespec.StayLabel))
 		home.shutDown()
 		for _, n := range []uint64{2, 1} {
 			w.sleep(30 * time.Second)
@@ -253,7 +253,7 @@ func TestWipedVolumeIsNoticed(t *testing.T) {
 			home.must("DELETE", "/volumes/"+name, nil, nil)
 			scale(1)
 		}
-		wipe(w.createOn(home, database("db", model.StayLabel)), "db")
+		wipe(w.createOn(home, database("db", volumespec.StayLabel)), "db")
 		w.stays("the database does not start", time.Minute, w.onlyOn("db", nil))
 		w.check(w.names("volume db on node m2 was deleted", "skep volume assign db.1 m2")())
 		w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("db", home), nil))
@@ -322,7 +322,7 @@ func TestRestoreKeepsVolumeRecords(t *testing.T) {
 				first, home := w.machines[0], w.machines[1]
 				first.replaceProgram(level)
 				w.initSwarm(2)
-				w.createOn(home, database("db", model.StayLabel))
+				w.createOn(home, database("db", volumespec.StayLabel))
 				w.check(newUser(w, 0).changeNode(home, func(s *swarm.NodeSpec) { s.Labels = map[string]string{"disk": "ssd"} }))
 				backup := first.plainBackup()
 
@@ -366,7 +366,7 @@ func TestUpgradeRecordsVolumes(t *testing.T) {
 		manager, home := w.machines[0], w.machines[1]
 		manager.replaceProgram(feature.LevelPolicies)
 		w.initSwarm(1)
-		id := w.createOn(home, database("db", model.StayLabel))
+		id := w.createOn(home, database("db", volumespec.StayLabel))
 		before := w.ids()
 		manager.replaceProgram(0)
 		w.sleep(time.Minute)
@@ -374,7 +374,7 @@ func TestUpgradeRecordsVolumes(t *testing.T) {
 		w.check(w.any("DELETE", "/services/"+id, nil, nil))
 		w.sleep(5 * time.Second)
 		home.must("DELETE", "/volumes/db", nil, nil)
-		w.mustCreate(database("db", model.StayLabel))
+		w.mustCreate(database("db", volumespec.StayLabel))
 		w.stays("the record has the id of the volume that was deleted", 30*time.Second, w.onlyOn("db", nil))
 	})
 }

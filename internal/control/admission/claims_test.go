@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -203,7 +204,7 @@ func TestRoutersClaimAddresses(t *testing.T) {
 	s, anna := newRouteSwarm(t)
 	s.mustGrant("shop.test", "shop")
 	router := fixture.SkepNode("n2", api.NodeRole_WORKER, "", "")
-	router.Description.Engine.Labels[model.RouterLabel] = "true"
+	router.Description.Engine.Labels[routespec.RouterLabel] = "true"
 	s.narrowFront(router)
 	s.want(s.create(fixture.As(t.Context(), "bert"), "blog_a", inFront(7)), "")
 	s.want(s.update(anna, forward, inFront(2)), "")

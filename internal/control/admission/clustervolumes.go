@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -105,7 +106,7 @@ func CheckVolumeGrowth(v *api.Volume, sizes *api.CapacityRange) error {
 // validateClusterMount checks a mount of type cluster in isolation.
 func validateClusterMount(m *api.Mount) error {
 	switch source := m.GetSource(); {
-	case source == "" || source == model.GroupPrefix:
+	case source == "" || source == volumespec.GroupPrefix:
 		return model.Invalidf("mount %s: a mount of type cluster needs a source: the name of a volume, or group:NAME", m.GetTarget())
 	case strings.Contains(source, "{{"):
 		return model.Invalidf("mount %s: the source of a mount of type cluster cannot be a template: "+
@@ -118,7 +119,7 @@ func validateClusterMount(m *api.Mount) error {
 
 // checkClusterMounts refuses the first cluster mount of a service while a manager could not schedule it.
 func checkClusterMounts(_ context.Context, s *store.Snapshot, old, service *api.Service) error {
-	if !model.HasClusterMount(service.GetSpec().GetTask()) || model.HasClusterMount(old.GetSpec().GetTask()) {
+	if !volumespec.HasClusterMount(service.GetSpec().GetTask()) || volumespec.HasClusterMount(old.GetSpec().GetTask()) {
 		return nil
 	}
 	return featurelevel.Require(s, feature.LevelStorage, "the cluster volumes of service "+model.NameOf(service))
@@ -129,7 +130,7 @@ func clusterMountWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 	var list []string
 	name := spec.GetAnnotations().GetName()
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		if !model.IsClusterMount(m) {
+		if !volumespec.IsClusterMount(m) {
 			continue
 		}
 		v := clustervol.Find(s, m.GetSource())

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -30,14 +31,14 @@ func SkipImageAccess(ctx context.Context) context.Context {
 // The leader cannot query a registry inside the transaction. So the manager that received the request does, and lists
 // in the call the images that the user may read. An unlisted image is rejected, however the call arrived.
 func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, old *api.Service, spec *api.ServiceSpec) error {
-	had := slices.Concat(model.ImagesOf(old.GetSpec().GetTask().GetContainer()),
-		model.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
+	had := slices.Concat(imagespec.ImagesOf(old.GetSpec().GetTask().GetContainer()),
+		imagespec.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
 	kept := imagecopies.Kept(s)
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if slices.Contains(had, image) {
 			continue
 		}
-		if model.MayBeImageID(image) { // it has no name that would show whose image it is
+		if imagespec.MayBeImageID(image) { // it has no name that would show whose image it is
 			return model.Errorf(model.Denied, "service %s: image %s may be an image ID, which user %s may not use: write NAME:TAG",
 				spec.GetAnnotations().GetName(), image, v.User)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -20,9 +21,9 @@ func OneOff(ctx context.Context) context.Context {
 // passes network policies as another service.
 func checkJob(ctx context.Context, _ *store.Snapshot, old, service *api.Service) error {
 	spec, name := service.GetSpec(), model.NameOf(service)
-	if is := spec.GetAnnotations().GetLabels()[model.RunLabel]; is != old.GetSpec().GetAnnotations().GetLabels()[model.RunLabel] &&
-		ctx.Value(oneOffKey{}) == nil && (is != "" || model.HasRuns(old.GetSpec())) {
-		return model.Invalidf("service %s: label %s cannot be set or changed: use `skep run SERVICE -- COMMAND`", name, model.RunLabel)
+	if is := spec.GetAnnotations().GetLabels()[workload.RunLabel]; is != old.GetSpec().GetAnnotations().GetLabels()[workload.RunLabel] &&
+		ctx.Value(oneOffKey{}) == nil && (is != "" || workload.HasRuns(old.GetSpec())) {
+		return model.Invalidf("service %s: label %s cannot be set or changed: use `skep run SERVICE -- COMMAND`", name, workload.RunLabel)
 	}
 	err := runs.Check(spec)
 	if err == nil || restores(ctx) {

@@ -7,14 +7,15 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // AwaitLabelLevels waits for the level that a service's labels need, which a new swarm reaches within seconds.
 func AwaitLabelLevels(ctx context.Context, state replica.State, spec *api.ServiceSpec) {
 	level := feature.LevelBase
-	if model.HasSharedVolume(spec.GetTask()) {
+	if volumespec.HasSharedVolume(spec.GetTask()) {
 		level = feature.LevelHomes
 	}
 	for key := range spec.GetAnnotations().GetLabels() {
@@ -36,12 +37,12 @@ func checkLabelLevels(ctx context.Context, s *store.Snapshot, old, service *api.
 // for a new service.
 func CheckLabelLevels(s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	a := spec.GetAnnotations()
-	if old == nil && model.PluginOf(spec.GetTask()) != nil {
+	if old == nil && imagespec.PluginOf(spec.GetTask()) != nil {
 		if err := featurelevel.Require(s, feature.LevelStorage, "services with the runtime plugin"); err != nil {
 			return err
 		}
 	}
-	if model.HasSharedVolume(spec.GetTask()) && !model.HasSharedVolume(old.GetTask()) {
+	if volumespec.HasSharedVolume(spec.GetTask()) && !volumespec.HasSharedVolume(old.GetTask()) {
 		if err := featurelevel.Require(s, feature.LevelHomes, "the shared volume of service "+a.GetName()); err != nil {
 			return err
 		}

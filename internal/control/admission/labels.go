@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -64,12 +65,12 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 	if bad := labels.NewBadVolumeValues(old, spec); len(bad) > 0 {
 		return model.Invalidf("service %s: %s", a.GetName(), bad[0])
 	}
-	for _, entry := range model.ListOf(a.GetLabels()[model.NoRestartLabel]) {
-		names := func(r *api.SecretReference) bool { return model.NamesSecret(entry, r) }
+	for _, entry := range secretspec.ListOf(a.GetLabels()[secretspec.NoRestartLabel]) {
+		names := func(r *api.SecretReference) bool { return secretspec.NamesSecret(entry, r) }
 		if !slices.ContainsFunc(spec.GetTask().GetContainer().GetSecrets(), names) &&
-			!slices.Contains(model.ListOf(before[model.NoRestartLabel]), entry) {
+			!slices.Contains(secretspec.ListOf(before[secretspec.NoRestartLabel]), entry) {
 			return model.Invalidf("service %s: label %s names %s, which is not one of its secrets: use the name of a secret or of its file",
-				a.GetName(), model.NoRestartLabel, entry)
+				a.GetName(), secretspec.NoRestartLabel, entry)
 		}
 	}
 	if value, ok := a.GetLabels()[netspec.EgressAlias]; ok && value != a.GetLabels()[netspec.EgressLabel] &&

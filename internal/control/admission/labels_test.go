@@ -12,13 +12,14 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func TestBadLabelValueIsRefused(t *testing.T) {
 	o, _ := fixture.NewOps(t, nil)
-	_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("db", fixture.WithLabel(model.FenceLabel, "yes"))})
+	_, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: fixture.Spec("db", fixture.WithLabel(volumespec.FenceLabel, "yes"))})
 	fixture.WantStatus(t, err, codes.InvalidArgument, "service db: label skep.fence=yes must be true or false")
 	_, err = o.CreateNetwork(t.Context(), &api.CreateNetworkRequest{Spec: &api.NetworkSpec{
 		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{netspec.SharedLabel: "yes"}},
@@ -27,7 +28,7 @@ func TestBadLabelValueIsRefused(t *testing.T) {
 }
 
 func TestStoredBadLabelValueBlocksNoChange(t *testing.T) {
-	fence, shm := fixture.WithLabel(model.FenceLabel, "yes"), fixture.WithLabel("skep.shm-size", "much")
+	fence, shm := fixture.WithLabel(volumespec.FenceLabel, "yes"), fixture.WithLabel("skep.shm-size", "much")
 	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fence, shm))
 	update := func(rollback api.UpdateServiceRequest_Rollback, edits ...func(*api.ServiceSpec)) error {
 		_, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
@@ -37,26 +38,26 @@ func TestStoredBadLabelValueBlocksNoChange(t *testing.T) {
 	}
 	const none = api.UpdateServiceRequest_NONE
 	fixture.WantStatus(t, update(none, fence, shm, func(s *api.ServiceSpec) { s.GetReplicated().Replicas = 3 }), codes.OK, "")
-	fixture.WantStatus(t, update(none, fixture.WithLabel(model.FenceLabel, "on"), shm), codes.InvalidArgument,
+	fixture.WantStatus(t, update(none, fixture.WithLabel(volumespec.FenceLabel, "on"), shm), codes.InvalidArgument,
 		"service db: label skep.fence=on must …")
 	fixture.WantStatus(t, update(none, fence, shm, fixture.WithLabel("skep.privileged", "true")), codes.InvalidArgument,
 		"service db: to set label skep.privileged, also correct or remove label skep.shm-size=much: …")
 
-	fixed := fixture.WithLabel(model.FenceLabel, "true")
+	fixed := fixture.WithLabel(volumespec.FenceLabel, "true")
 	fixture.WantStatus(t, update(none, fixed), codes.OK, "")
 	fixture.WantStatus(t, update(none, fence), codes.InvalidArgument, "service db: label skep.fence=yes must …")
 	fixture.WantStatus(t, update(api.UpdateServiceRequest_PREVIOUS, fixed), codes.OK, "")
-	if got := state.View().Service("id").GetSpec().GetAnnotations().GetLabels()[model.FenceLabel]; got != "yes" {
+	if got := state.View().Service("id").GetSpec().GetAnnotations().GetLabels()[volumespec.FenceLabel]; got != "yes" {
 		t.Errorf("after the rollback the label is %q", got)
 	}
 }
 
 func TestReturnToRevisionWithBadLabelValue(t *testing.T) {
-	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fixture.WithLabel(model.FenceLabel, "yes")))
+	o, state := fixture.NewOps(t, nil, fixture.Service("id", "db", fixture.WithLabel(volumespec.FenceLabel, "yes")))
 	fixture.RaiseLevel(t, state, feature.LevelPolicies)
 	if _, err := o.UpdateService(t.Context(), &api.UpdateServiceRequest{
 		ServiceId: "id", ServiceVersion: fixture.Version(t, state, model.Services, "id"),
-		Spec: fixture.Spec("db", fixture.WithLabel(model.FenceLabel, "true")),
+		Spec: fixture.Spec("db", fixture.WithLabel(volumespec.FenceLabel, "true")),
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -26,7 +29,7 @@ func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Servic
 	if why == unsuitable(old) {
 		why = ""
 	}
-	if why == "" && affinity.Labeled(service) && !sameLabels(old, service, model.WithLabel, model.ApartLabel, stackname.Label) {
+	if why == "" && affinity.Labeled(service) && !sameLabels(old, service, workload.WithLabel, workload.ApartLabel, stackname.Label) {
 		if err := affinity.Check(s, service); err != nil {
 			why = err.Error()
 		}
@@ -47,32 +50,32 @@ func sameLabels(a, b *api.Service, keys ...string) bool {
 func unsuitable(service *api.Service) string {
 	spec := service.GetSpec()
 	a := spec.GetAnnotations()
-	for _, key := range []string{model.CanaryLabel, model.MinReadyLabel} {
+	for _, key := range []string{workload.CanaryLabel, workload.MinReadyLabel} {
 		if _, set := a.GetLabels()[key]; set && spec.GetReplicated() == nil {
 			return "label " + key + " applies only to replicated services: remove it"
 		}
 	}
-	if why := moves.Stateful(spec); why != "" && a.GetLabels()[model.RebalanceLabel] == "true" {
-		return "label " + model.RebalanceLabel + " would never move a task, because " + why + ": remove the label"
+	if why := moves.Stateful(spec); why != "" && a.GetLabels()[workload.RebalanceLabel] == "true" {
+		return "label " + workload.RebalanceLabel + " would never move a task, because " + why + ": remove the label"
 	}
-	if a.GetLabels()[model.RollbackLabel] != "" && stackname.FromLabel(a) == "" {
-		return "label " + model.RollbackLabel + " applies only to the services of a stack: remove it"
+	if a.GetLabels()[workload.RollbackLabel] != "" && stackname.FromLabel(a) == "" {
+		return "label " + workload.RollbackLabel + " applies only to the services of a stack: remove it"
 	}
-	canary, ok := model.CanaryOf(a)
-	const beside = "label " + model.CanaryLabel + " runs new tasks beside the old ones, which "
+	canary, ok := workload.CanaryOf(a)
+	const beside = "label " + workload.CanaryLabel + " runs new tasks beside the old ones, which "
 	switch {
 	case !ok:
-	case model.Fenced(a):
-		return beside + "the label " + model.FenceLabel + " forbids: remove one of them"
-	case model.Stays(a):
-		return beside + "would share the data that the label " + model.StayLabel + " protects: remove one of them"
+	case volumespec.Fenced(a):
+		return beside + "the label " + volumespec.FenceLabel + " forbids: remove one of them"
+	case volumespec.Stays(a):
+		return beside + "would share the data that the label " + volumespec.StayLabel + " protects: remove one of them"
 	case slices.ContainsFunc(spec.GetEndpoint().GetPorts(), func(p *api.PortConfig) bool { return p.GetPublishMode() == api.PortConfig_HOST }):
 		return beside + "a port in host mode prevents: publish it in ingress mode"
-	case model.HasWritableMount(spec.GetTask()) && !model.MovesStartFirst(spec):
+	case volumespec.HasWritableMount(spec.GetTask()) && !workload.MovesStartFirst(spec):
 		return beside + "would write to the same volume or bind mount: mount it read-only, or accept that with the update order start-first"
 	case canary.Share > 0 && !routes.Labeled(service):
 		return fmt.Sprintf("share=%d%% in label %s needs the HTTPS router: add the label %s, or remove share",
-			canary.Share, model.CanaryLabel, routes.Label)
+			canary.Share, workload.CanaryLabel, routes.Label)
 	}
 	return ""
 }
@@ -86,14 +89,14 @@ func moveWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 			list = append(list, "service "+a.GetName()+": "+text)
 		}
 	}
-	if least := model.MinReady(a); least > 0 && uint64(least) >= spec.GetReplicated().GetReplicas() && !model.MovesStartFirst(spec) {
+	if least := workload.MinReady(a); least > 0 && uint64(least) >= spec.GetReplicated().GetReplicas() && !workload.MovesStartFirst(spec) {
 		list = append(list, fmt.Sprintf("service %s: %s=%d lets none of its %d tasks stop, so `skep drain` cannot move them: "+
-			"set the update order to start-first, or add replicas", a.GetName(), model.MinReadyLabel, least, spec.GetReplicated().GetReplicas()))
+			"set the update order to start-first, or add replicas", a.GetName(), workload.MinReadyLabel, least, spec.GetReplicated().GetReplicas()))
 	}
-	if a.GetLabels()[model.RollbackLabel] != "" && a.GetLabels()[model.CanaryLabel] == "" &&
+	if a.GetLabels()[workload.RollbackLabel] != "" && a.GetLabels()[workload.CanaryLabel] == "" &&
 		spec.GetUpdate().GetFailureAction() != api.UpdateConfig_ROLLBACK {
 		list = append(list, fmt.Sprintf("service %s: label %s has no effect without an automatic rollback: "+
-			"set the update's failure action to rollback", a.GetName(), model.RollbackLabel))
+			"set the update's failure action to rollback", a.GetName(), workload.RollbackLabel))
 	}
 	return list
 }
@@ -102,12 +105,12 @@ func moveWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 func checkDrain(_ context.Context, s *store.Snapshot, e model.Event) error {
 	old, _ := e.Old.(*api.Node)
 	n, _ := e.New.(*api.Node)
-	switch drain := model.DrainOf(n); drain {
-	case "", model.DrainOf(old):
+	switch drain := nodespec.DrainOf(n); drain {
+	case "", nodespec.DrainOf(old):
 		return nil
-	case model.DrainPaced, model.DrainForced:
+	case nodespec.DrainPaced, nodespec.DrainForced:
 		return featurelevel.Require(s, feature.LevelWorkloads, "paced drains")
 	default:
-		return model.Invalidf("node %s: label %s is set by `skep drain`: remove it", model.NodeName(n), model.DrainLabel)
+		return model.Invalidf("node %s: label %s is set by `skep drain`: remove it", model.NodeName(n), nodespec.DrainLabel)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -12,7 +13,7 @@ import (
 
 // validatePlugin rejects what a service with the runtime "plugin" cannot have.
 func validatePlugin(spec *api.ServiceSpec) error {
-	p := model.PluginOf(spec.GetTask())
+	p := imagespec.PluginOf(spec.GetTask())
 	if p == nil {
 		return nil
 	}
@@ -34,8 +35,8 @@ func validatePlugin(spec *api.ServiceSpec) error {
 
 // checkPlugin rejects a second service for a plugin's name, and a change between a plugin and containers.
 func checkPlugin(_ context.Context, s *store.Snapshot, old, service *api.Service) error {
-	p := model.PluginOf(service.GetSpec().GetTask())
-	if old != nil && (p == nil) != (model.PluginOf(old.GetSpec().GetTask()) == nil) {
+	p := imagespec.PluginOf(service.GetSpec().GetTask())
+	if old != nil && (p == nil) != (imagespec.PluginOf(old.GetSpec().GetTask()) == nil) {
 		return model.Invalidf("the runtime of service %s cannot be changed: create another service", service.GetSpec().GetAnnotations().GetName())
 	}
 	if p == nil {
@@ -43,7 +44,7 @@ func checkPlugin(_ context.Context, s *store.Snapshot, old, service *api.Service
 	}
 	name, _ := p.LocalName() // validatePlugin has checked it
 	for other := range s.Whole().Services() {
-		if theirs := model.PluginOf(other.GetSpec().GetTask()); theirs != nil && other.GetId() != service.GetId() {
+		if theirs := imagespec.PluginOf(other.GetSpec().GetTask()); theirs != nil && other.GetId() != service.GetId() {
 			if taken, _ := theirs.LocalName(); taken == name {
 				return model.Errorf(model.Exists, "plugin %s is installed by service %s already: use `skep plugin upgrade`, or another name",
 					name, other.GetSpec().GetAnnotations().GetName())
@@ -56,7 +57,7 @@ func checkPlugin(_ context.Context, s *store.Snapshot, old, service *api.Service
 // checkPluginRemoval lets only admins remove a plugin, on which the services of all teams may depend.
 func checkPluginRemoval(ctx context.Context, s *store.Snapshot, e model.Event) error {
 	old, _ := e.Old.(*api.Service)
-	if _, stays := e.New.(*api.Service); stays || model.PluginOf(old.GetSpec().GetTask()) == nil {
+	if _, stays := e.New.(*api.Service); stays || imagespec.PluginOf(old.GetSpec().GetTask()) == nil {
 		return nil
 	}
 	who := wire.PrincipalOf(ctx)

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 func TestValidatePlugin(t *testing.T) {
@@ -17,12 +17,12 @@ func TestValidatePlugin(t *testing.T) {
 			s.Task.Resources = &api.ResourceRequirements{Limits: &api.Resources{MemoryBytes: 1 << 30}}
 		},
 		"invalid plugin name": func(s *api.ServiceSpec) {
-			s.Task.Runtime = &api.TaskSpec_Container{Container: (&model.Plugin{Remote: "a/b", Name: "Not Valid"}).Container()}
+			s.Task.Runtime = &api.TaskSpec_Container{Container: (&imagespec.Plugin{Remote: "a/b", Name: "Not Valid"}).Container()}
 		},
 	} {
 		spec := &api.ServiceSpec{
 			Annotations: &api.Annotations{Name: "p"}, Mode: &api.ServiceSpec_Global{Global: new(api.GlobalService)},
-			Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: (&model.Plugin{Remote: "a/b"}).Container()}},
+			Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: (&imagespec.Plugin{Remote: "a/b"}).Container()}},
 		}
 		edit(spec)
 		if err := ValidateService(spec); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -24,7 +25,7 @@ func (f finder) find(table model.Table, id string) model.Object {
 	if refersTo(f.old.GetSpec(), id) {
 		return f.s.Whole().Get(table, id)
 	}
-	if o := f.s.Get(table, id); !model.IsRemoved(o) || refersTo(f.old.GetPreviousSpec(), id) {
+	if o := f.s.Get(table, id); !secretspec.IsRemoved(o) || refersTo(f.old.GetPreviousSpec(), id) {
 		return o
 	}
 	return nil

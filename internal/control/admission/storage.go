@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -25,32 +26,33 @@ func checkStorage(ctx context.Context, s *store.Snapshot, old, service *api.Serv
 func storageFault(s *store.Snapshot, service *api.Service) string {
 	spec := service.GetSpec()
 	labels := spec.GetAnnotations().GetLabels()
-	if stays := model.Stays(spec.GetAnnotations()) && volumes.Tracked(spec); labels[model.HostDirsLabel] != "" && !stays {
-		return "label " + model.HostDirsLabel + " needs the label " + model.StayLabel + "=true and a service that is not global: remove it"
+	if stays := volumespec.Stays(spec.GetAnnotations()) && volumes.Tracked(spec); labels[volumespec.HostDirsLabel] != "" && !stays {
+		return "label " + volumespec.HostDirsLabel + " needs the label " + volumespec.StayLabel +
+			"=true and a service that is not global: remove it"
 	}
 	if why := volumes.CopiesFault(spec); why != "" {
 		return why
 	}
-	protected := model.Stays(spec.GetAnnotations()) || model.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
-	backup, label := backups.Labels(labels), model.BackupLabel
+	protected := volumespec.Stays(spec.GetAnnotations()) || volumespec.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
+	backup, label := backups.Labels(labels), volumespec.BackupLabel
 	if _, err := standby.ConfigOf(labels); err != nil {
 		return err.Error()
 	}
 	switch {
 	case len(backup) > 0:
-	case model.HasStandby(spec.GetAnnotations()):
-		label = model.StandbyIntervalLabel
-	case labels[model.MoveDataLabel] == "true":
-		label = model.MoveDataLabel
+	case volumespec.HasStandby(spec.GetAnnotations()):
+		label = volumespec.StandbyIntervalLabel
+	case labels[volumespec.MoveDataLabel] == "true":
+		label = volumespec.MoveDataLabel
 	default:
 		return ""
 	}
 	switch {
 	case spec.GetReplicated() == nil:
 		return "label " + label + " applies only to replicated services: remove it"
-	case model.OptsOutOfStay(spec.GetAnnotations()) || !protected:
-		return "label " + label + " needs the label " + model.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
-	case !model.HasLocalVolume(spec.GetTask()):
+	case volumespec.OptsOutOfStay(spec.GetAnnotations()) || !protected:
+		return "label " + label + " needs the label " + volumespec.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
+	case !volumespec.HasLocalVolume(spec.GetTask()):
 		return "label " + label + " needs a named, writable volume on the node's disk; bind mounts and volumes with a driver do not count"
 	case len(backup) == 0:
 		return ""
@@ -63,7 +65,7 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 		status = slots[0].Status
 	}
 	if _, err := backups.TargetOf(s, service, status); err != nil {
-		return "label " + model.BackupLabel + ": " + err.Error()
+		return "label " + volumespec.BackupLabel + ": " + err.Error()
 	}
 	return ""
 }

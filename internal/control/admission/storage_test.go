@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -19,7 +20,7 @@ func TestBackupLabels(t *testing.T) {
 	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	s := socketSwarm{t, o, state}
 	backedUp := func(spec *api.ServiceSpec) {
-		spec.Annotations.Labels = map[string]string{model.StayLabel: "true", model.BackupLabel: "0 3 * * *"}
+		spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: "0 3 * * *"}
 		spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/data"}}
 	}
 	update := func(want string, edits ...func(*api.ServiceSpec)) {
@@ -33,11 +34,11 @@ func TestBackupLabels(t *testing.T) {
 	}
 	update("the swarm has no backup target")
 	addTarget("nas", "")
-	update("needs the label skep.stay=true", fixture.WithLabel(model.StayLabel, "false"))
+	update("needs the label skep.stay=true", fixture.WithLabel(volumespec.StayLabel, "false"))
 	update("needs a named, writable volume", fixture.WithContainer(func(c *api.ContainerSpec) { c.GetMounts()[0].Readonly = true }))
 	update("belong together", fixture.WithLabel(backups.ModeLabel, "dump"))
 	update(`backup target "tape" not found`, fixture.WithLabel(backups.TargetLabel, "tape"))
-	for _, label := range []string{model.BackupBeforeLabel, model.BackupAfterLabel, model.BackupDumpLabel} {
+	for _, label := range []string{volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel, volumespec.BackupDumpLabel} {
 		update("privileged", fixture.WithLabel(label, `[{"command":["true"],"privileged":true}]`))
 	}
 	addTarget("offsite", "blog_key")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 )
@@ -18,7 +19,7 @@ func checkTrust(_ context.Context, s *store.Snapshot, old, service *api.Service)
 	if old != nil && proto.Equal(model.TemplateOf(old.GetSpec()), model.TemplateOf(spec)) {
 		return nil
 	}
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if why := trust.Refuses(s, spec.GetAnnotations().GetName(), image); why != "" {
 			return model.Errorf(model.Denied, "service %s: %s", spec.GetAnnotations().GetName(), why)
 		}

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 const (
@@ -103,7 +105,7 @@ func validateContainer(c *api.ContainerSpec) error {
 			return model.Invalidf("ContainerSpec: duplicate mount point: %s", m.GetTarget())
 		}
 		targets[m.GetTarget()] = true
-		if image := model.MountedImage(m); image != "" {
+		if image := imagespec.MountedImage(m); image != "" {
 			if _, err := reference.ParseNormalizedNamed(image); err != nil {
 				return model.Invalidf("ContainerSpec: mount %s: %q is not a valid repository/tag", m.GetTarget(), image)
 			}
@@ -189,7 +191,7 @@ func validateOptions(spec *api.ServiceSpec) error {
 	}
 	if o.ReadyHost != "" && (o.Ready == nil || o.Ready.Path == "") {
 		return model.Invalidf("label %s has no effect without an HTTP probe: set %s=http://:PORT/PATH, or remove it",
-			containeropt.OptionLabel("ready.host"), model.ReadyLabel)
+			containeropt.OptionLabel("ready.host"), workload.ReadyLabel)
 	}
 	if o.MAC != "" {
 		return validateMAC(spec)

@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -78,7 +80,7 @@ func globalWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
 
 // WriterWarnings warns of a service whose old and new task write to the same storage during an update or rollback.
 func WriterWarnings(spec *api.ServiceSpec) []string {
-	if model.IsJob(spec) || model.Fenced(spec.GetAnnotations()) { // these never start first
+	if model.IsJob(spec) || volumespec.Fenced(spec.GetAnnotations()) { // these never start first
 		return nil
 	}
 	var during string
@@ -95,7 +97,7 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
 		source := m.GetSource()
 		switch {
-		case !model.PersistsWrites(m), model.CopiesOf(m) == model.CopiesShared:
+		case !volumespec.PersistsWrites(m), volumespec.CopiesOf(m) == volumespec.CopiesShared:
 		case m.GetType() == api.Mount_BIND && !strings.HasSuffix(source, ".sock"):
 			shared = append(shared, "bind mount "+source)
 		case m.GetType() == api.Mount_VOLUME: // the sharing mode of a cluster volume decides for itself
@@ -114,22 +116,22 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 // DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new
 // service.
 func DataWarnings(old, spec *api.ServiceSpec) []string {
-	name, stays := spec.GetAnnotations().GetName(), model.Stays(spec.GetAnnotations())
+	name, stays := spec.GetAnnotations().GetName(), volumespec.Stays(spec.GetAnnotations())
 	mounts := spec.GetTask().GetContainer().GetMounts()
 	list := backups.EndWarnings(old, spec)
-	if model.HasStandby(old.GetAnnotations()) && !model.HasStandby(spec.GetAnnotations()) {
+	if volumespec.HasStandby(old.GetAnnotations()) && !volumespec.HasStandby(spec.GetAnnotations()) {
 		list = append(list,
-			fmt.Sprintf("service %s loses the label %s, so its volumes are no longer copied to another node", name, model.StandbyIntervalLabel))
+			fmt.Sprintf("service %s loses the label %s, so its volumes are no longer copied to another node", name, volumespec.StandbyIntervalLabel))
 	}
-	if model.Stays(old.GetAnnotations()) && !stays {
+	if volumespec.Stays(old.GetAnnotations()) && !stays {
 		list = append(list,
-			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, model.StayLabel))
+			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, volumespec.StayLabel))
 	}
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
 		atTarget := func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) }
 		covered := slices.ContainsFunc(mounts, atTarget)
 		switch {
-		case !model.IsLocalVolume(was) && (!stays || !model.PersistsWrites(was)):
+		case !volumespec.IsLocalVolume(was) && (!stays || !volumespec.PersistsWrites(was)):
 		case !covered:
 			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
 				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was)))
@@ -155,7 +157,7 @@ func authWarnings(old, spec *api.ServiceSpec) []string {
 		return []string{fmt.Sprintf("service %s loses the label %s, so %s", spec.GetAnnotations().GetName(), label, effect)}
 	}
 	switch {
-	case model.LosesAuth(old, spec):
+	case routespec.LosesAuth(old, spec):
 		return loses(routes.AuthLabel, "its routes no longer need a sign-in")
 	case before[routes.AuthServerLabel] == "true" && after[routes.AuthServerLabel] != "true":
 		return loses(routes.AuthServerLabel, "the routes that it protects refuse all requests")

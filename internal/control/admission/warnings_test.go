@@ -6,7 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -41,11 +41,11 @@ func TestBindWarning(t *testing.T) {
 		return func(s *api.ServiceSpec) { s.Task.Placement = &api.Placement{Constraints: []string{text}} }
 	}
 	for spec, warns := range map[*api.ServiceSpec]bool{
-		fixture.Spec("plain", bind):                                               true,
-		fixture.Spec("two nodes", bind, constrained("node.id!=n3")):               true,
-		fixture.Spec("one node", bind, constrained("node.id==n1")):                false,
-		fixture.Spec("stays", bind, fixture.WithLabel(model.StayLabel, "true")):   false,
-		fixture.Spec("shared", bind, fixture.WithLabel(model.StayLabel, "false")): false,
+		fixture.Spec("plain", bind):                                                    true,
+		fixture.Spec("two nodes", bind, constrained("node.id!=n3")):                    true,
+		fixture.Spec("one node", bind, constrained("node.id==n1")):                     false,
+		fixture.Spec("stays", bind, fixture.WithLabel(volumespec.StayLabel, "true")):   false,
+		fixture.Spec("shared", bind, fixture.WithLabel(volumespec.StayLabel, "false")): false,
 	} {
 		if got := strings.Join(admission.Warnings(s, nil, spec), ""); strings.Contains(got, "writes to /srv on its node") != warns {
 			t.Errorf("%s: %q", spec.GetAnnotations().GetName(), got)

@@ -24,6 +24,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -42,7 +44,7 @@ type rig struct {
 
 func spec(image, label string) *api.ServiceSpec {
 	s := fixture.ShopService("shop_web", image, 1)
-	s.Annotations.Labels[model.ScaleLabel], s.Annotations.Labels[routes.Label] = label, "web.test"
+	s.Annotations.Labels[workload.ScaleLabel], s.Annotations.Labels[routes.Label] = label, "web.test"
 	s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: "net"}}
 	return s
 }
@@ -51,7 +53,7 @@ func run(t *testing.T, label string, test func(*rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		router := fixture.Node("router", api.NodeRole_WORKER, api.NodeStatus_READY)
-		router.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+		router.Description.Engine = &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 		r := &rig{T: t, rounds: make(chan sampler.Round)}
 		r.ops, r.state = fixture.NewOps(t, nil, fixture.Cluster(), fixture.Overlay("net", "net"), router,
 			fixture.Node("worker", api.NodeRole_WORKER, api.NodeStatus_READY))
@@ -148,7 +150,7 @@ func TestScalingAndDeploymentsLeaveEachOtherAlone(t *testing.T) {
 		r.must(r.update(r.service(), spec("web:3", "3..3"), 0))
 		r.want(3)
 		plain := spec("web:3", "")
-		delete(plain.GetAnnotations().GetLabels(), model.ScaleLabel)
+		delete(plain.GetAnnotations().GetLabels(), workload.ScaleLabel)
 		r.must(r.update(r.service(), plain, 0))
 		r.want(1)
 	})
@@ -233,7 +235,7 @@ func TestRefusals(t *testing.T) {
 			{"1..2, cpus=1", "the same MAC address", fixture.WithLabel("skep.mac-address", "02:11:22:33:44:55")},
 			{"1..2, cpu=1", `"cpu=1" is not a target`, func(*api.ServiceSpec) {}},
 		} {
-			s := fixture.Spec("other", fixture.WithLabel(model.ScaleLabel, c.label), c.edit)
+			s := fixture.Spec("other", fixture.WithLabel(workload.ScaleLabel, c.label), c.edit)
 			_, err := r.ops.CreateService(r.Context(), &api.CreateServiceRequest{Spec: s})
 			if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), c.want) {
 				r.Errorf("%s: got %v, want %q", c.label, err, c.want)

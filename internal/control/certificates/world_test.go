@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -61,7 +62,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		node := fixture.Node("n1", api.NodeRole_MANAGER, api.NodeStatus_READY)
 		node.Status.Addr, node.Description = nodeAddress, &api.NodeDescription{
-			Engine: &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}},
+			Engine: &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}},
 		}
 		w := &world{t: t, state: fixture.NewState(t, fixture.Cluster(), node, fixture.Overlay("net", "net")), ca: newFakeAuthority(t), zone: map[string][]dns.RR{}}
 		fixture.RaiseLevel(t, w.state, feature.LevelNewest)

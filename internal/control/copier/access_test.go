@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -28,7 +29,7 @@ func TestPrivateImageIsNotCopiedUnderAnotherName(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t, "a")
-				r.changeNode("a", func(n *api.Node) { n.Status.Addr, n.Description.Engine.Labels[model.LayersPortLabel] = "a", "2377" })
+				r.changeNode("a", func(n *api.Node) { n.Status.Addr, n.Description.Engine.Labels[imagespec.LayersPortLabel] = "a", "2377" })
 				r.service("a", true)
 				r.update(func(tx *store.Tx) error {
 					ran := model.Clone(tx.Snapshot().Task("task-a"))

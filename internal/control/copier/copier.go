@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -222,7 +223,7 @@ func (c *Copier) holders(s *store.Snapshot, image, asker string, kept bool) []st
 	list := imagecopies.Holders(s, image, access(s, asker, image))
 	if kept {
 		for n := range s.Nodes() {
-			if imagecopies.Up(n) && model.TakesImages(n.GetDescription()) && !slices.Contains(list, n.GetId()) {
+			if imagecopies.Up(n) && imagespec.TakesImages(n.GetDescription()) && !slices.Contains(list, n.GetId()) {
 				list = append(list, n.GetId())
 			}
 		}

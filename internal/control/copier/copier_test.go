@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -63,7 +64,7 @@ func newRig(t *testing.T, has ...string) *rig {
 		for _, id := range []string{"a", "b", "c", "d"} {
 			if err := tx.Create(&api.Node{Id: id, Status: &api.NodeStatus{State: api.NodeStatus_READY}, Description: &api.NodeDescription{
 				Hostname: "host-" + id, Platform: &api.Platform{Os: "linux", Architecture: "x86_64"},
-				Engine: &api.EngineDescription{Labels: map[string]string{model.ImagesLabel: "true"}},
+				Engine: &api.EngineDescription{Labels: map[string]string{imagespec.ImagesLabel: "true"}},
 			}}); err != nil {
 				return err
 			}

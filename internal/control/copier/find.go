@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 const (
@@ -40,7 +41,7 @@ func (c *Copier) Find(ctx context.Context, req *skepv1.FindImageRequest) (*skepv
 	ask, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
 	for n := range s.Nodes() {
-		if !imagecopies.Up(n) || !model.TakesImages(n.GetDescription()) {
+		if !imagecopies.Up(n) || !imagespec.TakesImages(n.GetDescription()) {
 			continue
 		}
 		all.Go(func() {

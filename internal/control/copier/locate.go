@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -89,7 +90,7 @@ func (c *Copier) assign(
 			return new(skepv1.LayerSource), end, nil
 		}
 		if err = c.offer(ctx, d.From(), &skepv1.LayerOffer{Image: req.GetImage(), Layer: req.GetLayer(), NodeId: nodeID}); err == nil {
-			return &skepv1.LayerSource{NodeId: d.From(), Addr: model.PeerAddr(s.Node(d.From())), Depth: uint32(d.Depth)}, end, nil
+			return &skepv1.LayerSource{NodeId: d.From(), Addr: imagespec.PeerAddr(s.Node(d.From())), Depth: uint32(d.Depth)}, end, nil
 		}
 		if ctx.Err() != nil {
 			end()
@@ -162,6 +163,6 @@ func (ls *layers) get(s *store.Snapshot, key layerOf) (*layer, error) {
 
 // canServe reports whether a node can be the source of another. On another architecture, an image has other layers.
 func canServe(n, asker *api.Node) bool {
-	return imagecopies.Up(n) && model.PeerAddr(n) != "" &&
+	return imagecopies.Up(n) && imagespec.PeerAddr(n) != "" &&
 		n.GetDescription().GetPlatform().GetArchitecture() == asker.GetDescription().GetPlatform().GetArchitecture()
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -81,7 +82,7 @@ func TestLocate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		for _, id := range []string{"a", "b", "c", "d"} {
-			r.changeNode(id, func(n *api.Node) { n.Status.Addr, n.Description.Engine.Labels[model.LayersPortLabel] = id, "2377" })
+			r.changeNode(id, func(n *api.Node) { n.Status.Addr, n.Description.Engine.Labels[imagespec.LayersPortLabel] = id, "2377" })
 		}
 		r.service("a", true)
 		r.service("b", false)
@@ -119,7 +120,7 @@ func TestLocate(t *testing.T) {
 		time.Sleep(rememberFor + time.Second) // only a is known to have the image again
 		r.changeNode("a", func(n *api.Node) { n.Description.Platform.Architecture = "aarch64" })
 		want("c", "")()
-		r.changeNode("c", func(n *api.Node) { delete(n.Description.Engine.Labels, model.LayersPortLabel) })
+		r.changeNode("c", func(n *api.Node) { delete(n.Description.Engine.Labels, imagespec.LayersPortLabel) })
 		want("b", "")()
 	})
 }

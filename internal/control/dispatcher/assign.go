@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 )
@@ -282,7 +283,7 @@ func (d *Dispatcher) asker(ctx context.Context) func(*api.Secret, *api.Task) *ap
 		given := model.Clone(secret)
 		given.Spec.Data = data
 		if !reuse {
-			given.Id, given.Internal = model.TaskSecretID(secret.GetId(), task.GetId()), true
+			given.Id, given.Internal = secretspec.TaskSecretID(secret.GetId(), task.GetId()), true
 		}
 		return given
 	}

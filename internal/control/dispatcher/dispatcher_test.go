@@ -21,10 +21,11 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-const skepPeriod = model.DefaultHeartbeat
+const skepPeriod = nodespec.DefaultHeartbeat
 
 // rig is a dispatcher over a state in memory, in a bubble.
 type rig struct {

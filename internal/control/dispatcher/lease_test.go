@@ -7,13 +7,13 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // registerKeeper opens the session of a node that ends its fenced tasks by itself.
 func (r *rig) registerKeeper(node string) string {
 	req := &api.SessionRequest{Description: &api.NodeDescription{
-		Engine: &api.EngineDescription{Labels: map[string]string{model.LeaseLabel: "true"}},
+		Engine: &api.EngineDescription{Labels: map[string]string{nodespec.LeaseLabel: "true"}},
 	}}
 	return open(r, node, func(s *stream[api.SessionMessage]) error { return r.d.Session(req, s) }).latest().GetSessionId()
 }
@@ -37,8 +37,8 @@ func TestLeasesEnd(t *testing.T) {
 		time.Sleep(lease)
 		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage)
 		r.wantNode("n2", api.NodeStatus_DOWN, failureMessage)
-		time.Sleep(model.LeaseMargin + time.Second)
-		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+model.LeasesOver)
+		time.Sleep(nodespec.LeaseMargin + time.Second)
+		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+nodespec.LeasesOver)
 		time.Sleep(time.Hour)
 		r.wantNode("n2", api.NodeStatus_DOWN, failureMessage) // it keeps none
 		r.registerKeeper("n1")
@@ -56,9 +56,9 @@ func TestNewLeaderWaitsForLeases(t *testing.T) {
 		r.stop()
 		r.lead()
 		defer func() { r.stop() }()
-		time.Sleep(model.FenceLease)
+		time.Sleep(nodespec.FenceLease)
 		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage)
-		time.Sleep(model.LeaseMargin + time.Second)
-		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+model.LeasesOver)
+		time.Sleep(nodespec.LeaseMargin + time.Second)
+		r.wantNode("n1", api.NodeStatus_DOWN, failureMessage+nodespec.LeasesOver)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,7 +21,7 @@ import (
 const (
 	// restartGracePeriod is the time allowed for a planned daemon restart: enough for an upgrade and
 	// startup on a slow host.
-	restartGracePeriod = model.FenceLease
+	restartGracePeriod = nodespec.FenceLease
 	// fewest is the minimum size of a mass outage. If at least this many nodes, and more than half of
 	// all, become unresponsive together, their tasks are not rescheduled.
 	fewest = 3
@@ -76,11 +77,11 @@ func (a *absent) found(id string) {
 // relyOn records whether a node, according to its description, stops its fenced tasks by itself. Any
 // lease that it holds was granted before now, possibly by another leader.
 func (a *absent) relyOn(id string, description *api.NodeDescription, now time.Time) {
-	if description.GetEngine().GetLabels()[model.LeaseLabel] != "true" {
+	if description.GetEngine().GetLabels()[nodespec.LeaseLabel] != "true" {
 		delete(a.leases, id)
 		return
 	}
-	a.leases[id] = now.Add(model.FenceLease + model.LeaseMargin)
+	a.leases[id] = now.Add(nodespec.FenceLease + nodespec.LeaseMargin)
 }
 
 // expireLeases records, for each down node whose lease has expired, that its fenced tasks have stopped.
@@ -95,8 +96,8 @@ func (t *term) expireLeases(view *store.Snapshot, now time.Time) {
 			continue
 		}
 		delete(t.leases, id)
-		if !model.LeasesExpired(n) {
-			t.lose(id, n.GetStatus().GetMessage()+model.LeasesOver, reason.OfNode(n).With(reason.LeasesExpired).Codes...)
+		if !nodespec.LeasesExpired(n) {
+			t.lose(id, n.GetStatus().GetMessage()+nodespec.LeasesOver, reason.OfNode(n).With(reason.LeasesExpired).Codes...)
 		}
 	}
 }
@@ -244,8 +245,8 @@ func (d *Dispatcher) expireNow(t *term, now time.Time, stalled time.Duration) (n
 		t.most = now
 	case now.Sub(t.most) >= aloneFor+stalled:
 		for id := range t.held {
-			if model.LeasesExpired(view.Node(id)) {
-				t.lose(id, failureMessage+model.LeasesOver, reason.LeasesExpired)
+			if nodespec.LeasesExpired(view.Node(id)) {
+				t.lose(id, failureMessage+nodespec.LeasesOver, reason.LeasesExpired)
 			} else {
 				t.lose(id, failureMessage)
 			}
@@ -370,7 +371,7 @@ func (p *presence) Lease(ctx context.Context, req *skepv1.LeaseRequest) (*skepv1
 	// This is later than the node's own expiry, which it counts from before the call. A node that
 	// has only just enabled leases reports that in its next description.
 	if _, kept := t.leases[nodeID]; kept {
-		t.leases[nodeID] = time.Now().Add(model.FenceLease + model.LeaseMargin)
+		t.leases[nodeID] = time.Now().Add(nodespec.FenceLease + nodespec.LeaseMargin)
 	}
-	return &skepv1.LeaseResponse{Lease: durationpb.New(model.FenceLease)}, nil
+	return &skepv1.LeaseResponse{Lease: durationpb.New(nodespec.FenceLease)}, nil
 }

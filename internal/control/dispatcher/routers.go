@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/routemap"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -65,12 +66,12 @@ func (n *networks) recordPorts(ctx context.Context, nodeID string, ports map[str
 	_, err := n.d.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		for _, id := range slices.Sorted(maps.Keys(ports)) {
 			t := tx.Snapshot().Task(id)
-			if _, known := t.GetAnnotations().GetLabels()[model.ExposedPortLabel]; known || t.GetNodeId() != nodeID {
+			if _, known := t.GetAnnotations().GetLabels()[routespec.ExposedPortLabel]; known || t.GetNodeId() != nodeID {
 				continue
 			}
 			t = model.Clone(t)
 			t.Annotations = cmp.Or(t.GetAnnotations(), new(api.Annotations))
-			versions.SetLabel(t.GetAnnotations(), model.ExposedPortLabel, strconv.FormatUint(uint64(ports[id]), 10))
+			versions.SetLabel(t.GetAnnotations(), routespec.ExposedPortLabel, strconv.FormatUint(uint64(ports[id]), 10))
 			if err := tx.Update(t); err != nil {
 				return err
 			}

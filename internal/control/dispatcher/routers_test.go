@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -43,7 +44,7 @@ func withRoute(t *testing.T, test func(routeRig)) {
 			errs := []error{tx.RaiseLevel(rand.Reader, feature.LevelHTTPS, "")}
 			for _, id := range []string{"n1", "n2"} {
 				n := model.Clone(tx.Snapshot().Node(id))
-				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+				n.Description.Engine = &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 				if id == "n1" {
 					n.Attachments = []*api.NetworkAttachment{{Network: network, Addresses: []string{"10.0.1.9/24"}}}
 				}
@@ -90,7 +91,7 @@ func TestRoutersGetTasksAtTheExposedPort(t *testing.T) {
 			t.Errorf("the router's tasks: %v", tasks)
 		}
 		if !slices.ContainsFunc(worker.GetPolicies()[0].GetSources(), func(s *skepv1.AllowedSource) bool {
-			return s.GetServiceId() == model.RouterService && len(s.GetPorts()) == 1 && s.GetPorts()[0].GetFrom() == 3000
+			return s.GetServiceId() == routespec.RouterService && len(s.GetPorts()) == 1 && s.GetPorts()[0].GetFrom() == 3000
 		}) {
 			t.Errorf("the closed network does not admit the router at that port only: %v", worker.GetPolicies())
 		}

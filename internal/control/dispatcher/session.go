@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -209,7 +210,7 @@ func (d *Dispatcher) period() time.Duration {
 	if period := d.cfg.State.View().Cluster().GetSpec().GetDispatcher().GetHeartbeatPeriod().AsDuration(); period > 0 {
 		return period
 	}
-	return model.DefaultHeartbeat
+	return nodespec.DefaultHeartbeat
 }
 
 // grace returns how long a node may go without a heartbeat.

@@ -29,6 +29,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -127,7 +128,7 @@ func newSwarm(t *testing.T, names ...string) *swarm {
 	for _, name := range names {
 		time.Sleep(7 * time.Second)
 		w.write(func(tx *store.Tx) error {
-			return tx.Create(fixture.Service(name, name, fixture.WithLabel(model.FollowLabel, "@every 1h"),
+			return tx.Create(fixture.Service(name, name, fixture.WithLabel(workload.FollowLabel, "@every 1h"),
 				fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = tag + "@" + digest(1) })))
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -117,11 +118,12 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 		func(p *api.PortConfig) bool { return p.GetPublishMode() == api.PortConfig_INGRESS })
 	var lacks health.Groups
 	for n := range s.Nodes() {
-		for _, l := range model.Lacks(n.GetDescription()) {
+		for _, l := range nodespec.Lacks(n.GetDescription()) {
 			if l.Name == backups.LacksRestic && !backups.Labeled(service) {
 				continue
 			}
-			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() || meshed && (l.Name == model.LacksFirewall || l.Name == model.LacksPorts) {
+			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() || meshed &&
+				(l.Name == nodespec.LacksFirewall || l.Name == nodespec.LacksPorts) {
 				lacks.Add(l.Text, model.NodeName(n), time.Time{})
 			}
 		}

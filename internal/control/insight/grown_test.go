@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -42,7 +44,7 @@ func grown(tb testing.TB, teams int) *store.Snapshot {
 	g.must(volumes.SetProtection(g.tx, rand.Reader, true))
 	for i := range 10 {
 		n := fixture.SkepNode(fmt.Sprint("n", i), api.NodeRole_WORKER, "1.0.0", fmt.Sprint(int(feature.LevelNewest)))
-		n.Description.Engine.Labels[model.RouterLabel], n.Attachments = "true", attachedTo(g.front)
+		n.Description.Engine.Labels[routespec.RouterLabel], n.Attachments = "true", attachedTo(g.front)
 		g.must(g.tx.Create(n))
 	}
 	policy := new(skepv1.SwarmPolicy)
@@ -87,7 +89,7 @@ func (g grower) addStack(stack, domain, nodeID string) {
 		case "db":
 			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: stack + "_data", Target: "/data"}}
 		case "report":
-			labels[model.ScheduleLabel], v.Spec.Mode = "0 3 * * *", &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
+			labels[workload.ScheduleLabel], v.Spec.Mode = "0 3 * * *", &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 		}
 		v.Spec.Task.Networks = []*api.NetworkAttachmentConfig{{Target: network.GetId()}}
 		v.PreviousSpec = model.Clone(v.GetSpec())

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/insight"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -93,7 +93,7 @@ func TestExplainsMachines(t *testing.T) {
 	pending.Spec.Resources = &api.ResourceRequirements{Limits: &api.Resources{MemoryBytes: 1 << 20}}
 	pi := fixture.Node("pi", api.NodeRole_WORKER, api.NodeStatus_READY)
 	pi.Description.Engine = &api.EngineDescription{Labels: map[string]string{
-		model.LacksLabel + model.LacksMemory: "memory cannot be limited; run `reboot`", model.LacksLabel + "space": "the disk is full",
+		nodespec.LacksLabel + nodespec.LacksMemory: "memory cannot be limited; run `reboot`", nodespec.LacksLabel + "space": "the disk is full",
 	}}
 	resp, err := insight.New(fixture.NewState(t, pi, fixture.Service("s", "web"), pending),
 		fixture.Members{}).Explain(t.Context(), &skepv1.ExplainRequest{Target: "web"})

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -25,7 +26,7 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 			continue
 		}
 		cause := "which is drained"
-		if target := model.MoveTo(t); s.Node(target) != nil {
+		if target := workload.MoveTo(t); s.Node(target) != nil {
 			cause = "for the less busy node " + model.NodeName(s.Node(target))
 		} else if target != "" {
 			cause = "for its affinity labels"
@@ -35,7 +36,7 @@ func moveNotes(s *store.Snapshot, service *api.Service, now time.Time) []string 
 	}
 	rules := affinity.Of(s)
 	for _, v := range moves.Violations(s, rules, service) {
-		if model.MoveTo(v.Task) == "" {
+		if workload.MoveTo(v.Task) == "" {
 			tasks = append(tasks, fmt.Sprintf("task %s %s, and does not move, because %s", model.SlotName(v.Task), v.Text,
 				cmp.Or(v.Fixed, "no other node accepts it")))
 		}
@@ -64,9 +65,9 @@ func canaryNotes(s *store.Snapshot, service *api.Service) []string {
 	for t := range s.TasksByService(service.GetId()) {
 		switch {
 		case t.GetDesiredState() > api.TaskState_RUNNING:
-		case model.IsCanary(t):
+		case workload.IsCanary(t):
 			canaries = append(canaries, model.TaskName(t))
-		case model.Standby(t):
+		case workload.Standby(t):
 			standby = append(standby, model.TaskName(t))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -25,7 +26,7 @@ func TestProblemsAreGrouped(t *testing.T) {
 	}
 	for _, n := range objects[1:3] {
 		n.(*api.Node).Description.Engine = &api.EngineDescription{
-			Labels: map[string]string{model.LacksLabel + "vxlan": "overlay networks do not work"},
+			Labels: map[string]string{nodespec.LacksLabel + "vxlan": "overlay networks do not work"},
 		}
 	}
 	for i := range 100 {

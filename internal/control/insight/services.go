@@ -9,7 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -31,7 +31,7 @@ func (i *Server) SummarizeServices(ctx context.Context, req *skepv1.SummarizeSer
 	resp := new(skepv1.SummarizeServicesResponse)
 	for _, o := range health.Services(in, records, nowOf(observed)) {
 		record := byID[o.GetId()]
-		if task := record.GetSpec().GetTask(); task.GetContainer() != nil && model.PluginOf(task) == nil {
+		if task := record.GetSpec().GetTask(); task.GetContainer() != nil && imagespec.PluginOf(task) == nil {
 			resp.Services = append(resp.Services, summarize(record, o))
 		}
 	}

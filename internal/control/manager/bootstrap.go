@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -138,7 +139,7 @@ func (b *Bootstrap) cluster() *api.Cluster {
 		spec.Orchestration = &api.OrchestrationConfig{TaskHistoryRetentionLimit: 5}
 	}
 	if spec.Dispatcher == nil {
-		spec.Dispatcher = &api.DispatcherConfig{HeartbeatPeriod: durationpb.New(model.DefaultHeartbeat)}
+		spec.Dispatcher = &api.DispatcherConfig{HeartbeatPeriod: durationpb.New(nodespec.DefaultHeartbeat)}
 	}
 	if spec.Raft == nil {
 		spec.Raft = &api.RaftConfig{

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -35,7 +36,7 @@ func (m *Manager) settleHeartbeat(tx *store.Tx, founded bool) error {
 	}
 	if !founded && stored.GetSpec().GetDispatcher().GetHeartbeatPeriod().AsDuration() == dockerHeartbeat {
 		c := model.Clone(stored)
-		c.Spec.Dispatcher.HeartbeatPeriod = durationpb.New(model.DefaultHeartbeat)
+		c.Spec.Dispatcher.HeartbeatPeriod = durationpb.New(nodespec.DefaultHeartbeat)
 		if err := tx.Update(c); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -35,7 +36,7 @@ func TestHeartbeatIsSettledOnce(t *testing.T) {
 			return tx.Remove(model.Resources, r.GetId())
 		})
 		choose()
-		want("stored by an older version", model.DefaultHeartbeat)
+		want("stored by an older version", nodespec.DefaultHeartbeat)
 		choose()
 		want("chosen", dockerHeartbeat)
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -30,7 +31,7 @@ func (m *Manager) runPayloads(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			found = reset || slices.ContainsFunc(events, func(e model.Event) bool { return model.IsRemoved(e.New) })
+			found = reset || slices.ContainsFunc(events, func(e model.Event) bool { return secretspec.IsRemoved(e.New) })
 		}
 	}
 }

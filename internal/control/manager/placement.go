@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -135,7 +136,7 @@ func (m *Manager) place(ctx context.Context, st *sched.State, changes []model.Ch
 						continue
 					}
 					if t.GetStatus().GetState() == api.TaskState_ASSIGNED {
-						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) && !model.KeepsUntilMoved(n, t.GetServiceAnnotations()) ||
+						if n := tx.Snapshot().Node(t.GetNodeId()); !model.TakesTasks(n) && !volumespec.KeepsUntilMoved(n, t.GetServiceAnnotations()) ||
 							!netspec.EnforcesPolicies(n.GetDescription()) && inClosed(tx.Snapshot(), t) {
 							back = append(back, tx.Snapshot().Task(t.GetId()))
 							continue

@@ -16,6 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/claims"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -197,7 +199,7 @@ func (c *services) fillNodes() {
 
 // admitCanaries queues the services whose canaries may now fit into their quotas.
 func (c *services) admitCanaries() {
-	for _, s := range c.cursor.Snapshot().ServicesWithLabel(model.CanaryLabel) {
+	for _, s := range c.cursor.Snapshot().ServicesWithLabel(workload.CanaryLabel) {
 		c.dirtyServices.push(s.GetId())
 	}
 }
@@ -225,7 +227,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	before, after, now := old.GetStatus().GetState(), updated.GetStatus().GetState(), time.Now()
 	if updated == nil || before != after && model.Terminal(after) {
 		c.release()
-		if n := c.cursor.Snapshot().Node(old.GetNodeId()); model.DrainOf(n) == model.DrainPaced ||
+		if n := c.cursor.Snapshot().Node(old.GetNodeId()); nodespec.DrainOf(n) == nodespec.DrainPaced ||
 			n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && len(n.GetDescription().GetCsiInfo()) > 0 {
 			c.fillNodes() // their tasks stop last
 		}
@@ -237,7 +239,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	}
 	if old == nil {
 		c.seen[updated.GetId()] = orch.Seen{Made: now, Changed: now}
-	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() || model.Standby(old) != model.Standby(updated) {
+	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() || workload.Standby(old) != workload.Standby(updated) {
 		c.seen[updated.GetId()] = c.seen[updated.GetId()].Next(old, updated, c.began, now)
 	}
 	if updated.GetServiceId() == "" {
@@ -246,7 +248,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 		}
 		return
 	}
-	if old == nil || old.GetDesiredState() != updated.GetDesiredState() || model.MoveTo(old) != model.MoveTo(updated) ||
+	if old == nil || old.GetDesiredState() != updated.GetDesiredState() || workload.MoveTo(old) != workload.MoveTo(updated) ||
 		before != after && (after >= api.TaskState_RUNNING || awaited(updated)) || old.GetStatus().GetErr() != updated.GetStatus().GetErr() {
 		c.dirtyServices.push(updated.GetServiceId())
 	}
@@ -257,7 +259,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 func awaited(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	if state == api.TaskState_STARTING {
-		return t.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+		return t.GetServiceAnnotations().GetLabels()[workload.ReadyLabel] != ""
 	}
 	return t.GetDesiredState() == api.TaskState_READY && (state == api.TaskState_ASSIGNED || state == api.TaskState_READY)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -41,7 +43,7 @@ func (m *Manager) runVolumes(ctx context.Context) error {
 			if id := movesVolumes(e); id != "" {
 				dirty[id] = true
 			}
-			if old, ok := e.Old.(*api.Service); ok && e.New == nil && model.OneOffOf(old.GetSpec().GetAnnotations()) != "" {
+			if old, ok := e.Old.(*api.Service); ok && e.New == nil && workload.OneOffOf(old.GetSpec().GetAnnotations()) != "" {
 				if err := m.forgetCommand(ctx, old); err != nil {
 					return fmt.Errorf("remove the volume record of command %s: %w", model.NameOf(old), err)
 				}
@@ -79,7 +81,7 @@ func movesVolumes(e model.Event) string {
 		return o.GetId()
 	case *api.Task:
 		if o.GetStatus().GetState() >= api.TaskState_RUNNING &&
-			(model.Stays(o.GetServiceAnnotations()) || len(o.GetSpec().GetContainer().GetMounts()) > 0) {
+			(volumespec.Stays(o.GetServiceAnnotations()) || len(o.GetSpec().GetContainer().GetMounts()) > 0) {
 			return o.GetServiceId()
 		}
 	}

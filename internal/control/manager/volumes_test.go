@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -28,7 +29,7 @@ func TestRecordOfRemovedCommand(t *testing.T) {
 		}
 		for _, name := range []string{"db-run-b", "db-run-a"} {
 			command := service(0, "image")
-			command.Id, command.Spec.Annotations = name, &api.Annotations{Name: name, Labels: map[string]string{model.RunLabel: "db"}}
+			command.Id, command.Spec.Annotations = name, &api.Annotations{Name: name, Labels: map[string]string{workload.RunLabel: "db"}}
 			s.create(command)
 			time.Sleep(time.Second)
 			s.update(func(tx *store.Tx) error { return tx.Remove(model.Services, name) })

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -93,7 +94,7 @@ func (o *Ops) UpdateCluster(ctx context.Context, req *api.UpdateClusterRequest) 
 		updated = model.Clone(old)
 		updated.Meta = withVersion(old.GetMeta(), req.GetClusterVersion())
 		updated.Spec = model.Clone(req.GetSpec())
-		if model.Distance(updated) != model.Distance(old) { // a manager that kept the short timeouts would disturb the others
+		if nodespec.Distance(updated) != nodespec.Distance(old) { // a manager that kept the short timeouts would disturb the others
 			if err := featurelevel.Require(tx.Snapshot(), feature.LevelHosts, "the distance between managers"); err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -31,7 +32,7 @@ func (o *Ops) ListConfigs(ctx context.Context, req *api.ListConfigsRequest) (*ap
 	}
 	for _, c := range selectable[*api.Config](state, model.Configs, req.GetFilters()) {
 		a := c.GetSpec().GetAnnotations()
-		if !model.IsRemoved(c) && matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
+		if !secretspec.IsRemoved(c) && matchNamed(req.GetFilters(), c.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Configs = append(resp.Configs, c)
 		}
 	}
@@ -65,8 +66,8 @@ func validateConfig(spec *api.ConfigSpec) error {
 	if err := admission.ValidatePayloadName(spec.GetAnnotations()); err != nil {
 		return err
 	}
-	if n := len(spec.GetData()); n == 0 || n > model.MaxConfig {
-		return model.Invalidf("config data must be larger than 0 and less than %d bytes", model.MaxConfig+1)
+	if n := len(spec.GetData()); n == 0 || n > secretspec.MaxConfig {
+		return model.Invalidf("config data must be larger than 0 and less than %d bytes", secretspec.MaxConfig+1)
 	}
 	return lifecycle.CheckPayload(spec.GetTemplating(), spec.GetData())
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -93,8 +94,8 @@ func (o *Ops) UpdateNode(ctx context.Context, req *api.UpdateNodeRequest) (*api.
 		}
 		updated = model.Clone(old)
 		updated.Spec = model.Clone(req.GetSpec())
-		if model.DrainOf(old) != "" && model.DrainOf(updated) == "" {
-			delete(updated.GetSpec().GetAnnotations().GetLabels(), model.DrainLabel)
+		if nodespec.DrainOf(old) != "" && nodespec.DrainOf(updated) == "" {
+			delete(updated.GetSpec().GetAnnotations().GetLabels(), nodespec.DrainLabel)
 		}
 		updated.Meta = withVersion(old.GetMeta(), req.GetNodeVersion())
 		return tx.Update(updated)

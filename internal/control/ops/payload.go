@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -46,7 +47,7 @@ func (o *Ops) removePayload(ctx context.Context, table model.Table, id string, u
 // an update.
 func lookupPayload[T model.Object](s *store.Snapshot, table model.Table, id string) (none T, _ error) {
 	o, err := txn.Lookup[T](s, table, id)
-	if err == nil && model.IsRemoved(o) {
+	if err == nil && secretspec.IsRemoved(o) {
 		return none, model.NotFoundError(table.String(), id)
 	}
 	return o, err

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -32,7 +33,7 @@ func TestRemovalOfFormerPayload(t *testing.T) {
 		task.Spec, task.NodeId = old.GetTask(), node
 		return task
 	}
-	job := fixture.Service("web", "web", fixture.WithLabel(model.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
+	job := fixture.Service("web", "web", fixture.WithLabel(workload.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
 		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 	})
 	job.PreviousSpec = old

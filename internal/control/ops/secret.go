@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -43,7 +44,7 @@ func (o *Ops) ListSecrets(ctx context.Context, req *api.ListSecretsRequest) (*ap
 	}
 	for _, s := range selectable[*api.Secret](state, model.Secrets, req.GetFilters()) {
 		a := s.GetSpec().GetAnnotations()
-		if !s.GetInternal() && !model.IsRemoved(s) && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
+		if !s.GetInternal() && !secretspec.IsRemoved(s) && matchNamed(req.GetFilters(), s.GetId(), a.GetName(), a.GetLabels()) {
 			resp.Secrets = append(resp.Secrets, redacted(s))
 		}
 	}
@@ -85,8 +86,8 @@ func (o *Ops) validateSecret(ctx context.Context, spec *api.SecretSpec) error {
 
 // CheckSecretData rejects a value that a secret cannot have.
 func CheckSecretData(templating *api.Driver, data []byte) error {
-	if n := len(data); n == 0 || n > model.MaxSecret {
-		return model.Invalidf("secret data must be larger than 0 and less than %d bytes", model.MaxSecret+1)
+	if n := len(data); n == 0 || n > secretspec.MaxSecret {
+		return model.Invalidf("secret data must be larger than 0 and less than %d bytes", secretspec.MaxSecret+1)
 	}
 	return lifecycle.CheckPayload(templating, data)
 }

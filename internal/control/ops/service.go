@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -28,7 +30,7 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	}
 	admission.AwaitNetPolicy(ctx, o.state.Unscoped(), spec.GetAnnotations())
 	admission.AwaitLabelLevels(ctx, o.state.Unscoped(), spec)
-	if model.HasClusterMount(spec.GetTask()) {
+	if volumespec.HasClusterMount(spec.GetTask()) {
 		featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelStorage)
 	}
 	id, err := o.newID()
@@ -142,7 +144,7 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 				return err
 			}
 		}
-		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !model.HasRuns(updated.GetSpec()) && status != nil {
+		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !workload.HasRuns(updated.GetSpec()) && status != nil {
 			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}
 			status.LastExecution = timestamppb.New(tx.Now())
 		}

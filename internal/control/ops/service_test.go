@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -481,7 +482,7 @@ func TestConcurrentUpdateOfAutoscaledService(t *testing.T) {
 	o, state := fixture.NewOps(t, nil, fixture.Cluster())
 	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	spec := func(limits string) *api.ServiceSpec {
-		return fixture.Spec("web", fixture.WithLabel(model.ScaleLabel, limits+", cpus=0.5"))
+		return fixture.Spec("web", fixture.WithLabel(workload.ScaleLabel, limits+", cpus=0.5"))
 	}
 	created, err := o.CreateService(t.Context(), &api.CreateServiceRequest{Spec: spec("1..4")})
 	if err != nil {

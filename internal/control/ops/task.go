@@ -7,6 +7,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -66,7 +68,7 @@ func candidates(s *store.Snapshot, f *api.ListTasksRequest_Filters) func(func(*a
 
 // runtimeOf returns the runtime name that filters match for a task or service.
 func runtimeOf(spec *api.TaskSpec) string {
-	if model.PluginOf(spec) != nil {
+	if imagespec.PluginOf(spec) != nil {
 		return "plugin"
 	}
 	switch r := spec.GetRuntime().(type) {
@@ -86,7 +88,7 @@ func upToDate(s *store.Snapshot, t *api.Task) bool {
 	if service == nil {
 		return false
 	}
-	if job := service.GetSpec().GetReplicatedJob(); job != nil && job.GetTotalCompletions() == 0 && model.Scheduled(service.GetSpec()) {
+	if job := service.GetSpec().GetReplicatedJob(); job != nil && job.GetTotalCompletions() == 0 && workload.Scheduled(service.GetSpec()) {
 		return false // Docker's client would wait for its tasks to number zero
 	}
 	if status := service.GetJobStatus(); status != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -142,7 +143,7 @@ func checkVolumeUnused(s *store.Snapshot, v *api.Volume) error {
 	if v.GetVolumeInfo() == nil || v.GetSpec().GetAvailability() == api.VolumeSpec_DRAIN {
 		return nil
 	}
-	names := func(m *api.Mount) bool { return model.IsClusterMount(m) && clustervol.Find(s, m.GetSource()) == v }
+	names := func(m *api.Mount) bool { return volumespec.IsClusterMount(m) && clustervol.Find(s, m.GetSource()) == v }
 	for service := range s.Services() {
 		if slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetMounts(), names) {
 			return model.Errorf(model.Precondition, "volume %s is in use by service %s: remove the service, "+

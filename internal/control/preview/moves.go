@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -31,7 +32,7 @@ func Waiting(s *store.Snapshot, service *api.Service, now time.Time) map[string]
 	for _, t := range v.Tasks {
 		if n := s.Node(t.GetNodeId()); n != nil {
 			v.Nodes[n.GetId()] = n
-			displaced = displaced || model.MoveTo(t) != "" || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+			displaced = displaced || workload.MoveTo(t) != "" || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 		}
 	}
 	if !displaced {
@@ -94,7 +95,7 @@ func Draining(s *store.Snapshot, n *api.Node, now time.Time) []DrainingTask {
 // starting describes the replacement of a task if it has a node and is not running yet, and otherwise returns "".
 func starting(s *store.Snapshot, old *api.Task) string {
 	for t := range s.TasksByService(old.GetServiceId()) {
-		if model.Replaces(t) == old.GetId() && t.GetDesiredState() <= api.TaskState_RUNNING && model.HoldsResources(t) &&
+		if workload.Replaces(t) == old.GetId() && t.GetDesiredState() <= api.TaskState_RUNNING && model.HoldsResources(t) &&
 			t.GetStatus().GetState() < api.TaskState_RUNNING && !orch.Lost(s.Node(t.GetNodeId())) {
 			return "its replacement is starting"
 		}

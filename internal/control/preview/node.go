@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -51,7 +53,7 @@ func PlanNode(s *store.Snapshot, updated *api.Node, now time.Time) []NodeMove {
 	there := map[string]int{}
 	for t := range s.TasksByNode(updated.GetId()) {
 		if t.GetDesiredState() > api.TaskState_RUNNING || model.Terminal(t.GetStatus().GetState()) ||
-			orch.Prepared(s.Task(model.Replaces(t)), t) {
+			orch.Prepared(s.Task(workload.Replaces(t)), t) {
 			continue
 		}
 		v.Tasks = append(v.Tasks, t)
@@ -115,14 +117,14 @@ func newMove(s *store.Snapshot, service *api.Service) *NodeMove {
 	if spec.GetReplicated() == nil {
 		return m
 	}
-	local, optsOut := model.HasLocalVolume(spec.GetTask()), model.OptsOutOfStay(spec.GetAnnotations())
-	m.StartFirst, m.Volumes, m.Disposable = model.MovesStartFirst(spec), local && !optsOut, local && optsOut
+	local, optsOut := volumespec.HasLocalVolume(spec.GetTask()), volumespec.OptsOutOfStay(spec.GetAnnotations())
+	m.StartFirst, m.Volumes, m.Disposable = workload.MovesStartFirst(spec), local && !optsOut, local && optsOut
 	remedy := "set the update order to start-first, or add replicas"
 	if most := limits.MaxTasks(s, service); m.StartFirst && most != nil && *most <= spec.GetReplicated().GetReplicas() {
 		m.StartFirst, remedy = false, "raise the stack's limit, which has no room for a new task beside the old one"
 	}
-	if least := model.MinReady(spec.GetAnnotations()); !m.StartFirst && uint64(least) >= max(1, spec.GetReplicated().GetReplicas()) {
-		m.Blocked = fmt.Sprintf("%s=%d lets none of its tasks stop first: %s", model.MinReadyLabel, least, remedy)
+	if least := workload.MinReady(spec.GetAnnotations()); !m.StartFirst && uint64(least) >= max(1, spec.GetReplicated().GetReplicas()) {
+		m.Blocked = fmt.Sprintf("%s=%d lets none of its tasks stop first: %s", workload.MinReadyLabel, least, remedy)
 	}
 	return m
 }
@@ -131,14 +133,14 @@ func newMove(s *store.Snapshot, service *api.Service) *NodeMove {
 func stopsAll(spec *api.ServiceSpec, leaving int) bool {
 	replicas, together := spec.GetReplicated().GetReplicas(), cmp.Or(spec.GetUpdate(), model.DefaultUpdate()).GetParallelism()
 	return replicas > 0 && uint64(leaving) >= replicas && (together == 0 || together >= replicas) &&
-		model.MinReady(spec.GetAnnotations()) == 0
+		workload.MinReady(spec.GetAnnotations()) == 0
 }
 
 // settle schedules replacements for the tasks that leave a node, and records in moves which would stay pending.
 func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, moves map[string]*NodeMove, now time.Time) {
 	heirs := map[string]*api.Task{} // by id
 	for id, t := range left {
-		if m := moves[t.GetServiceId()]; m.Global || m.Data || model.Standby(t) || replaced(s, t) {
+		if m := moves[t.GetServiceId()]; m.Global || m.Data || workload.Standby(t) || replaced(s, t) {
 			continue
 		}
 		heir := orch.NewTask(s.Service(t.GetServiceId()), s.Cluster(), t.GetSlot(), "", api.TaskState_RUNNING, "after "+id, now)
@@ -183,7 +185,7 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 // replaced reports whether a task's move has begun, and its replacement has a node.
 func replaced(s *store.Snapshot, old *api.Task) bool {
 	for t := range s.TasksByService(old.GetServiceId()) {
-		if model.Moves(t) == old.GetId() && model.HoldsResources(t) {
+		if workload.Moves(t) == old.GetId() && model.HoldsResources(t) {
 			return true
 		}
 	}

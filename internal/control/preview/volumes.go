@@ -7,6 +7,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -19,7 +21,7 @@ import (
 func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) {
 	for _, record := range volumes.List(s, "") {
 		service := volumes.Service(s, record)
-		if record.GetCurrent().GetNodeId() != drained.GetId() || !model.MovesData(service.GetSpec().GetAnnotations()) {
+		if record.GetCurrent().GetNodeId() != drained.GetId() || !volumespec.MovesData(service.GetSpec().GetAnnotations()) {
 			continue
 		}
 		m := cmp.Or(moves[service.GetId()], newMove(s, service))
@@ -103,7 +105,7 @@ func drainingData(s *store.Snapshot, n *api.Node) []DrainingTask {
 	var list []DrainingTask
 	for _, d := range transfers.Drains(s) {
 		stuck := d.Failure() != "" && d.Last.GetToNodeId() == "" || orch.Lost(n)
-		if d.Record.GetCurrent().GetNodeId() == n.GetId() && (!stuck || model.DrainOf(n) != model.DrainForced) {
+		if d.Record.GetCurrent().GetNodeId() == n.GetId() && (!stuck || nodespec.DrainOf(n) != nodespec.DrainForced) {
 			list = append(list, DrainingTask{
 				Name: volumes.SlotName(d.Record), Service: d.Record.GetService(), Blocked: stuck,
 				Reason: cmp.Or(d.Wait, d.Failure(), "its data is about to move"),
@@ -111,7 +113,7 @@ func drainingData(s *store.Snapshot, n *api.Node) []DrainingTask {
 		}
 	}
 	for _, t := range transfers.List(s) {
-		if t.GetDrain() && t.GetFromNodeId() == n.GetId() && transfers.Starting(t) && model.DrainOf(n) != model.DrainForced {
+		if t.GetDrain() && t.GetFromNodeId() == n.GetId() && transfers.Starting(t) && nodespec.DrainOf(n) != nodespec.DrainForced {
 			slot := t.GetSlots()[0]
 			list = append(list, DrainingTask{
 				Name: volumes.SlotName(slot), Service: slot.GetService(), Reason: "it is starting on node " + t.GetTo(),

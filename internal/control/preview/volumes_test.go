@@ -9,7 +9,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -17,11 +18,11 @@ import (
 
 // TestDrainWaitsForDataOnLostNode checks that a drain does not end because the node with the data has gone down.
 func TestDrainWaitsForDataOnLostNode(t *testing.T) {
-	for mode, waits := range map[string]bool{model.DrainPaced: true, model.DrainForced: false} {
+	for mode, waits := range map[string]bool{nodespec.DrainPaced: true, nodespec.DrainForced: false} {
 		n := fixture.Node("n1", api.NodeRole_WORKER, api.NodeStatus_DOWN)
-		n.Spec.Availability, n.Spec.Annotations = api.NodeSpec_DRAIN, &api.Annotations{Labels: map[string]string{model.DrainLabel: mode}}
+		n.Spec.Availability, n.Spec.Annotations = api.NodeSpec_DRAIN, &api.Annotations{Labels: map[string]string{nodespec.DrainLabel: mode}}
 		state := fixture.NewState(t, fixture.Cluster(), n,
-			fixture.Service("s", "db", fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(model.MoveDataLabel, "true")))
+			fixture.Service("s", "db", fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(volumespec.MoveDataLabel, "true")))
 		fixture.RaiseLevel(t, state, feature.LevelStorage)
 		s, err := state.Update(t.Context(), func(tx *store.Tx) error {
 			return volumes.Put(tx, rand.Reader, &skepv1.SlotVolumes{Service: "db", Slot: 1, Stay: true, Current: &skepv1.VolumeCopy{NodeId: "n1"}})

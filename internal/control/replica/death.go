@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // When the leader's process dies, its host closes its connections and refuses new ones. The followers
@@ -95,7 +95,7 @@ func (m *member) replace(id uint64, why string) {
 	m.r.cfg.Log.Info("looking for another leader", slog.String("reason", why))
 	m.standUntil = time.Now().Add(electionTick * m.r.Tick())
 	// Candidates are staggered by the duration of an election: two round trips.
-	standPause := max(model.DefaultTick, 2*model.Distance(m.state.Cluster()))
+	standPause := max(nodespec.DefaultTick, 2*nodespec.Distance(m.state.Cluster()))
 	m.standEvery = time.Duration(len(others)) * standPause
 	m.standTimer.Reset(standFirst + time.Duration(turn)*standPause)
 }

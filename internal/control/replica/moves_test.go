@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -125,7 +126,7 @@ func TestDistance(t *testing.T) {
 				leader := s.leader()
 				_, err := leader.Update(t.Context(), func(tx *store.Tx) error {
 					cluster := model.Clone(tx.Snapshot().Cluster())
-					cluster.Spec.Annotations.Labels = map[string]string{model.DistanceLabel: distance}
+					cluster.Spec.Annotations.Labels = map[string]string{nodespec.DistanceLabel: distance}
 					return tx.Update(cluster)
 				})
 				if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -68,7 +69,7 @@ func (ros *roster) alone() bool { return len(ros.voters) == 1 && ros.votes() }
 // New returns a Replica that does nothing before Run.
 func New(cfg Config) *Replica {
 	if cfg.TickInterval == 0 {
-		cfg.TickInterval = model.DefaultTick
+		cfg.TickInterval = nodespec.DefaultTick
 	}
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now

@@ -5,12 +5,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // Tick returns raft's unit of time, which grows with the distance between managers that the swarm is set up for.
 func (r *Replica) Tick() time.Duration {
-	return max(r.cfg.TickInterval, model.TickFor(model.Distance(r.View().Cluster())))
+	return max(r.cfg.TickInterval, nodespec.TickFor(nodespec.Distance(r.View().Cluster())))
 }
 
 // RoundTrip returns the round-trip time to the farthest reachable member; zero until that is measured. Only the leader

@@ -5,6 +5,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -44,7 +45,7 @@ func (n needs) put(id string, v *api.Service) {
 
 // hasCanaries reports whether a service may have canaries to judge.
 func hasCanaries(v *api.Service) bool {
-	_, labeled := v.GetSpec().GetAnnotations().GetLabels()[model.CanaryLabel]
+	_, labeled := v.GetSpec().GetAnnotations().GetLabels()[workload.CanaryLabel]
 	return labeled && rollout.InProgress(v) && !rollout.ShowsRollback(v)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/responses"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -143,7 +143,7 @@ func (r *Responses) read(ctx context.Context, s *store.Snapshot, q *skepv1.Usage
 	for _, id := range q.GetResponseServices() {
 		serving := map[uint64]bool{}
 		for t := range s.TasksByService(id) {
-			serving[t.GetSpecVersion().GetIndex()] = serving[t.GetSpecVersion().GetIndex()] || model.Routable(t)
+			serving[t.GetSpecVersion().GetIndex()] = serving[t.GetSpecVersion().GetIndex()] || workload.Routable(t)
 		}
 		failing = append(failing, responses.Failing(last[id], func(version uint64) bool { return serving[version] })...)
 	}

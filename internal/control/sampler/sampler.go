@@ -67,7 +67,7 @@ func New(cfg Config) *Sampler {
 func (s *Sampler) Rounds() <-chan Round { return s.rounds }
 
 // Traffic returns how many requests the routers have completed to a task, and how many of them had status 5xx or a
-// failed connection. It counts while the task's service is routed, has model.CanaryLabel and is updating, and returns
+// failed connection. It counts while the task's service is routed, has workload.CanaryLabel and is updating, and returns
 // zeros otherwise. Meanwhile the counts only grow, in steps of autoscale.Every.
 func (s *Sampler) Traffic(taskID string) (requests, failures uint64) {
 	s.mu.Lock()

@@ -18,6 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -43,7 +45,7 @@ func run(t *testing.T, test func(*rig)) {
 		objects := []model.Object{fixture.Cluster(), fixture.Service("web", "web", fixture.WithLabel(routes.Label, "web.test")), task}
 		for _, id := range []string{"a", "b"} {
 			n := fixture.Node(id, api.NodeRole_WORKER, api.NodeStatus_READY)
-			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 			objects = append(objects, n)
 		}
 		r := &rig{T: t, state: fixture.NewState(t, objects...)}
@@ -107,7 +109,7 @@ func usage(clock, cpu float64, process string, requests, failures uint64) *skepv
 func TestSamples(t *testing.T) {
 	run(t, func(r *rig) {
 		r.answer(usage(100, 50, "p", 1000, 0), usage(7, 0, "p", 0, 0))
-		r.edit(model.ScaleLabel, "1..5, cpus=1, requests=1", api.UpdateStatus_COMPLETED)
+		r.edit(workload.ScaleLabel, "1..5, cpus=1, requests=1", api.UpdateStatus_COMPLETED)
 		cpus := func(n float64) map[string]float64 { return map[string]float64{"t1": n} }
 		for _, c := range []struct {
 			name string
@@ -138,7 +140,7 @@ func TestTrafficOfCanaries(t *testing.T) {
 			t.Fatal("nodes were asked although no service needs it")
 		}
 		r.answer(usage(1, 0, "p", 1000, 500), usage(1, 0, "p", 0, 0))
-		r.edit(model.CanaryLabel, "1", api.UpdateStatus_UPDATING)
+		r.edit(workload.CanaryLabel, "1", api.UpdateStatus_UPDATING)
 		for _, c := range []struct {
 			name               string
 			a, b               *skepv1.UsageAnswer
@@ -154,7 +156,7 @@ func TestTrafficOfCanaries(t *testing.T) {
 				t.Errorf("%s: %d requests and %d failures, want %d and %d", c.name, requests, failures, c.requests, c.failures)
 			}
 		}
-		r.edit(model.CanaryLabel, "1", api.UpdateStatus_COMPLETED)
+		r.edit(workload.CanaryLabel, "1", api.UpdateStatus_COMPLETED)
 		asked := r.queries()
 		time.Sleep(time.Hour)
 		if requests, _ := r.Traffic("t1"); requests > 0 || r.queries() > asked {

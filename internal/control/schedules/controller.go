@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -136,7 +137,7 @@ func (t *term) wait(ctx context.Context) bool {
 func (t *term) markAll() {
 	s := t.cursor.Snapshot()
 	for service := range s.Services() {
-		if model.HasRuns(service.GetSpec()) {
+		if workload.HasRuns(service.GetSpec()) {
 			t.dirty[service.GetId()] = true
 		}
 	}
@@ -149,7 +150,7 @@ func (t *term) markAll() {
 func (t *term) note(e model.Event) {
 	switch o := cmp.Or(e.New, e.Old).(type) {
 	case *api.Service:
-		if t.jobs[o.GetId()] != nil || model.HasRuns(o.GetSpec()) {
+		if t.jobs[o.GetId()] != nil || workload.HasRuns(o.GetSpec()) {
 			t.dirty[o.GetId()] = true
 		}
 	case *api.Task:

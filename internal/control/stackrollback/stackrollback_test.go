@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -41,7 +42,7 @@ func newShop(t *testing.T, names ...string) *shop {
 		spec := fixture.Spec("shop_"+name, fixture.WithLabel(stackname.Label, "shop"))
 		switch name {
 		case "web":
-			fixture.WithLabel(model.RollbackLabel, history.RollbackStack)(spec)
+			fixture.WithLabel(workload.RollbackLabel, history.RollbackStack)(spec)
 		case "job":
 			spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
 		}

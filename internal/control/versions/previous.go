@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -54,7 +55,7 @@ func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec, except ...str
 
 // RotatedAway reports whether a reference has the name of a secret and the id of one of its former values.
 func RotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
-	of := model.FormerValueOf(s.Secret(r.GetSecretId()))
+	of := secretspec.FormerValueOf(s.Secret(r.GetSecretId()))
 	return of != "" && of == r.GetSecretName()
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -53,7 +54,7 @@ func checkTasks(tx *store.Tx, table model.Table, name string, uses func(*api.Con
 	for service := range s.Whole().Services() {
 		reason := neededByTasks(s.Whole(), service, uses)
 		// A scheduled job is not rolled back automatically, and its next run may be months away.
-		if !model.HasRuns(service.GetSpec()) && neededForRollback(tx, service, uses) {
+		if !workload.HasRuns(service.GetSpec()) && neededForRollback(tx, service, uses) {
 			reason = fmt.Sprintf("%s needs it for the rollback of its unfinished update: complete the update first (see `skep explain %[1]s`)",
 				model.NameOf(service))
 		}
@@ -91,7 +92,7 @@ func neededForRollback(tx *store.Tx, service *api.Service, uses func(*api.Contai
 
 // neededByRun reports whether a job has a run in progress whose spec satisfies uses.
 func neededByRun(s *store.Snapshot, service *api.Service, uses func(*api.ContainerSpec) bool) bool {
-	return model.HasRuns(service.GetSpec()) && uses(runs.Active(service, runs.Find(s, service.GetId())).GetSpec().GetTask().GetContainer())
+	return workload.HasRuns(service.GetSpec()) && uses(runs.Active(service, runs.Find(s, service.GetId())).GetSpec().GetTask().GetContainer())
 }
 
 // neededByTasks names a service's run in progress, or else a task that is meant to run, whose spec satisfies uses, with

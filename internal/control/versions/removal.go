@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -36,7 +37,7 @@ func Remove(tx *store.Tx, o model.Object, uses func(*api.ContainerSpec) bool) er
 // rotations.
 func isFormer(o model.Object) bool {
 	labels := SpecOf(o).GetAnnotations().GetLabels()
-	return labels[model.FormerSecretLabel] != "" || labels[model.FormerConfigLabel] != ""
+	return labels[secretspec.FormerSecretLabel] != "" || labels[secretspec.FormerConfigLabel] != ""
 }
 
 func neededByAnyRun(s *store.Snapshot, uses func(*api.ContainerSpec) bool) bool {
@@ -48,13 +49,13 @@ func neededByAnyRun(s *store.Snapshot, uses func(*api.ContainerSpec) bool) bool 
 	return false
 }
 
-// hidden returns a secret or config with model.RemovedLabel. Its name keeps its beginning, which decides who owns it.
+// hidden returns a secret or config with secretspec.RemovedLabel. Its name keeps its beginning, which decides who owns it.
 func hidden(o model.Object) model.Object {
 	o = model.Clone(o)
 	a, suffix := SpecOf(o).GetAnnotations(), "."+strings.ToLower(o.GetId()[:min(len(o.GetId()), 12)])
-	SetLabel(a, model.RemovedLabel, a.GetName())
-	delete(a.GetLabels(), model.SecretVersionLabel)
-	delete(a.GetLabels(), model.ConfigVersionLabel)
+	SetLabel(a, secretspec.RemovedLabel, a.GetName())
+	delete(a.GetLabels(), secretspec.SecretVersionLabel)
+	delete(a.GetLabels(), secretspec.ConfigVersionLabel)
 	a.Name, a.Indices = a.GetName()[:min(len(a.GetName()), maxName-len(suffix))]+suffix, nil
 	return o
 }
@@ -63,7 +64,7 @@ func hidden(o model.Object) model.Object {
 func Removed(s *store.Snapshot) (list []model.Object) {
 	for _, table := range []model.Table{model.Secrets, model.Configs} {
 		for o := range s.All(table) {
-			if model.IsRemoved(o) {
+			if secretspec.IsRemoved(o) {
 				list = append(list, o)
 			}
 		}

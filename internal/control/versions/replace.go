@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -50,7 +51,7 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	}
 	start := startOf(tx, s, rollout.Update, w.Read)
 	if w.Restores {
-		_, canaries := model.CanaryOf(w.Spec.GetAnnotations())
+		_, canaries := workload.CanaryOf(w.Spec.GetAnnotations())
 		start.Kind, start.SkipCanary, start.Stable = rollout.Restore, canaries, hasRun(tx.Snapshot(), s)
 	}
 	rollout.Supersede(record, start)
@@ -134,7 +135,7 @@ func startOf(tx *store.Tx, s *api.Service, kind skepv1.Rollout_Kind, read *api.V
 // and so do those whose update is paused or was rolled back.
 func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) bool {
 	if len(feature.ControllerLabels(spec.GetAnnotations())) == 0 || !history.Same(s.GetSpec(), spec) ||
-		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[model.ScheduleLabel] == "" {
+		model.IsJob(spec) && spec.GetAnnotations().GetLabels()[workload.ScheduleLabel] == "" {
 		return false
 	}
 	r := rollout.CurrentOf(state, s)

@@ -4,7 +4,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -14,7 +14,7 @@ import (
 // such a service conflicts only with another update or a rollback.
 func Rebase(state *store.Snapshot, s *api.Service, read *api.Version) *api.Version {
 	_, scaled := autoscale.Of(s.GetSpec())
-	busy := scaled || model.Scheduled(s.GetSpec()) || rollout.HasCanaries(rollout.CurrentOf(state, s))
+	busy := scaled || workload.Scheduled(s.GetSpec()) || rollout.HasCanaries(rollout.CurrentOf(state, s))
 	// A spec has the version that its author had read, so one that was written later has at least read. A change that
 	// continues an update keeps the version, so only the history shows it.
 	if !busy || s.GetSpecVersion().GetIndex() >= read.GetIndex() || history.ChangedSince(state, s.GetId(), read) ||

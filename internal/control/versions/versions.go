@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -31,12 +32,12 @@ type Kind struct {
 
 // Secrets returns the Kind of secrets.
 func Secrets() Kind {
-	return Kind{model.Secrets, model.SecretVersionLabel, model.FormerSecretLabel}
+	return Kind{model.Secrets, secretspec.SecretVersionLabel, secretspec.FormerSecretLabel}
 }
 
 // Configs returns the Kind of configs.
 func Configs() Kind {
-	return Kind{model.Configs, model.ConfigVersionLabel, model.FormerConfigLabel}
+	return Kind{model.Configs, secretspec.ConfigVersionLabel, secretspec.FormerConfigLabel}
 }
 
 // SpecOf returns the spec of a secret or config.
@@ -104,8 +105,8 @@ func (v Kind) KeepNumber(old, updated model.Object) {
 // CheckFormer refuses a label by which an object would become a former version of another one. A former version may
 // keep its label, or lose it, and is an object like others then.
 func (v Kind) CheckFormer(a, old *api.Annotations) error {
-	if _, removed := a.GetLabels()[model.RemovedLabel]; removed {
-		return model.Invalidf("label %s of %s %s is reserved: remove it", model.RemovedLabel, v.table, a.GetName())
+	if _, removed := a.GetLabels()[secretspec.RemovedLabel]; removed {
+		return model.Invalidf("label %s of %s %s is reserved: remove it", secretspec.RemovedLabel, v.table, a.GetName())
 	}
 	of, set := a.GetLabels()[v.formerLabel]
 	if was, had := old.GetLabels()[v.formerLabel]; !set || had && of == was {
@@ -222,7 +223,7 @@ func Changes(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChan
 
 func (v Kind) changes(s *store.Snapshot, what, noun string, was, is map[string]string) []*skepv1.SettingChange {
 	describe := func(id string) string {
-		if o := s.Get(v.table, id); o != nil && !model.IsRemoved(o) {
+		if o := s.Get(v.table, id); o != nil && !secretspec.IsRemoved(o) {
 			return fmt.Sprintf("%s %d", noun, v.number(s, o))
 		}
 		return "a removed " + noun

@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/volumemover"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -73,7 +73,7 @@ type job struct {
 // obsolete reports whether a user has canceled the job, or changed the command that it may hang in.
 func (j job) obsolete(s *store.Snapshot) bool {
 	service := volumes.Service(s, j.slot.Record)
-	label := map[bool]string{false: model.BackupDumpLabel, true: model.BackupTestLabel}[j.queue.Tests]
+	label := map[bool]string{false: volumespec.BackupDumpLabel, true: volumespec.BackupTestLabel}[j.queue.Tests]
 	return !backups.Labeled(service) || attempts(backups.Status(s, j.slot.Record)) != attempts(j.slot.Status) ||
 		service.GetSpec().GetAnnotations().GetLabels()[label] != j.slot.Service.GetSpec().GetAnnotations().GetLabels()[label]
 }
@@ -171,7 +171,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 		}
 	}
 	var due []backups.Slot
-	for _, service := range s.ServicesWithLabel(model.BackupLabel) {
+	for _, service := range s.ServicesWithLabel(volumespec.BackupLabel) {
 		used = used || backups.Labeled(service)
 		due = append(due, backups.Slots(s, service)...)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -33,7 +34,7 @@ func record(service string) *skepv1.SlotVolumes {
 // newController returns a swarm in which db has the label skep.backup and old has lost it. Both have had a backup.
 func newController(t *testing.T, change func(*store.Tx) error) (*volumebackups.Controller, *replica.Memory) {
 	t.Helper()
-	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "db", fixture.WithLabel(model.BackupLabel, "0 3 * * *")),
+	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("s1", "db", fixture.WithLabel(volumespec.BackupLabel, "0 3 * * *")),
 		fixture.Service("s2", "old"))
 	fixture.RaiseLevel(t, state, feature.LevelStorage)
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {

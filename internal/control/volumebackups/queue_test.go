@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -21,7 +22,7 @@ import (
 // TestQueues has the restore tests of a node hang.
 func TestQueues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := lead(t, map[string]string{model.BackupLabel: "@yearly"}, "db")
+		n := lead(t, map[string]string{volumespec.BackupLabel: "@yearly"}, "db")
 		write := func(change func(*store.Tx) error) {
 			t.Helper()
 			if _, err := n.state.Update(t.Context(), change); err != nil {
@@ -36,7 +37,7 @@ func TestQueues(t *testing.T) {
 				c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: name, Target: "/d"}}
 			}
 			write(func(tx *store.Tx) error {
-				return errors.Join(tx.Create(fixture.Service(name, name, fixture.WithLabel(model.BackupLabel, "@yearly"), fixture.WithContainer(mount))),
+				return errors.Join(tx.Create(fixture.Service(name, name, fixture.WithLabel(volumespec.BackupLabel, "@yearly"), fixture.WithContainer(mount))),
 					volumes.Put(tx, rand.Reader, record(name)))
 			})
 			write(func(tx *store.Tx) error {
@@ -88,7 +89,7 @@ func TestQueues(t *testing.T) {
 		n.after(0, func() { n.hangs = false })
 		write(func(tx *store.Tx) error {
 			service := model.Clone(tx.Snapshot().Service("shop_a"))
-			service.Spec.Annotations.Labels[model.BackupTestLabel] = "true"
+			service.Spec.Annotations.Labels[volumespec.BackupTestLabel] = "true"
 			return tx.Update(service)
 		})
 		want("shop_a", false, "")

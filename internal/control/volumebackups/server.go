@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -89,7 +90,7 @@ func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
 		return none, model.Errorf(model.Precondition, "%s", gaps[0])
 	}
 	return none, model.Errorf(model.Precondition, "%s is not backed up: service %s needs a local volume, and a label such as %s=\"0 3 * * *\"",
-		volumes.SlotName(record), record.GetService(), model.BackupLabel)
+		volumes.SlotName(record), record.GetService(), volumespec.BackupLabel)
 }
 
 // ListBackupStatus implements skepv1.VolumeBackupsServer.

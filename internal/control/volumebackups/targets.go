@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -250,7 +251,7 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 				return proto.Equal(slot.Target, target)
 			})) {
 				return model.Errorf(model.Precondition, "backup target %s is in use by service %s: change its label %s, or remove %s",
-					target.GetName(), model.NameOf(service), backups.TargetLabel, model.BackupLabel)
+					target.GetName(), model.NameOf(service), backups.TargetLabel, volumespec.BackupLabel)
 			}
 		}
 		for _, status := range backups.List(s) {

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -116,7 +117,7 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
 	}
 	if slot.Config.Mode == backups.Dump && volumes.ScaledDown(s, slot.Record) { // its files are consistent, and no container can dump them
-		delete(o.GetLabels(), model.BackupDumpLabel)
+		delete(o.GetLabels(), volumespec.BackupDumpLabel)
 		delete(o.GetLabels(), backups.ModeLabel)
 	}
 	return &skepv1.VolumeCall{Action: action, Repository: repo, Backup: o}, nil
@@ -190,7 +191,7 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 	call.Bytes = good.GetBytes()
 	skip := slot.Untestable()
 	if skip != "" {
-		delete(call.GetBackup().GetLabels(), model.BackupTestLabel)
+		delete(call.GetBackup().GetLabels(), volumespec.BackupTestLabel)
 	} else if slot.Config.Test != nil {
 		if call.Task, err = proto.Marshal(containeropt.Hardened(trust.Given(s, logins.Given(s, slot.Task)))); err != nil {
 			return fmt.Errorf("encode a task: %w", err)

@@ -19,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
@@ -123,7 +123,7 @@ func nothing() {}
 func TestVanishedRepository(t *testing.T) {
 	for finder, schedule := range map[string]string{"a check": "30 0 * * *", "a backup": "0,30 * * * *"} {
 		synctest.Test(t, func(t *testing.T) {
-			n := lead(t, map[string]string{model.BackupLabel: schedule}, "db")
+			n := lead(t, map[string]string{volumespec.BackupLabel: schedule}, "db")
 			first := n.after(31*time.Minute, nothing)
 			if first.GetGoodTest() == nil || first.GetMissing() != nil {
 				t.Fatalf("the status is %v", first)
@@ -139,7 +139,7 @@ func TestVanishedRepository(t *testing.T) {
 
 func TestBackupAfterFailedTestRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := lead(t, map[string]string{model.BackupLabel: "30 0 * * *"}, "db")
+		n := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db")
 		status := n.after(31*time.Minute, nothing)
 		n.after(0, func() { n.damaged = true })
 		status.TestsRequested++
@@ -157,7 +157,7 @@ func TestBackupAfterFailedTestRepairs(t *testing.T) {
 
 func TestSkippedCommandHasNotPassed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the node stores files, as it does for a replica that is scaled down
-		n := lead(t, map[string]string{model.BackupLabel: "30 0 * * *", model.BackupDumpLabel: "dump", model.BackupTestLabel: "false"}, "db")
+		n := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *", volumespec.BackupDumpLabel: "dump", volumespec.BackupTestLabel: "false"}, "db")
 		status := n.after(time.Hour, nothing)
 		if test := status.GetLastTest(); !test.GetSkipped() || test.GetError() == "" || test.GetNumber() != 1 || status.GetGoodTest() != nil {
 			t.Errorf("the status is %v", status)
@@ -167,7 +167,7 @@ func TestSkippedCommandHasNotPassed(t *testing.T) {
 
 func TestBackupWithoutAMountedVolumeIsNotGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		status := lead(t, map[string]string{model.BackupLabel: "30 0 * * *"}, "db", "nfs").after(time.Hour, nothing)
+		status := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db", "nfs").after(time.Hour, nothing)
 		if last := status.GetLast(); !strings.Contains(last.GetError(), "volume nfs") || last.GetNumber() != 1 || status.GetGood() != nil {
 			t.Errorf("the status is %v", status)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
@@ -48,7 +49,7 @@ func (r *run) round(ctx context.Context, rate uint64) (total uint64, _ error) {
 func (r *run) connect(ctx context.Context, v *skepv1.TransferredVolume) (link, error) {
 	one := proto.CloneOf(r.t)
 	one.Volumes = []*skepv1.TransferredVolume{v}
-	addr := model.PeerAddr(r.cfg.State.View().Node(r.t.GetToNodeId()))
+	addr := imagespec.PeerAddr(r.cfg.State.View().Node(r.t.GetToNodeId()))
 	if addr != "" && !r.note(r.t.GetId(), func(*progress) {}).relayed {
 		ticket, err := model.NewID(r.cfg.Random)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -38,7 +39,7 @@ func (m *Mover) measureCandidates(ctx context.Context) {
 			}
 			reset, due = lost, lost || len(waiting) > 0 && slices.ContainsFunc(events, volumes.Concerns)
 			for _, e := range events {
-				if t, ok := e.New.(*api.Task); ok && t.GetStatus().GetErr() != "" && model.HasNodeVolume(t.GetSpec()) {
+				if t, ok := e.New.(*api.Task); ok && t.GetStatus().GetErr() != "" && volumespec.HasNodeVolume(t.GetSpec()) {
 					waiting[t.GetId()], due = true, true
 				}
 			}

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -158,7 +159,7 @@ func (m *Mover) Run(ctx context.Context) error {
 func concerns(e model.Event) bool {
 	switch o := e.New.(type) {
 	case *api.Service:
-		return model.MovesData(o.GetSpec().GetAnnotations())
+		return volumespec.MovesData(o.GetSpec().GetAnnotations())
 	case *api.Node:
 		old, _ := e.Old.(*api.Node)
 		return old.GetSpec().GetAvailability() != o.GetSpec().GetAvailability() || old.GetStatus().GetState() != o.GetStatus().GetState()

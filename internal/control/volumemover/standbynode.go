@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -71,7 +72,7 @@ func (r *replication) checkStandbyRoom(ctx context.Context, t *skepv1.VolumeTran
 	if need := uint64(len(r.directories)) * t.GetBytes(); need > reply.GetFreeBytes() {
 		return model.Errorf(model.Exhausted, "node %s has room for %s, and a standby needs %s, twice the size of the volumes: "+
 			"free some space, add a node, or %s", t.GetTo(), units.HumanSizeWithPrecision(float64(reply.GetFreeBytes()), 3),
-			units.HumanSizeWithPrecision(float64(need), 3), model.ReplicationAdvice)
+			units.HumanSizeWithPrecision(float64(need), 3), volumespec.ReplicationAdvice)
 	}
 	r.next = 1 - min(reply.GetSeal().GetDirectory(), 1)
 	return nil

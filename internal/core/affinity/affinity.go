@@ -12,6 +12,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -22,10 +24,10 @@ const maxPartners = 32
 
 var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]*$`)
 
-// ParseNames reads the value of model.WithLabel or model.ApartLabel, and returns full service names in lower case.
+// ParseNames reads the value of workload.WithLabel or workload.ApartLabel, and returns full service names in lower case.
 // stack is the stack of the service that has the label, or "".
 func ParseNames(key, value, stack string) ([]string, error) {
-	names := model.ListOf(strings.ToLower(value))
+	names := secretspec.ListOf(strings.ToLower(value))
 	if len(names) == 0 || len(names) > maxPartners {
 		return nil, fmt.Errorf("label %s needs the names of 1 to %d services, such as db", key, maxPartners)
 	}
@@ -45,7 +47,7 @@ func ParseNames(key, value, stack string) ([]string, error) {
 // Labeled reports whether a service has one of the labels.
 func Labeled(s *api.Service) bool {
 	labels := s.GetSpec().GetAnnotations().GetLabels()
-	return labels[model.WithLabel] != "" || labels[model.ApartLabel] != ""
+	return labels[workload.WithLabel] != "" || labels[workload.ApartLabel] != ""
 }
 
 // namesIn returns the names in a service's label; none if it is absent or invalid.
@@ -80,19 +82,19 @@ type Rules map[string]Rule
 // Of returns the rules of all services, whatever the scope of the snapshot.
 func Of(s *store.Snapshot) Rules {
 	s = s.Whole()
-	labeled := s.ServicesWithLabel(model.WithLabel, model.ApartLabel)
+	labeled := s.ServicesWithLabel(workload.WithLabel, workload.ApartLabel)
 	if len(labeled) == 0 {
 		return nil
 	}
 	rules, owners := Rules{}, teams.Of(s)
 	for _, service := range labeled {
 		id := service.GetId()
-		for _, name := range namesIn(service, model.WithLabel) {
+		for _, name := range namesIn(service, workload.WithLabel) {
 			other := partner(s, owners, service, name).GetId()
 			rules.edit(id, func(r *Rule) { r.With = append(r.With, Partner{other, name, true}) })
 			rules.edit(other, func(r *Rule) { r.Followed = true })
 		}
-		for _, name := range namesIn(service, model.ApartLabel) {
+		for _, name := range namesIn(service, workload.ApartLabel) {
 			other := partner(s, owners, service, name).GetId()
 			rules.edit(id, func(r *Rule) { r.addApart(Partner{other, name, true}) })
 			rules.edit(other, func(r *Rule) { r.addApart(Partner{id, strings.ToLower(model.NameOf(service)), false}) })
@@ -140,5 +142,6 @@ func (rules Rules) Concerns(e model.Event) bool {
 	}
 	was, is := old.GetSpec().GetAnnotations().GetLabels(), updated.GetSpec().GetAnnotations().GetLabels()
 	return old == nil || updated == nil ||
-		slices.ContainsFunc([]string{model.WithLabel, model.ApartLabel, stackname.Label}, func(key string) bool { return was[key] != is[key] })
+		slices.ContainsFunc([]string{workload.WithLabel, workload.ApartLabel, stackname.Label},
+			func(key string) bool { return was[key] != is[key] })
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -15,10 +15,10 @@ import (
 func TestPartnersAreOfTheSameStack(t *testing.T) {
 	tx := store.Begin(store.Empty(), 1, time.Time{})
 	for name, labels := range map[string]map[string]string{
-		"shop_web":    {stackname.Label: "shop", model.ApartLabel: "DB, eu_web"},
+		"shop_web":    {stackname.Label: "shop", workload.ApartLabel: "DB, eu_web"},
 		"shop_db":     {stackname.Label: "shop"},
 		"shop_eu_web": {stackname.Label: "shop_eu"},
-		"loose":       {model.ApartLabel: "shop_db"},
+		"loose":       {workload.ApartLabel: "shop_db"},
 	} {
 		if err := tx.Create(&api.Service{Id: name, Spec: &api.ServiceSpec{Annotations: &api.Annotations{Name: name, Labels: labels}}}); err != nil {
 			t.Fatal(err)
@@ -36,7 +36,7 @@ func TestPartnersAreOfTheSameStack(t *testing.T) {
 func FuzzParseNames(f *testing.F) {
 	f.Add("db, cache", "shop")
 	f.Fuzz(func(t *testing.T, value, stack string) {
-		if names, err := ParseNames(model.WithLabel, value, stack); err == nil && (len(names) == 0 || !slices.IsSorted(names)) {
+		if names, err := ParseNames(workload.WithLabel, value, stack); err == nil && (len(names) == 0 || !slices.IsSorted(names)) {
 			t.Errorf("%q: %q", value, names)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -16,16 +17,17 @@ func Check(s *store.Snapshot, service *api.Service) error {
 	name := strings.ToLower(model.NameOf(service))
 	switch spec := service.GetSpec(); {
 	case spec.GetGlobal() != nil || spec.GetGlobalJob() != nil:
-		return fmt.Errorf("the labels %s and %s do not apply to a global service: use placement constraints", model.WithLabel, model.ApartLabel)
-	case slices.Contains(namesIn(service, model.ApartLabel), name):
-		return fmt.Errorf("label %s names the service itself: for one task per node, set max_replicas_per_node to 1", model.ApartLabel)
-	case slices.Contains(namesIn(service, model.WithLabel), name):
-		return fmt.Errorf("label %s names the service itself: name another one", model.WithLabel)
+		return fmt.Errorf("the labels %s and %s do not apply to a global service: use placement constraints", workload.WithLabel,
+			workload.ApartLabel)
+	case slices.Contains(namesIn(service, workload.ApartLabel), name):
+		return fmt.Errorf("label %s names the service itself: for one task per node, set max_replicas_per_node to 1", workload.ApartLabel)
+	case slices.Contains(namesIn(service, workload.WithLabel), name):
+		return fmt.Errorf("label %s names the service itself: name another one", workload.WithLabel)
 	}
 	with, apart := map[string][]string{}, map[string][]string{}
-	for _, other := range s.ServicesWithLabel(model.WithLabel, model.ApartLabel) {
+	for _, other := range s.ServicesWithLabel(workload.WithLabel, workload.ApartLabel) {
 		if key := strings.ToLower(model.NameOf(other)); Labeled(other) {
-			with[key], apart[key] = namesIn(other, model.WithLabel), namesIn(other, model.ApartLabel)
+			with[key], apart[key] = namesIn(other, workload.WithLabel), namesIn(other, workload.ApartLabel)
 		}
 	}
 	for _, follower := range slices.Sorted(maps.Keys(with)) {
@@ -33,7 +35,7 @@ func Check(s *store.Snapshot, service *api.Service) error {
 		collect(with, follower, needed)
 		if follower == name && needed[name] {
 			return fmt.Errorf("label %s makes a cycle through %s, in which each service waits for another: remove it from one of them",
-				model.WithLabel, strings.Join(slices.Sorted(maps.Keys(needed)), ", "))
+				workload.WithLabel, strings.Join(slices.Sorted(maps.Keys(needed)), ", "))
 		}
 		if needed[follower] = true; !needed[name] {
 			continue
@@ -41,7 +43,7 @@ func Check(s *store.Snapshot, service *api.Service) error {
 		for _, a := range slices.Sorted(maps.Keys(needed)) {
 			if i := slices.IndexFunc(apart[a], func(b string) bool { return needed[b] }); i >= 0 {
 				return fmt.Errorf("%s keeps %s and %s on different nodes, but %s of %s needs them on one: remove one of the labels",
-					model.ApartLabel, a, apart[a][i], model.WithLabel, follower)
+					workload.ApartLabel, a, apart[a][i], workload.WithLabel, follower)
 			}
 		}
 	}
@@ -67,7 +69,7 @@ func ExistsIn(s *store.Snapshot) func(name string) bool {
 func Missing(spec *api.ServiceSpec, exists func(name string) bool) []string {
 	var list []string
 	service := &api.Service{Spec: spec}
-	for _, key := range []string{model.WithLabel, model.ApartLabel} {
+	for _, key := range []string{workload.WithLabel, workload.ApartLabel} {
 		for _, name := range namesIn(service, key) {
 			if !exists(name) {
 				list = append(list, fmt.Sprintf("label %s names the service %s, which does not exist", key, name))

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -125,7 +125,7 @@ func ParseStacks(value string) ([]string, error) {
 	if strings.TrimSpace(value) == "*" {
 		return nil, nil
 	}
-	stacks := model.ListOf(value)
+	stacks := secretspec.ListOf(value)
 	if len(stacks) == 0 || slices.ContainsFunc(stacks, func(s string) bool { return !stackname.Valid(s) }) {
 		return nil, fmt.Errorf("label %s=%s must be * or a list of stack names, without patterns", StacksLabel, value)
 	}

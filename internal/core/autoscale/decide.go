@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -107,7 +108,7 @@ func (p *Plan) measure(v View, now time.Time) {
 		case t.GetDesiredState() > api.TaskState_RUNNING:
 		case t.GetStatus().GetState() == api.TaskState_PENDING:
 			p.tasks.pending++
-		case model.Ready(t):
+		case workload.Ready(t):
 			p.tasks.ready++
 			ready[id] = cmp.Or(p.Memory.ready[id], now)
 			cpus, measured := v.Sample.CPUs[id]

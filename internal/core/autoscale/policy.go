@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // maxBound is the highest upper bound of a Policy.
 const maxBound = 100_000
 
-// Policy is the value of model.ScaleLabel.
+// Policy is the value of workload.ScaleLabel.
 type Policy struct {
 	Min, Max uint64
 	// CPUs and Requests are the targets for one task: CPU use, and requests in flight at the routers. Zero means none.
@@ -34,7 +34,7 @@ func Parse(value string) (Policy, error) {
 		err = errors.New("it has no target: add one for each task, such as cpus=0.5 or requests=20")
 	}
 	if err != nil {
-		return Policy{}, fmt.Errorf("label %s=%s: %w", model.ScaleLabel, value, err)
+		return Policy{}, fmt.Errorf("label %s=%s: %w", workload.ScaleLabel, value, err)
 	}
 	return p, nil
 }
@@ -79,7 +79,7 @@ func (p *Policy) readTarget(text string) error {
 
 // Of returns the policy of a service, and whether it has one. Only a replicated service with a valid label does.
 func Of(spec *api.ServiceSpec) (Policy, bool) {
-	value, ok := spec.GetAnnotations().GetLabels()[model.ScaleLabel]
+	value, ok := spec.GetAnnotations().GetLabels()[workload.ScaleLabel]
 	if !ok || spec.GetReplicated() == nil {
 		return Policy{}, false
 	}

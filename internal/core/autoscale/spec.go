@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Keep returns the spec that replaces present, which is nil for a new service. If spec has a policy, that is spec with
@@ -46,15 +47,15 @@ func Warnings(asked, stored *api.ServiceSpec) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("service %s has %d replicas, not %d: the label %s sets their number; the bounds %[3]d..%[3]d would pin it",
-		asked.GetAnnotations().GetName(), kept, named, model.ScaleLabel)}
+		asked.GetAnnotations().GetName(), kept, named, workload.ScaleLabel)}
 }
 
 // CheckManual returns an error if the labels of a service keep users from setting its number of replicas.
 func CheckManual(service string, labels map[string]string, replicas uint64) error {
-	value := labels[model.ScaleLabel]
+	value := labels[workload.ScaleLabel]
 	if _, err := Parse(value); err != nil {
 		return nil //nolint:nilerr // without a valid label, the service is not autoscaled
 	}
 	return model.Invalidf("service %s is autoscaled (%s=%s): to pin its replicas, set the label to %d..%[4]d, or remove it",
-		service, model.ScaleLabel, value, replicas)
+		service, workload.ScaleLabel, value, replicas)
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // world is one service under a load that its ready tasks share evenly. New tasks are ready by the next sample.
@@ -26,7 +26,7 @@ func specOf(label string, replicas uint64) *api.ServiceSpec {
 		Annotations: &api.Annotations{Name: "web"}, Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: replicas}},
 	}
 	if label != "" {
-		spec.Annotations.Labels = map[string]string{model.ScaleLabel: label}
+		spec.Annotations.Labels = map[string]string{workload.ScaleLabel: label}
 	}
 	return spec
 }

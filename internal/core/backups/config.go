@@ -13,15 +13,15 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/cron"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
-// The settings of model.BackupLabel, besides the commands.
+// The settings of volumespec.BackupLabel, besides the commands.
 const (
-	ZoneLabel   = model.BackupLabel + ".zone"
-	TargetLabel = model.BackupLabel + ".to"
-	KeepLabel   = model.BackupLabel + ".keep"
-	ModeLabel   = model.BackupLabel + ".mode"
+	ZoneLabel   = volumespec.BackupLabel + ".zone"
+	TargetLabel = volumespec.BackupLabel + ".to"
+	KeepLabel   = volumespec.BackupLabel + ".keep"
+	ModeLabel   = volumespec.BackupLabel + ".mode"
 )
 
 // Mode is how a backup becomes consistent.
@@ -52,7 +52,7 @@ type Config struct {
 func Labels(all map[string]string) map[string]string {
 	labels := map[string]string{}
 	for key, value := range all {
-		if key == model.BackupLabel || strings.HasPrefix(key, model.BackupLabel+".") {
+		if key == volumespec.BackupLabel || strings.HasPrefix(key, volumespec.BackupLabel+".") {
 			labels[key] = value
 		}
 	}
@@ -62,8 +62,8 @@ func Labels(all map[string]string) map[string]string {
 // ParseConfig reads the labels of a service that has at least one for backups.
 func ParseConfig(labels map[string]string) (Config, error) {
 	var c Config
-	if _, set := labels[model.BackupLabel]; !set {
-		return c, fmt.Errorf("the labels %s.* need the label %[1]s, with a schedule such as \"0 3 * * *\"", model.BackupLabel)
+	if _, set := labels[volumespec.BackupLabel]; !set {
+		return c, fmt.Errorf("the labels %s.* need the label %[1]s, with a schedule such as \"0 3 * * *\"", volumespec.BackupLabel)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if err := c.set(key, labels[key], labels[ZoneLabel]); err != nil {
@@ -82,11 +82,12 @@ func ParseConfig(labels map[string]string) (Config, error) {
 	}
 	switch c.Mode = cmp.Or(c.Mode, implied); {
 	case (c.Mode == Dump) != (c.Dump != nil):
-		return c, fmt.Errorf("the mode dump and the label %s belong together: set both or neither", model.BackupDumpLabel)
+		return c, fmt.Errorf("the mode dump and the label %s belong together: set both or neither", volumespec.BackupDumpLabel)
 	case c.Mode == Hooks && implied != Hooks:
-		return c, fmt.Errorf("the mode hooks needs the label %s or %s", model.BackupBeforeLabel, model.BackupAfterLabel)
+		return c, fmt.Errorf("the mode hooks needs the label %s or %s", volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel)
 	case c.Mode == Stop && implied == Hooks:
-		return c, fmt.Errorf("the mode stop leaves no container for %s and %s: remove them", model.BackupBeforeLabel, model.BackupAfterLabel)
+		return c, fmt.Errorf("the mode stop leaves no container for %s and %s: remove them", volumespec.BackupBeforeLabel,
+			volumespec.BackupAfterLabel)
 	}
 	return c, nil
 }
@@ -96,7 +97,7 @@ func CheckLabel(key, value string) error { return new(Config).set(key, value, ""
 
 func (c *Config) set(key, value, zone string) (err error) {
 	switch key {
-	case model.BackupLabel:
+	case volumespec.BackupLabel:
 		c.Schedule, err = cron.Parse(value, zone)
 	case ZoneLabel:
 		_, err = cron.Zone(value)
@@ -108,16 +109,16 @@ func (c *Config) set(key, value, zone string) (err error) {
 		if c.Mode = Mode(value); !slices.Contains([]Mode{Pause, Stop, Hooks, Dump}, c.Mode) {
 			err = errors.New("it must be pause, stop, hooks or dump")
 		}
-	case model.BackupDumpLabel:
+	case volumespec.BackupDumpLabel:
 		c.Dump, err = oneCommand(value)
 		for i := range c.Dump {
 			c.Dump[i].Command = withPipefail(c.Dump[i].Command)
 		}
-	case model.BackupTestLabel:
+	case volumespec.BackupTestLabel:
 		c.Test, err = oneCommand(value)
-	case model.BackupBeforeLabel:
+	case volumespec.BackupBeforeLabel:
 		c.Before, err = commands(value)
-	case model.BackupAfterLabel:
+	case volumespec.BackupAfterLabel:
 		c.After, err = commands(value)
 	}
 	switch {

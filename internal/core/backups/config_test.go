@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // labels returns a daily schedule and pairs of a label's suffix and its value.
 func labels(pairs ...string) map[string]string {
-	all := map[string]string{model.BackupLabel: "0 3 * * *"}
+	all := map[string]string{volumespec.BackupLabel: "0 3 * * *"}
 	for i := 0; i < len(pairs); i += 2 {
-		all[model.BackupLabel+pairs[i]] = pairs[i+1]
+		all[volumespec.BackupLabel+pairs[i]] = pairs[i+1]
 	}
 	return all
 }
@@ -85,7 +85,7 @@ func FuzzParseConfig(f *testing.F) {
 
 func TestFailedCommandInPipelineFailsTheDump(t *testing.T) {
 	for script, want := range map[string]string{`echo 'a b' "$#" | cat`: "a b 0\n", "missing-program | cat": ""} {
-		config, err := backups.ParseConfig(map[string]string{model.BackupLabel: "@daily", model.BackupDumpLabel: script})
+		config, err := backups.ParseConfig(map[string]string{volumespec.BackupLabel: "@daily", volumespec.BackupDumpLabel: script})
 		if err != nil {
 			t.Fatal(err)
 		}

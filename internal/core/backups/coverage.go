@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -41,7 +42,7 @@ func (g Gap) String() string {
 func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 	name, labels := spec.GetAnnotations().GetName(), spec.GetAnnotations().GetLabels()
 	id := s.IDByName(model.Services, name)
-	if labels[model.BackupLabel] == "" || id == "" {
+	if labels[volumespec.BackupLabel] == "" || id == "" {
 		return nil
 	}
 	var gaps []Gap
@@ -53,7 +54,7 @@ func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 			continue
 		}
 		recorded := record.GetCurrent().GetVolumes()
-		if record != nil && record.GetCurrent().GetNodeId() != task.GetNodeId() || len(recorded) > 0 && labels[model.BackupDumpLabel] != "" {
+		if record != nil && record.GetCurrent().GetNodeId() != task.GetNodeId() || len(recorded) > 0 && labels[volumespec.BackupDumpLabel] != "" {
 			continue // it was released or moved since, or its files are not what is stored
 		}
 		missing := slices.DeleteFunc(localSources(spec.GetTask()), func(source string) bool {
@@ -98,16 +99,16 @@ func sources(spec *api.TaskSpec, match func(*api.Mount) bool) []string {
 	return list
 }
 
-func localSources(spec *api.TaskSpec) []string { return sources(spec, model.IsLocalVolume) }
+func localSources(spec *api.TaskSpec) []string { return sources(spec, volumespec.IsLocalVolume) }
 
 // LeftOut describes the writable volumes that a spec excludes from its backups by declaring a driver; "" if there are
 // none.
 func LeftOut(spec *api.ServiceSpec) string {
 	labels := spec.GetAnnotations().GetLabels()
 	list := sources(spec.GetTask(), func(m *api.Mount) bool {
-		return m.GetType() != api.Mount_BIND && model.PersistsWrites(m) && !model.IsLocalVolume(m)
+		return m.GetType() != api.Mount_BIND && volumespec.PersistsWrites(m) && !volumespec.IsLocalVolume(m)
 	})
-	if len(list) == 0 || labels[model.BackupLabel] == "" || labels[model.BackupDumpLabel] != "" {
+	if len(list) == 0 || labels[volumespec.BackupLabel] == "" || labels[volumespec.BackupDumpLabel] != "" {
 		return ""
 	}
 	return fmt.Sprintf("the backups of service %s leave out volume %s: cluster volumes and volumes with a driver or driver options "+
@@ -181,7 +182,7 @@ func mountedNames(s *store.Snapshot, service *api.Service, slot *skepv1.Slot) []
 	if err != nil {
 		return nil // no node would start such a task
 	}
-	return sources(&api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: expanded}}, model.IsNodeVolume)
+	return sources(&api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: expanded}}, volumespec.IsNodeVolume)
 }
 
 // RestoreAdvice returns how a slot whose node is lost gets its data from the last good backup in a status. That may be

@@ -8,11 +8,12 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 func mounting(sources ...string) *api.Service {
-	return fixture.Service("s", "db", fixture.WithLabel(model.BackupLabel, "@daily"), fixture.WithContainer(func(c *api.ContainerSpec) {
+	return fixture.Service("s", "db", fixture.WithLabel(volumespec.BackupLabel, "@daily"), fixture.WithContainer(func(c *api.ContainerSpec) {
 		for _, source := range sources {
 			c.Mounts = append(c.Mounts, &api.Mount{Type: api.Mount_VOLUME, Source: source, Target: "/" + source})
 		}

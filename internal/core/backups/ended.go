@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -17,12 +17,12 @@ import (
 
 // EndWarnings warns of a change of a spec that ends its backups. old is nil for a new service.
 func EndWarnings(old, spec *api.ServiceSpec) []string {
-	schedule := old.GetAnnotations().GetLabels()[model.BackupLabel]
-	if schedule == "" || spec.GetAnnotations().GetLabels()[model.BackupLabel] != "" {
+	schedule := old.GetAnnotations().GetLabels()[volumespec.BackupLabel]
+	if schedule == "" || spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "" {
 		return nil
 	}
 	return []string{fmt.Sprintf("service %s loses the label %s=%q, which ends its backups: to keep them, deploy it with that label",
-		spec.GetAnnotations().GetName(), model.BackupLabel, schedule)}
+		spec.GetAnnotations().GetName(), volumespec.BackupLabel, schedule)}
 }
 
 // Ended is a schedule that no service has any more, although one still mounts its volumes.

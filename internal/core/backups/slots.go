@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -17,7 +18,7 @@ import (
 func Volumes(s Slot) []*skepv1.LocalVolume {
 	return slices.DeleteFunc(slices.Clone(s.Record.GetCurrent().GetVolumes()), func(v *skepv1.LocalVolume) bool {
 		return !slices.ContainsFunc(s.Service.GetSpec().GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-			return model.IsLocalVolume(m) && m.GetSource() == v.GetSource()
+			return volumespec.IsLocalVolume(m) && m.GetSource() == v.GetSource()
 		})
 	})
 }
@@ -43,7 +44,7 @@ func Hold(tx *store.Tx, random io.Reader, of *skepv1.SlotVolumes) error {
 		if model.IsJob(volumes.Service(tx.Snapshot(), record).GetSpec()) && len(volumes.Wanted(tx.Snapshot(), record)) > 0 {
 			return model.Errorf(model.Precondition, "the job %s writes to the volumes, and is not stopped for a backup", record.GetService())
 		}
-		hold := &skepv1.VolumeHold{Text: model.BackupHold + volumes.SlotName(of), Backup: volumes.SlotOf(of)}
+		hold := &skepv1.VolumeHold{Text: volumespec.BackupHold + volumes.SlotName(of), Backup: volumes.SlotOf(of)}
 		if err := volumes.Hold(tx, random, record, hold); err != nil {
 			return err
 		}

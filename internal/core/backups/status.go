@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -43,7 +44,7 @@ func Remove(tx *store.Tx, slot volumes.Slot) error {
 
 // Labeled reports whether a service, which may be nil, asks for backups.
 func Labeled(service *api.Service) bool {
-	return service.GetSpec().GetAnnotations().GetLabels()[model.BackupLabel] != ""
+	return service.GetSpec().GetAnnotations().GetLabels()[volumespec.BackupLabel] != ""
 }
 
 // Concerns reports whether an event changes a status, a target, or a service with backups.

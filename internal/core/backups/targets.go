@@ -38,7 +38,7 @@ func targets() store.Collection[*skepv1.BackupTarget] {
 	return store.Collection[*skepv1.BackupTarget]{Kind: model.BackupTargetKind, Description: "where backups of volumes are stored"}
 }
 
-// LacksRestic is the name of the model.Lack of a node whose restic is too old. It matters once the swarm has a target.
+// LacksRestic is the name of the nodespec.Lack of a node whose restic is too old. It matters once the swarm has a target.
 const LacksRestic = "restic"
 
 // Targets returns all targets by name, with their keys, whatever the snapshot's scope.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -104,7 +105,7 @@ func surge(spec *api.ServiceSpec, tasks int64) (most int64) {
 		}
 		most = max(most, batch)
 	}
-	if canary, ok := model.CanaryOf(spec.GetAnnotations()); ok {
+	if canary, ok := workload.CanaryOf(spec.GetAnnotations()); ok {
 		most = max(most, int64(canary.Of(int(tasks))))
 	}
 	return min(most, tasks)

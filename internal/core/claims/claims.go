@@ -13,6 +13,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -154,15 +156,15 @@ func (t *Table) names(service *api.Service) []Claim {
 		}
 	}
 	for _, m := range c.GetMounts() {
-		if (m.GetType() == api.Mount_VOLUME || model.IsClusterMount(m)) && m.GetSource() != "" && model.MountedImage(m) == "" {
-			list = append(list, Claim{Kind: Volume, Name: model.VolumeOrGroup(m), Holder: service, mount: m})
+		if (m.GetType() == api.Mount_VOLUME || volumespec.IsClusterMount(m)) && m.GetSource() != "" && imagespec.MountedImage(m) == "" {
+			list = append(list, Claim{Kind: Volume, Name: volumespec.VolumeOrGroup(m), Holder: service, mount: m})
 		}
 	}
 	return list
 }
 
 func images(service *api.Service, spec *api.ServiceSpec) (list []Claim) {
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if !strings.Contains(image, "@") {
 			list = append(list, Claim{Kind: Image, Name: image, Holder: service})
 		}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // View is the input of Decide.
@@ -74,7 +76,7 @@ func evict(tasks []*api.Task) []model.Change {
 		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE {
 			t = model.Clone(t)
 			t.DesiredState = api.TaskState_SHUTDOWN
-			model.SetTaskLabel(t, model.EvictedLabel, "true")
+			model.SetTaskLabel(t, workload.EvictedLabel, "true")
 			changes = append(changes, model.Change{Kind: model.Update, Object: t})
 		}
 	}
@@ -141,10 +143,10 @@ func (d *decision) release(st *api.VolumePublishStatus) {
 // stopped reports whether a node that cannot report has stopped its fenced tasks.
 func (d *decision) stopped(nodeID string) bool {
 	if n := d.Node(nodeID); n != nil {
-		return model.LeasesExpired(n)
+		return nodespec.LeasesExpired(n)
 	}
 	// A removed node may still be running, but it cannot renew its lease.
-	expiry := d.Removed(nodeID).Add(model.FenceLease + model.LeaseMargin)
+	expiry := d.Removed(nodeID).Add(nodespec.FenceLease + nodespec.LeaseMargin)
 	if d.now.Before(expiry) {
 		d.wake = model.Earlier(d.wake, expiry)
 		return false

@@ -12,6 +12,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 func testVolume(name string, scope api.VolumeAccessMode_Scope, sharing api.VolumeAccessMode_Sharing) *api.Volume {
@@ -44,7 +47,7 @@ func testTask(service string, slot uint64, source, node, volume string) *api.Tas
 	}
 	if node != "" {
 		t.Status.State, t.Volumes = api.TaskState_RUNNING, []*api.VolumeAttachment{{Id: volume, Source: source, Target: "/data"}}
-		model.SetTaskLabel(t, model.VolumeFenceLabel, "true")
+		model.SetTaskLabel(t, volumespec.VolumeFenceLabel, "true")
 	}
 	return t
 }
@@ -153,7 +156,7 @@ func TestNeverAttachedTwice(t *testing.T) {
 			},
 			"expire": func(t *rapid.T) {
 				if n := w.nodes[pick(t)]; n.GetStatus().GetState() == api.NodeStatus_DOWN {
-					n.Status.Message = model.LeasesOver
+					n.Status.Message = nodespec.LeasesOver
 					delete(w.writing, n.GetId())
 				}
 			},
@@ -169,7 +172,7 @@ func TestNeverAttachedTwice(t *testing.T) {
 				}
 			},
 			"wait": func(*rapid.T) {
-				if w.now = w.now.Add(20 * time.Second); w.nodes["c"] == nil && w.now.Sub(w.removed["c"]) >= model.FenceLease {
+				if w.now = w.now.Add(20 * time.Second); w.nodes["c"] == nil && w.now.Sub(w.removed["c"]) >= nodespec.FenceLease {
 					delete(w.writing, "c")
 				}
 			},
@@ -192,7 +195,7 @@ func TestNeverAttachedTwice(t *testing.T) {
 		// Whatever has happened, the volume reaches the only node that needs it.
 		w.nodes["a"], w.nodes["b"], w.now = testNode("a"), testNode("b"), w.now.Add(time.Minute)
 		if n := w.nodes["c"]; n != nil {
-			n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: model.LeasesOver}
+			n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: nodespec.LeasesOver}
 		}
 		delete(w.tasks, "b")
 		start("a")
@@ -318,7 +321,7 @@ func TestDrainEvictsTasks(t *testing.T) {
 	w.tasks[task.GetId()] = task
 	w.volume.Spec.Availability = api.VolumeSpec_DRAIN
 	w.decide()
-	if got := w.tasks[task.GetId()]; got.GetDesiredState() != api.TaskState_SHUTDOWN || !model.Evicted(got) || Calls(w.volume) != nil {
+	if got := w.tasks[task.GetId()]; got.GetDesiredState() != api.TaskState_SHUTDOWN || !workload.Evicted(got) || Calls(w.volume) != nil {
 		t.Errorf("task %v, calls %v", got, Calls(w.volume))
 	}
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Pool holds the volumes and the tasks that have them, for the scheduler. Create it with NewPool. It is not safe for
@@ -97,13 +99,13 @@ type Request struct {
 
 // Request returns the demand of a task, or nil if it mounts no cluster volume.
 func (p *Pool) Request(t *api.Task) *Request {
-	if !model.HasClusterMount(t.GetSpec()) {
+	if !volumespec.HasClusterMount(t.GetSpec()) {
 		return nil
 	}
 	r := &Request{pool: p, task: t}
 	nth := map[string]int{}
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
-		if !model.IsClusterMount(m) {
+		if !volumespec.IsClusterMount(m) {
 			continue
 		}
 		list, why := r.find(m, nth[m.GetSource()])
@@ -121,7 +123,7 @@ func (r *Request) find(m *api.Mount, nth int) (list []*api.Volume, why string) {
 		}
 	}
 	slices.SortFunc(list, byName)
-	group, isGroup := strings.CutPrefix(m.GetSource(), model.GroupPrefix)
+	group, isGroup := strings.CutPrefix(m.GetSource(), volumespec.GroupPrefix)
 	if isGroup {
 		own := slices.DeleteFunc(slices.Clone(list), func(v *api.Volume) bool { return !slices.Contains(r.pool.slots(v), slotName(r.task)) })
 		if nth >= len(own) {
@@ -146,7 +148,7 @@ func (r *Request) find(m *api.Mount, nth int) (list []*api.Volume, why string) {
 
 // slotName identifies a slot across removals of its service.
 func slotName(t *api.Task) string {
-	if service := model.OneOffOf(t.GetServiceAnnotations()); service != "" { // see ResolveGroups for other slots
+	if service := workload.OneOffOf(t.GetServiceAnnotations()); service != "" { // see ResolveGroups for other slots
 		return strings.ToLower(service) + ".1"
 	}
 	place := strconv.FormatUint(t.GetSlot(), 10)
@@ -162,7 +164,7 @@ func ResolveGroups(mounts []*api.Mount, volumes []*api.Volume, service string, s
 	own := slices.DeleteFunc(slices.Clone(volumes), func(v *api.Volume) bool { return !slices.Contains(notes(v, slotKey), name) })
 	slices.SortFunc(own, byName)
 	for _, m := range mounts {
-		if i := slices.IndexFunc(own, func(v *api.Volume) bool { return Matches(v, m.GetSource()) }); i >= 0 && model.IsGroupMount(m) {
+		if i := slices.IndexFunc(own, func(v *api.Volume) bool { return Matches(v, m.GetSource()) }); i >= 0 && volumespec.IsGroupMount(m) {
 			m.Source = model.NameOf(own[i])
 			own = slices.Delete(own, i, i+1)
 		}
@@ -185,7 +187,7 @@ func (p *Pool) slots(v *api.Volume) []string {
 // keeps reports whether a task's slot must get the same volume from its group in the future.
 func keeps(t *api.Task, v *api.Volume) bool {
 	return slices.ContainsFunc(mountsOf(t, v), func(m *api.Mount) bool {
-		return strings.HasPrefix(m.GetSource(), model.GroupPrefix) && (!m.GetReadonly() || sole(v, m))
+		return strings.HasPrefix(m.GetSource(), volumespec.GroupPrefix) && (!m.GetReadonly() || sole(v, m))
 	})
 }
 
@@ -253,7 +255,7 @@ func (r *Request) On(n *api.Node) ([]*api.VolumeAttachment, Fit) {
 		best := NoDriver
 		for _, v := range r.candidates[i] {
 			taken := func(a *api.VolumeAttachment) bool { return a.GetId() == v.GetId() }
-			if strings.HasPrefix(m.GetSource(), model.GroupPrefix) && slices.ContainsFunc(chosen, taken) {
+			if strings.HasPrefix(m.GetSource(), volumespec.GroupPrefix) && slices.ContainsFunc(chosen, taken) {
 				best = max(best, OnAnotherNode)
 			} else if best = max(best, r.fit(v, n, chosen)); best == Fits {
 				chosen = append(chosen, &api.VolumeAttachment{Id: v.GetId(), Source: m.GetSource(), Target: m.GetTarget()})

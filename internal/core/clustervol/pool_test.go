@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // placement is a pending task of db.1, the volumes v and w of group g, and the nodes a and b.
@@ -68,7 +69,7 @@ func TestRequest(t *testing.T) {
 		"lease expired": {
 			func(p *placement) {
 				p.use("v", "v")
-				p.a.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: model.LeasesOver}
+				p.a.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: nodespec.LeasesOver}
 			}, "v! | v!",
 		},
 		"held replacement": {
@@ -87,7 +88,7 @@ func TestRequest(t *testing.T) {
 		"group, one-off command": {
 			func(p *placement) {
 				p.mount().Source = "group:g"
-				p.task.ServiceAnnotations = &api.Annotations{Name: model.OneOffPrefix("db") + "1", Labels: map[string]string{model.RunLabel: "db"}}
+				p.task.ServiceAnnotations = &api.Annotations{Name: workload.OneOffPrefix("db") + "1", Labels: map[string]string{workload.RunLabel: "db"}}
 				own(p.w, "db.1")
 			}, "w! | w!",
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // driverOn returns what a driver has reported about a node, or nil if the node cannot mount its volumes. Docker
@@ -51,7 +52,7 @@ func segment(t *api.Topology, key string) string {
 // prefers a node within the volume's topology, because a driver for local disks knows only those of its own node.
 func Controller(nodes iter.Seq[*api.Node], v *api.Volume) *api.Node {
 	runs := func(p *api.PluginDescription) bool {
-		return p.GetType() == model.CSIControllerPlugin && SameDriver(p.GetName(), Driver(v))
+		return p.GetType() == volumespec.CSIControllerPlugin && SameDriver(p.GetName(), Driver(v))
 	}
 	wanted := v.GetSpec().GetAccessibilityRequirements()
 	rank := func(n *api.Node) (rank int) {

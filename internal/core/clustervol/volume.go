@@ -11,6 +11,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -72,7 +74,7 @@ func Find(s *store.Snapshot, typed string) *api.Volume {
 
 // Matches reports whether a mount's source names a volume or its group.
 func Matches(v *api.Volume, source string) bool {
-	if group, ok := strings.CutPrefix(source, model.GroupPrefix); ok {
+	if group, ok := strings.CutPrefix(source, volumespec.GroupPrefix); ok {
 		return group != "" && v.GetSpec().GetGroup() == group
 	}
 	return strings.EqualFold(model.NameOf(v), source)
@@ -191,7 +193,7 @@ func Released(v *api.Volume, nodeID string) *api.Volume {
 // removed.
 func Uses(t *api.Task, node *api.Node) bool {
 	givenUp := t.GetDesiredState() > api.TaskState_COMPLETE
-	return model.HoldsResources(t) && node != nil && (!model.LeasesExpired(node) || !model.FencedTask(t) && !givenUp)
+	return model.HoldsResources(t) && node != nil && (!nodespec.LeasesExpired(node) || !volumespec.FencedTask(t) && !givenUp)
 }
 
 // Has reports whether the scheduler gave a task the volume with an ID.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // The options that make a service a CSI driver.
@@ -36,7 +37,7 @@ func (c CSIService) Controller() bool { return c.Role == CSIController || c.Role
 
 // CSIServiceOf returns the driver that the labels of a service declare.
 func CSIServiceOf(service *api.Annotations) CSIService {
-	return CSIService{Role: service.GetLabels()[model.CSILabel], Driver: service.GetLabels()[OptionLabel(csiDriverOption)]}
+	return CSIService{Role: service.GetLabels()[volumespec.CSILabel], Driver: service.GetLabels()[OptionLabel(csiDriverOption)]}
 }
 
 var csiDriverName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]{0,61}[a-zA-Z0-9])?$`)
@@ -54,7 +55,7 @@ func (c *CSIService) readDriver(value string) error {
 func (c CSIService) Check() error {
 	if (c.Role == "") != (c.Driver == "") {
 		return model.Invalidf("a CSI driver needs both labels: set %s to node, controller or both, and %s to the name that volumes use",
-			model.CSILabel, OptionLabel(csiDriverOption))
+			volumespec.CSILabel, OptionLabel(csiDriverOption))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Hook is a command that runs in a container after it starts or before it is stopped. In labels it is encoded as JSON
@@ -32,7 +33,10 @@ const (
 // HoldsHooks reports whether a label may have passwords in its value, because it holds commands.
 func HoldsHooks(label string) bool {
 	return label == OptionLabel(postStart) || label == OptionLabel(preStop) || label == OptionLabel(readyOption) ||
-		slices.Contains([]string{model.BackupDumpLabel, model.BackupBeforeLabel, model.BackupAfterLabel, model.BackupTestLabel}, label)
+		slices.Contains([]string{
+			volumespec.BackupDumpLabel, volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel,
+			volumespec.BackupTestLabel,
+		}, label)
 }
 
 // HookList encodes hooks as an option value.

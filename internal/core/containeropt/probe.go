@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// readyOption is the option of model.ReadyLabel.
+	// readyOption is the option of workload.ReadyLabel.
 	readyOption = "ready"
 	// ReadyHostOption is the option for the Host header of a readiness probe.
 	ReadyHostOption = "ready.host"

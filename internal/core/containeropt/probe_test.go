@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 func TestReadProbe(t *testing.T) {
@@ -19,7 +19,7 @@ func TestReadProbe(t *testing.T) {
 		"curl -f http://localhost":  shell("curl -f http://localhost"),
 		`[ "$(cat /state)" = up ]`:  shell(`[ "$(cat /state)" = up ]`),
 	} {
-		o, err := ReadOptions(map[string]string{model.ReadyLabel: value})
+		o, err := ReadOptions(map[string]string{workload.ReadyLabel: value})
 		if err != nil {
 			t.Errorf("%s: %v", value, err)
 		} else if diff := cmp.Diff(want, o.Ready); diff != "" {
@@ -38,11 +38,11 @@ func TestReadProbe(t *testing.T) {
 		"tcp://:80/ready":   "a tcp probe has no path",
 		`["pg_isready" -q]`: "JSON array of strings",
 	} {
-		if _, err := ReadOptions(map[string]string{model.ReadyLabel: value}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := ReadOptions(map[string]string{workload.ReadyLabel: value}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", value, err, want)
 		}
 	}
-	if KnowsOption(map[string]string{OptionsLabel: "5"}, model.ReadyLabel) || !KnowsOption(map[string]string{OptionsLabel: OptionsNewest}, model.ReadyLabel) {
+	if KnowsOption(map[string]string{OptionsLabel: "5"}, workload.ReadyLabel) || !KnowsOption(map[string]string{OptionsLabel: OptionsNewest}, workload.ReadyLabel) {
 		t.Error("readiness probes must pass over older nodes, and only those")
 	}
 }

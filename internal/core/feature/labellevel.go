@@ -6,7 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // LabelLevel returns the level that introduced a service label which an older leader would ignore, and LevelBase for
@@ -19,19 +20,19 @@ func LabelLevel(key string) Level {
 		"skep.https.rate-limit", "skep.https.download-pause",
 	}, matches):
 		return LevelSignIn
-	case key == model.HostDirsLabel:
+	case key == volumespec.HostDirsLabel:
 		return LevelProjects
 	case slices.Contains([]string{containeropt.OptionLabel(containeropt.ReadyHostOption), "skep.https.on-errors"}, key),
 		strings.HasPrefix(key, "skep.https.allow."), strings.HasPrefix(key, "skep.https.users."):
 		return LevelRoutes
-	case matches(model.StandbyIntervalLabel):
+	case matches(volumespec.StandbyIntervalLabel):
 		return LevelStandby
-	case slices.ContainsFunc([]string{model.MoveDataLabel, model.BackupLabel, model.CSILabel}, matches):
+	case slices.ContainsFunc([]string{volumespec.MoveDataLabel, volumespec.BackupLabel, volumespec.CSILabel}, matches):
 		return LevelStorage
 	case slices.ContainsFunc([]string{
-		model.ScheduleLabel, model.ReadyLabel, model.MinReadyLabel, model.RebalanceLabel, model.ScaleLabel, model.NotifyLabel,
-		model.CanaryLabel, model.RollbackLabel, model.FollowLabel,
-		model.WithLabel, model.ApartLabel,
+		workload.ScheduleLabel, workload.ReadyLabel, workload.MinReadyLabel, workload.RebalanceLabel, workload.ScaleLabel, workload.NotifyLabel,
+		workload.CanaryLabel, workload.RollbackLabel, workload.FollowLabel,
+		workload.WithLabel, workload.ApartLabel,
 	}, matches):
 		return LevelWorkloads
 	default:

@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -41,7 +42,7 @@ func Records() store.Collection[*skepv1.FollowRecord] {
 
 // Follows reports whether a service has the label.
 func Follows(spec *api.ServiceSpec) bool {
-	return spec.GetAnnotations().GetLabels()[model.FollowLabel] != ""
+	return spec.GetAnnotations().GetLabels()[workload.FollowLabel] != ""
 }
 
 func imageOf(spec *api.ServiceSpec) string { return spec.GetTask().GetContainer().GetImage() }
@@ -59,7 +60,7 @@ func Tag(spec *api.ServiceSpec) string {
 // CheckLabel validates the value of the label.
 func CheckLabel(value string) error {
 	if _, err := cron.Parse(value, ""); err != nil {
-		return fmt.Errorf("label %s=%s: %w", model.FollowLabel, value, err)
+		return fmt.Errorf("label %s=%s: %w", workload.FollowLabel, value, err)
 	}
 	return nil
 }
@@ -70,10 +71,10 @@ func Check(spec *api.ServiceSpec) error {
 	case !Follows(spec):
 		return nil
 	case Tag(spec) == "":
-		return errors.New("label " + model.FollowLabel + " needs an image with a tag: write NAME:TAG")
-	case model.IsJob(spec) && !model.Scheduled(spec):
+		return errors.New("label " + workload.FollowLabel + " needs an image with a tag: write NAME:TAG")
+	case model.IsJob(spec) && !workload.Scheduled(spec):
 		return fmt.Errorf("label %s has no effect on a job without %s: add a schedule, or remove the label",
-			model.FollowLabel, model.ScheduleLabel)
+			workload.FollowLabel, workload.ScheduleLabel)
 	default:
 		return nil
 	}
@@ -112,7 +113,7 @@ type Plan struct {
 // that is due during an update waits for it.
 func Decide(s *store.Snapshot, service *api.Service, clock time.Time) Plan {
 	spec := service.GetSpec()
-	schedule, err := cron.Parse(spec.GetAnnotations().GetLabels()[model.FollowLabel], "")
+	schedule, err := cron.Parse(spec.GetAnnotations().GetLabels()[workload.FollowLabel], "")
 	if err != nil || Check(spec) != nil {
 		return Plan{}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -66,7 +67,7 @@ func (w *story) put(who, image, file string) {
 	old := w.state.Service("web")
 	spec := &api.ServiceSpec{
 		Annotations: &api.Annotations{Name: "web", Labels: map[string]string{
-			model.FollowLabel: "@hourly", stackImageLabel: cmp.Or(file, old.GetSpec().GetAnnotations().GetLabels()[stackImageLabel]),
+			workload.FollowLabel: "@hourly", stackImageLabel: cmp.Or(file, old.GetSpec().GetAnnotations().GetLabels()[stackImageLabel]),
 		}},
 		Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{Image: image}}},
 	}
@@ -96,7 +97,7 @@ func (w *story) execute(command string, args []string) {
 		w.put(history.AutomaticRollback, long(args[0]), "")
 	case "schedule":
 		s := model.Clone(w.state.Service("web"))
-		s.Spec.Annotations.Labels[model.FollowLabel] = strings.Join(args, " ")
+		s.Spec.Annotations.Labels[workload.FollowLabel] = strings.Join(args, " ")
 		w.write(func(tx *store.Tx) error { return tx.Update(s) })
 	case "status":
 		s := model.Clone(w.state.Service("web"))

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -45,7 +45,7 @@ func TestAdviceOnBackups(t *testing.T) {
 		"accepted":              {node: "n1", status: status("old", false), accepted: true, not: ended},
 	} {
 		w := newWorld(t, func(spec *api.ServiceSpec) {
-			spec.Annotations.Labels = map[string]string{model.StayLabel: "true", model.BackupLabel: c.schedule}
+			spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: c.schedule}
 			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 		})
 		w.node(0, "n1", func(*api.Node) {})

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -26,7 +27,7 @@ const (
 // shrunk.
 func backupProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	for _, v := range e.withLabel(model.BackupLabel) {
+	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		if backups.Labeled(v.record) {
 			list = append(list, e.serviceBackupProblems(v.record)...)
 			e.lasted(e.now, time.Minute) // time alone makes backups late
@@ -47,7 +48,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 
 // backupWaitNotes names the backups and tests that wait for a user, or for one which has run for a while.
 func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
-	for _, v := range e.withLabel(model.BackupLabel) {
+	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		for _, slot := range backups.Slots(e.State, v.record) {
 			if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) && len(notes) < maxGroups {
 				notes = append(notes, slotProblem(slot, "backup-waiting", since, "ls", text)...)
@@ -158,7 +159,7 @@ func testProblem(slot backups.Slot, now time.Time) []*skepv1.Problem {
 // backupRemarks notes long pauses, and volumes that are in no backup for a reason that may be intended.
 func backupRemarks(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	for _, v := range e.withLabel(model.BackupLabel) {
+	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		list = append(list, serviceBackupRemarks(e.State, v.record)...)
 	}
 	return list[:min(len(list), maxGroups)]

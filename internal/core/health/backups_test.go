@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -79,7 +80,7 @@ func TestBackupProblems(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, func(spec *api.ServiceSpec) {
-				spec.Annotations.Labels = map[string]string{model.StayLabel: "true", model.BackupLabel: "0 3 * * *"}
+				spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: "0 3 * * *"}
 				spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 				if c := spec.GetTask().GetContainer(); tt.mount != nil {
 					c.Mounts = append(c.Mounts, tt.mount)

@@ -7,14 +7,15 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // bindProblems reports the tasks that wait for a directory, and the services that are apart from the data of a bind mount.
 func bindProblems(e *evaluation) (list []*skepv1.Problem) {
-	for _, v := range e.withLabel(model.HostDirsLabel) {
-		if len(model.HostDirs(v.record.GetSpec().GetAnnotations().GetLabels())) == 0 {
+	for _, v := range e.withLabel(volumespec.HostDirsLabel) {
+		if len(volumespec.HostDirs(v.record.GetSpec().GetAnnotations().GetLabels())) == 0 {
 			continue
 		}
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
@@ -103,10 +104,10 @@ func (e *evaluation) bindAdvice(f hostdirs.Finding) string {
 		first = "remove the constraints that exclude that node, then "
 	}
 	switch {
-	case model.HasLocalVolume(spec.GetTask()):
+	case volumespec.HasLocalVolume(spec.GetTask()):
 		return fmt.Sprintf("%srun `skep scale %s=0`, copy its volumes to %s, and run %s and `skep scale %[2]s=%[5]d`",
 			first, name, to, assign, model.Replicas(spec))
-	case model.Stays(spec.GetAnnotations()):
+	case volumespec.Stays(spec.GetAnnotations()):
 		return first + "run " + assign
 	default:
 		return first + "add the constraint `node.hostname==" + to + "`"

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -153,7 +154,7 @@ func causesOf(t *api.Task, code string) (canCause func(specdiff.SpecChange) bool
 				return to > from
 			}
 			return among(c, "placement ", "reserved ", "resources reservations", "ports", "volumes", "networks",
-				"label "+model.WithLabel, "label "+model.ApartLabel)
+				"label "+workload.WithLabel, "label "+workload.ApartLabel)
 		}, provenPlaced
 	case status.GetState() == api.TaskState_REJECTED && reason.OfTask(t).Has(reason.ImageUnavailable):
 		return func(c specdiff.SpecChange) bool { return c.What == "image" }, provenRunning

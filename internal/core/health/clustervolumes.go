@@ -9,6 +9,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // clusterVolumeProblems reports the errors of CSI drivers that have lasted.
@@ -58,7 +60,7 @@ func (e *evaluation) volumeFailures(v *api.Volume) []string {
 func (e *evaluation) clusterVolumeNotes(service *api.Service) []string {
 	var notes []string
 	mounts := slices.DeleteFunc(slices.Clone(service.GetSpec().GetTask().GetContainer().GetMounts()), func(m *api.Mount) bool {
-		return !model.IsClusterMount(m)
+		return !volumespec.IsClusterMount(m)
 	})
 	for v := range clustervol.All(e.State) {
 		if !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return clustervol.Matches(v, m.GetSource()) }) {
@@ -66,7 +68,7 @@ func (e *evaluation) clusterVolumeNotes(service *api.Service) []string {
 		}
 		notes = append(notes, e.volumeFailures(v)...)
 		for _, st := range v.GetPublishStatus() {
-			if n := e.State.Node(st.GetNodeId()); isDown(n) && !model.LeasesExpired(n) {
+			if n := e.State.Node(st.GetNodeId()); isDown(n) && !nodespec.LeasesExpired(n) {
 				notes = append(notes, fmt.Sprintf("cluster volume %s is attached to node %s, which is down: "+
 					"it is detached when the node's lease has expired", model.NameOf(v), model.NodeName(n)))
 			}

@@ -5,13 +5,13 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/follow"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // followProblems reports the services whose last attempt to follow their tag failed.
 func followProblems(e *evaluation) []*skepv1.Problem {
 	var failed Groups
-	for _, v := range e.withLabel(model.FollowLabel) {
+	for _, v := range e.withLabel(workload.FollowLabel) {
 		if !follow.Follows(v.record.GetSpec()) {
 			continue
 		}

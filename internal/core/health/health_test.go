@@ -18,6 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -286,7 +288,7 @@ func TestCrashLoop(t *testing.T) {
 }
 
 func TestEndedLeasesAreNoCrashLoop(t *testing.T) {
-	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.FenceLabel: "true"} })
+	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{volumespec.FenceLabel: "true"} })
 	id := w.add(0, 1, "n1", running, running)
 	for i := 1; i <= 3; i++ {
 		w.set(200*i, id, shutdown, failed, "task: non-zero exit (137): "+lifecycle.LeaseExpired)
@@ -576,7 +578,7 @@ func TestFailedRotation(t *testing.T) {
 	w.add(0, 1, "n1", running, running)
 	w.put(100, &api.Secret{
 		Id: "old", Spec: &api.SecretSpec{
-			Annotations: &api.Annotations{Name: "password.1", Labels: map[string]string{model.FormerSecretLabel: "password"}},
+			Annotations: &api.Annotations{Name: "password.1", Labels: map[string]string{secretspec.FormerSecretLabel: "password"}},
 		},
 	})
 	w.put(100, &api.Secret{Id: "new", Spec: &api.SecretSpec{Annotations: &api.Annotations{Name: "password"}}})

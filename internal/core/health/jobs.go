@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
 )
 
@@ -18,7 +19,7 @@ func (e *evaluation) jobWithRuns(record *api.Service) *service {
 		v := e.judgeService(active)
 		v.runs = r
 		retries := slices.ContainsFunc(v.slots, func(s *slot) bool { return s.last(hasFailed) != nil })
-		if v.code != "" && (retries || !model.Scheduled(record.GetSpec())) {
+		if v.code != "" && (retries || !workload.Scheduled(record.GetSpec())) {
 			v.code, v.Health = "", Changing
 		}
 		return v
@@ -27,7 +28,7 @@ func (e *evaluation) jobWithRuns(record *api.Service) *service {
 		Id: record.GetId(), Name: model.NameOf(record), Mode: modeOf(record.GetSpec()), Health: Idle, Reason: runs.Outlook(r),
 	}}
 	switch last := runs.Newest(r, runs.Succeeded, runs.Failed); {
-	case last != nil && !model.Scheduled(record.GetSpec()): // the user has its exit code
+	case last != nil && !workload.Scheduled(record.GetSpec()): // the user has its exit code
 		v.Health, v.Reason = Complete, runs.Describe(last)
 		if last.GetState() == runs.Failed {
 			v.Failed = 1
@@ -43,7 +44,7 @@ func scheduleProblems(e *evaluation) []*skepv1.Problem {
 	var codes []string
 	groups := map[string]*Groups{}
 	for _, v := range e.services {
-		if v.runs == nil || v.runs.GetPaused() || !model.Scheduled(v.record.GetSpec()) {
+		if v.runs == nil || v.runs.GetPaused() || !workload.Scheduled(v.record.GetSpec()) {
 			continue
 		}
 		add := func(code, text string, since time.Time) {

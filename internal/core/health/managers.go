@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // promotionGrace is how long a promoted node may take to get its certificate, join raft and catch up.
@@ -132,11 +133,11 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 // distanceProblems reports round trip times between managers that are too high for the election timeout, which
 // must cover ten round trips.
 func distanceProblems(e *evaluation) []*skepv1.Problem {
-	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, model.Distance(e.State.Cluster())
-	if 10*trip <= 7*model.TickFor(set) || set == model.MaxDistance {
+	trip, set := time.Duration(e.Observed.GetManagerRoundTripMs())*time.Millisecond, nodespec.Distance(e.State.Cluster())
+	if 10*trip <= 7*nodespec.TickFor(set) || set == nodespec.MaxDistance {
 		return nil
 	}
-	command := fmt.Sprint("skep net distance ", min(model.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
+	command := fmt.Sprint("skep net distance ", min(nodespec.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
 	return withCommand(command, Type{"managers-distant", Soon, OfSwarm}.Plain(
 		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command)))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -30,7 +31,7 @@ func moveProblems(e *evaluation) []*skepv1.Problem {
 		}
 		for _, found := range moves.Violations(e.State, rules, v.record) {
 			// The violation began with the last change of the service or of a partner's tasks.
-			if since := e.lastPlacement(v.record, rules); model.MoveTo(found.Task) == "" && e.lasted(since, moveGrace) {
+			if since := e.lastPlacement(v.record, rules); workload.MoveTo(found.Task) == "" && e.lasted(since, moveGrace) {
 				misplaced.Add(fmt.Sprintf("a task %s, and does not move, because %s", found.Text, cmp.Or(found.Fixed, "no other node accepts it")),
 					v.GetName(), since)
 			}
@@ -50,13 +51,13 @@ func (e *evaluation) blockedMove(v *api.Service, s *slot) (why string, since tim
 	}
 	from := s.last(func(t *api.Task) bool {
 		return wanted(t) && !ended(t) &&
-			(model.MoveTo(t) != "" || e.State.Node(t.GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN)
+			(workload.MoveTo(t) != "" || e.State.Node(t.GetNodeId()).GetSpec().GetAvailability() == api.NodeSpec_DRAIN)
 	})
 	if from == nil {
 		return "", time.Time{}
 	}
 	for _, t := range s.tasks {
-		if model.Moves(t) != from.GetId() {
+		if workload.Moves(t) != from.GetId() {
 			continue
 		}
 		since = model.Earlier(since, created(t))
@@ -64,11 +65,11 @@ func (e *evaluation) blockedMove(v *api.Service, s *slot) (why string, since tim
 		case status.GetErr() != "":
 			why = status.GetErr()
 		case status.GetState() == api.TaskState_READY && t.GetDesiredState() == api.TaskState_READY:
-			why = "the label " + model.MinReadyLabel + " keeps it running"
+			why = "the label " + workload.MinReadyLabel + " keeps it running"
 		case status.GetState() == api.TaskState_RUNNING:
 			why = ""
 		}
-		if model.MoveFailed(t) != "" { // the history may be too short to show how long this has gone on
+		if workload.MoveFailed(t) != "" { // the history may be too short to show how long this has gone on
 			since = model.Earlier(since, timeOf(e.State.Node(from.GetNodeId()).GetMeta().GetUpdatedAt()))
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 )
 
@@ -59,7 +61,7 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 			State: strings.ToLower(n.GetStatus().GetState().String()), Availability: strings.ToLower(n.GetSpec().GetAvailability().String()),
 			Address: n.GetStatus().GetAddr(), Message: n.GetStatus().GetMessage(), Health: e.nodeHealth(n),
 		}
-		o.ProtectedBy, o.UnprotectedBy = model.ProtectionsOf(n.GetDescription())
+		o.ProtectedBy, o.UnprotectedBy = nodespec.ProtectionsOf(n.GetDescription())
 		if m := memberOn(n, e.Members); m != nil {
 			o.Leader, o.Reachability = m.GetStatus().GetLeader(), strings.ToLower(m.GetStatus().GetReachability().String())
 			if at, err := netip.ParseAddrPort(m.GetAddr()); err == nil && o.GetAddress() == "" {
@@ -68,13 +70,13 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 		}
 		fenced := false
 		for t := range e.State.TasksByNode(n.GetId()) {
-			fenced = fenced || !ended(t) && model.FencedTask(t)
+			fenced = fenced || !ended(t) && volumespec.FencedTask(t)
 			if orch.Runs(t, n) {
 				o.RunningTasks++
 			}
 		}
 		if !fenced { // its tasks are not fenced and may still be running
-			o.Message = strings.TrimSuffix(o.GetMessage(), model.LeasesOver)
+			o.Message = strings.TrimSuffix(o.GetMessage(), nodespec.LeasesOver)
 		}
 		list = append(list, o)
 	}
@@ -95,7 +97,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 	for n := range e.State.Nodes() {
 		switch e.nodeHealth(n) {
 		case Down:
-			why := cmp.Or(strings.TrimSuffix(n.GetStatus().GetMessage(), model.LeasesOver), "no reason is known")
+			why := cmp.Or(strings.TrimSuffix(n.GetStatus().GetMessage(), nodespec.LeasesOver), "no reason is known")
 			down.Add(why, nameAndID(n), e.nodeSince(n))
 			lost[why] = append(lost[why], n)
 		case Unknown:
@@ -138,7 +140,7 @@ func (e *evaluation) attachToNodes(problems []*skepv1.Problem) (rest []*skepv1.P
 func machineProblems(e *evaluation) []*skepv1.Problem {
 	var lacks Groups
 	for n := range e.State.Nodes() {
-		for _, l := range model.Lacks(n.GetDescription()) {
+		for _, l := range nodespec.Lacks(n.GetDescription()) {
 			if l.Name != backups.LacksRestic || len(backups.Targets(e.State)) > 0 {
 				lacks.Add(l.Text, model.NodeName(n), time.Time{})
 			}

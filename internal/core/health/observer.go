@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 const (
@@ -52,7 +53,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 			o.nodes[n.GetId()] = stamp(now)
 		}
 	case *api.Task:
-		up := func(t *api.Task) bool { return wanted(t) && model.Ready(t) }
+		up := func(t *api.Task) bool { return wanted(t) && workload.Ready(t) }
 		if t, ok := e.New.(*api.Task); !ok {
 			delete(o.stopped, old.GetId())
 		} else if up(old) && !up(t) {

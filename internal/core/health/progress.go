@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -23,10 +25,10 @@ const maxFailures = 16
 func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skepv1.RolloutProgress {
 	e := newEvaluation(Input{State: state}, now)
 	v, spec := e.service(record), record.GetSpec()
-	canary, _ := model.CanaryOf(spec.GetAnnotations())
+	canary, _ := workload.CanaryOf(spec.GetAnnotations())
 	r := &skepv1.RolloutProgress{
 		ServiceName: v.GetName(), Rollout: v.rollout, Wanted: uint32(min(v.total, math.MaxUint32)),
-		Job: model.IsJob(spec), Scheduled: model.Scheduled(spec), PromoteAfter: durationpb.New(canary.Promote),
+		Job: model.IsJob(spec), Scheduled: workload.Scheduled(spec), PromoteAfter: durationpb.New(canary.Promote),
 		Monitor:         durationpb.New(cmp.Or(spec.GetUpdate().GetMonitor().AsDuration(), model.DefaultUpdateMonitor)),
 		IgnoresFailures: spec.GetUpdate().GetFailureAction() == api.UpdateConfig_CONTINUE,
 		Warnings:        v.addressWarnings(),
@@ -112,7 +114,7 @@ func failureOf(t *api.Task) *skepv1.TaskFailure {
 	}
 	status := t.GetStatus()
 	return &skepv1.TaskFailure{
-		TaskId: t.GetId(), Permanent: model.UsedFormerMount(t), NeverHealthy: reason.OfTask(t).Has(reason.NeverHealthy),
+		TaskId: t.GetId(), Permanent: volumespec.UsedFormerMount(t), NeverHealthy: reason.OfTask(t).Has(reason.NeverHealthy),
 		Text: "task " + model.StateName(status.GetState()) + ": " + cmp.Or(status.GetErr(), status.GetMessage()),
 	}
 }

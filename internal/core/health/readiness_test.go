@@ -5,7 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 func TestUnreadyTask(t *testing.T) {
@@ -26,7 +26,7 @@ func TestUnreadyTask(t *testing.T) {
 func TestOutageBesideStandby(t *testing.T) {
 	w := newWorld(t, nil)
 	old, serving := w.add(0, 1, "n1", running, running), w.add(100, 1, "n2", running, running)
-	w.put(110, model.WithTaskLabel(w.state.Task(old), model.StandbyLabel, "true"))
+	w.put(110, workload.WithTaskLabel(w.state.Task(old), workload.StandbyLabel, "true"))
 	w.set(200, serving, shutdown, api.TaskState_FAILED, "task: non-zero exit (1)")
 	w.add(200, 1, "n2", api.TaskState_READY, api.TaskState_READY)
 	w.wantSince(w.want(202, health.Down, "tasks-missing: service web"), 200)

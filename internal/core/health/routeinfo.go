@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
@@ -183,7 +184,7 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 	})
 	var without []string
 	for n := range e.State.Nodes() {
-		if !model.HasRouter(n.GetDescription()) {
+		if !routespec.HasRouter(n.GetDescription()) {
 			without = append(without, model.NodeName(n))
 		}
 	}

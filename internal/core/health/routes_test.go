@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -28,7 +29,9 @@ func newRouteWorld(t *testing.T) (w *world, taskID string) {
 	w.put(0, network)
 	attached := []*api.NetworkAttachment{{Network: network, Addresses: []string{"10.0.1.2/24"}}}
 	for _, id := range []string{"n1", "n2"} {
-		w.node(0, id, func(n *api.Node) { n.Description.Engine.Labels[model.RouterLabel], n.Attachments = "true", attached })
+		w.node(0, id, func(n *api.Node) {
+			n.Description.Engine.Labels[routespec.RouterLabel], n.Attachments = "true", attached
+		})
 	}
 	task := model.Clone(w.state.Task(w.add(0, 1, "n1", running, running)))
 	task.Networks = attached

@@ -7,13 +7,13 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // formerSecret returns the name of a secret of which a spec uses a former value, "" if there is none.
 func (e *evaluation) formerSecret(spec *api.TaskSpec) string {
 	for _, r := range spec.GetContainer().GetSecrets() {
-		if model.FormerValueOf(e.State.Secret(r.GetSecretId())) == r.GetSecretName() {
+		if secretspec.FormerValueOf(e.State.Secret(r.GetSecretId())) == r.GetSecretName() {
 			return r.GetSecretName()
 		}
 	}
@@ -34,7 +34,7 @@ func (e *evaluation) rotatedSecret(v *service) string {
 // secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed
 // with the new one.
 func secretProblems(e *evaluation) []*skepv1.Problem {
-	isFormer := func(s *api.Secret) bool { return model.FormerValueOf(s) != "" }
+	isFormer := func(s *api.Secret) bool { return secretspec.FormerValueOf(s) != "" }
 	if !slices.ContainsFunc(slices.Collect(e.State.Secrets()), isFormer) {
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -62,7 +63,7 @@ func (e *evaluation) service(record *api.Service) *service {
 	if v := e.judged[record]; v != nil {
 		return v
 	}
-	if model.HasRuns(record.GetSpec()) {
+	if workload.HasRuns(record.GetSpec()) {
 		return e.jobWithRuns(record)
 	}
 	return e.judgeService(record)

@@ -8,11 +8,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
 func TestStoredInvalidLabel(t *testing.T) {
-	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{model.FenceLabel: "yes"} })
+	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{volumespec.FenceLabel: "yes"} })
 	w.add(0, 1, "n1", running, running)
 	w.put(0, &api.Network{Id: "n", Spec: &api.NetworkSpec{
 		Annotations: &api.Annotations{Name: "front", Labels: map[string]string{netspec.SharedLabel: "1"}},
@@ -41,7 +43,7 @@ func TestDistantManagers(t *testing.T) {
 		cluster := model.Clone(cmp.Or(w.state.Cluster(), &api.Cluster{Id: "c"}))
 		cluster.Spec = &api.ClusterSpec{Annotations: &api.Annotations{Name: "default", Labels: map[string]string{}}}
 		if c.set != "" {
-			cluster.Spec.Annotations.Labels[model.DistanceLabel] = c.set
+			cluster.Spec.Annotations.Labels[nodespec.DistanceLabel] = c.set
 		}
 		w.put(0, cluster)
 		in, commands := w.input(1), ""

@@ -9,6 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
@@ -61,11 +63,11 @@ func hasFailed(t *api.Task) bool {
 }
 
 // serves reports whether a task receives traffic. A task that is stopping does not, although it is still running.
-func (e *evaluation) serves(t *api.Task) bool { return e.runs(t) && model.Ready(t) }
+func (e *evaluation) serves(t *api.Task) bool { return e.runs(t) && workload.Ready(t) }
 
 // runs reports whether a task is running and is meant to serve, whether or not it is ready.
 func (e *evaluation) runs(t *api.Task) bool {
-	return wanted(t) && !model.Standby(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
+	return wanted(t) && !workload.Standby(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
 }
 
 func isGlobal(v *api.Service) bool {
@@ -174,7 +176,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
-	case model.UsedFormerMount(newest) && e.current(v, newest):
+	case volumespec.UsedFormerMount(newest) && e.current(v, newest):
 		s.state, s.reason = gaveUp, model.EndOf(newest)
 	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, model.EndOf(newest)+"; the restart policy allows no further attempt"
@@ -240,8 +242,8 @@ func (e *evaluation) stuck(t *api.Task) string {
 		return ""
 	}
 	text := fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
-	if _, probe, ok := strings.Cut(t.GetStatus().GetMessage(), model.NotReady); ok {
-		text += ": " + model.NotReady + probe
+	if _, probe, ok := strings.Cut(t.GetStatus().GetMessage(), workload.NotReady); ok {
+		text += ": " + workload.NotReady + probe
 	}
 	return text
 }
@@ -254,7 +256,7 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		node, stopped := e.State.Node(t.GetNodeId()), timeOf(e.Observed.GetTaskStopped()[t.GetId()])
 		running := t.GetStatus().GetState() == api.TaskState_RUNNING
 		switch {
-		case model.Standby(t): // it does not serve
+		case workload.Standby(t): // it does not serve
 			continue
 		case running && isDown(node):
 			return model.Earlier(stopped, e.nodeSince(node))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -66,7 +66,7 @@ func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv
 // can be rebuilt, or was removed without having been protected.
 func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	service := volumes.Service(s, record)
-	return model.OptsOutOfStay(service.GetSpec().GetAnnotations()) || service == nil && !record.GetProtected()
+	return volumespec.OptsOutOfStay(service.GetSpec().GetAnnotations()) || service == nil && !record.GetProtected()
 }
 
 // disposableNotes names each service that isDisposable and has left data behind.

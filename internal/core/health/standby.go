@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -44,7 +45,7 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 		}
 	}
 	why := cmp.Or(g.Failure(e.State), "a round is still running. If the volumes are too large or busy for the interval, raise "+
-		model.StandbyIntervalLabel+", or "+model.ReplicationAdvice)
+		volumespec.StandbyIntervalLabel+", or "+volumespec.ReplicationAdvice)
 	switch isStale := e.lasted(g.Refreshed(), g.StaleAfter()); {
 	case newest == nil && (isStale || g.Current.GetError() != "" && e.lasted(g.Refreshed(), Grace)):
 		return "standby-missing", fmt.Sprintf("%s has no standby copy: %s", name, why)

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -34,7 +35,7 @@ func teamProblems(e *evaluation) []*skepv1.Problem {
 				services.Add(fmt.Sprintf("team %s may use no node, so no task can restart", team.GetName()), v.GetName(), time.Time{})
 				break
 			}
-			if model.HasLocalVolume(t.GetSpec()) {
+			if volumespec.HasLocalVolume(t.GetSpec()) {
 				services.Add(fmt.Sprintf("team %s may not use node %s, so the next task cannot start on the data there",
 					team.GetName(), model.NodeName(n)), v.GetName(), time.Time{})
 				break

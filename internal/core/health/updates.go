@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -93,7 +94,7 @@ func (e *evaluation) judgeWaiting(v *service) {
 func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api.Task) {
 	for _, s := range v.slots {
 		next := e.incoming(v.record, s)
-		if s.state != serving || next == s.task || !wanted(next) || ended(next) || model.Moves(next) != "" || !e.current(v.record, next) {
+		if s.state != serving || next == s.task || !wanted(next) || ended(next) || workload.Moves(next) != "" || !e.current(v.record, next) {
 			continue
 		}
 		if reason.OfTask(next).Has(reason.NoFreeAddress) && e.freesAddress(v, reason.OfTask(next).Subject) {

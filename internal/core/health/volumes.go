@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -166,5 +167,5 @@ func volumeNotes(s *store.Snapshot, service *api.Service) []string {
 func alternatives(slot volumes.Slot) string {
 	return fmt.Sprintf("to start %s elsewhere, name another node that has the data with `skep volume assign %[1]s NODE`, "+
 		"start without the data with `skep volume release %[1]s`, or allow a separate copy with the label %[2]s=false",
-		volumes.SlotName(slot), model.StayLabel)
+		volumes.SlotName(slot), volumespec.StayLabel)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -66,7 +67,7 @@ func replaced[R any](was, is []R, name, id func(R) string) (names []string) {
 func releaseConfigs(tx *store.Tx, forgotten *api.ServiceSpec) error {
 	for _, r := range forgotten.GetTask().GetContainer().GetConfigs() {
 		config := tx.Snapshot().Config(r.GetConfigId())
-		if config.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] == "" || NeedsConfig(tx.Snapshot(), config.GetId()) {
+		if config.GetSpec().GetAnnotations().GetLabels()[secretspec.FormerConfigLabel] == "" || NeedsConfig(tx.Snapshot(), config.GetId()) {
 			continue
 		}
 		if err := tx.Remove(model.Configs, config.GetId()); err != nil {

@@ -23,6 +23,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -113,7 +115,7 @@ func (m *Images) In(s *store.Snapshot) (images []string) {
 		own, ok := m.known[r]
 		if !ok {
 			revision, _ := decode(r) // without a spec after an error
-			own = model.ImagesOf(revision.Spec.GetTask().GetContainer())
+			own = imagespec.ImagesOf(revision.Spec.GetTask().GetContainer())
 		}
 		known[r], images = own, append(images, own...)
 	}
@@ -180,7 +182,7 @@ func Record(tx *store.Tx, author Author) error {
 		after, _ := e.New.(*api.Service)
 		switch {
 		case before == nil && after == nil:
-		case model.OneOffOf(cmp.Or(after, before).GetSpec().GetAnnotations()) != "": // a rollback of its stack must not run it again
+		case workload.OneOffOf(cmp.Or(after, before).GetSpec().GetAnnotations()) != "": // a rollback of its stack must not run it again
 		case after == nil:
 			if err := leave(tx, before, author); err != nil {
 				return err

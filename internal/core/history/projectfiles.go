@@ -3,6 +3,7 @@ package history
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -15,7 +16,7 @@ func PruneProjectFiles(tx *store.Tx, stack string, wanted func(id string) bool) 
 	for _, table := range []model.Table{model.Configs, model.Secrets} {
 		for o := range s.OfStack(table, stack) {
 			a := model.AnnotationsOf(o)
-			if a.GetLabels()[model.FilesSourceLabel] == "" || stackname.FromLabel(a) != stack || wanted(o.GetId()) {
+			if a.GetLabels()[volumespec.FilesSourceLabel] == "" || stackname.FromLabel(a) != stack || wanted(o.GetId()) {
 				continue
 			}
 			if used == nil {

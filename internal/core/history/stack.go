@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -92,7 +93,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 func CurrentOfStack(s *store.Snapshot, stack string, list []StackRevision) int {
 	now := map[string]*api.ServiceSpec{}
 	for service := range s.ServicesOfStack(stack) {
-		if stackOf(service.GetSpec()) == stack && model.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
+		if stackOf(service.GetSpec()) == stack && workload.OneOffOf(service.GetSpec().GetAnnotations()) == "" {
 			now[service.GetSpec().GetAnnotations().GetName()] = specdiff.Normal(bare(service.GetSpec()))
 		}
 	}

@@ -5,20 +5,22 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // This file rolls back a whole stack when one service with the label skep.rollback=stack fails its update. The
 // transaction of that rollback marks the stack's record, and the one that returns the other services clears the mark.
 
-// RollbackStack is the value of model.RollbackLabel that extends an automatic rollback to the service's stack.
+// RollbackStack is the value of workload.RollbackLabel that extends an automatic rollback to the service's stack.
 const RollbackStack = "stack"
 
 // markRollback notes that the other services of a stack revision are to follow the rollback of one.
 func markRollback(tx *store.Tx, failed *api.Service, revision uint64) error {
 	stack := stackOf(failed.GetSpec())
 	resource, record := stackRecord(tx.Snapshot(), stack)
-	if failed.GetSpec().GetAnnotations().GetLabels()[model.RollbackLabel] != RollbackStack || record == nil || record.GetRollback() != nil ||
+	if failed.GetSpec().GetAnnotations().GetLabels()[workload.RollbackLabel] != RollbackStack || record == nil ||
+		record.GetRollback() != nil ||
 		!tx.Snapshot().Allows(feature.LevelWorkloads) {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -76,7 +76,7 @@ func markIncomplete(tx *store.Tx, before, after *api.Service, known []Revision) 
 // scheduled job may not have been due: for these, only a failure counts.
 func ran(r *skepv1.Rollout, spec *api.ServiceSpec) bool {
 	verdict := rollout.Verdict(r)
-	return verdict == rollout.VerdictStable || verdict == rollout.VerdictUntried && (r.GetKind() == rollout.Create || model.Scheduled(spec))
+	return verdict == rollout.VerdictStable || verdict == rollout.VerdictUntried && (r.GetKind() == rollout.Create || workload.Scheduled(spec))
 }
 
 // WithVerdicts is Of for an existing service, with the revisions of an unproven rollout marked as incomplete.

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -43,9 +44,9 @@ func (b Bind) Shares(other Bind) bool {
 	return (!b.ReadOnly || !other.ReadOnly) && hostpath.Overlap(b.Path, other.Path)
 }
 
-// Labeled returns the directories in a task's model.HostDirsLabel that it mounts.
+// Labeled returns the directories in a task's volumespec.HostDirsLabel that it mounts.
 func Labeled(service *api.Annotations, spec *api.TaskSpec) []string {
-	return slices.DeleteFunc(model.HostDirs(service.GetLabels()), func(dir string) bool {
+	return slices.DeleteFunc(volumespec.HostDirs(service.GetLabels()), func(dir string) bool {
 		return !slices.ContainsFunc(Binds(spec), Bind{Path: dir}.samePath)
 	})
 }

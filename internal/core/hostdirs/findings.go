@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -57,7 +58,7 @@ func mountersOf(s *store.Snapshot, local func(nodeID, path string) bool) (list [
 	}
 	for service := range s.Services() {
 		tasks := running(s, service)
-		if len(tasks) == 0 || model.OptsOutOfStay(service.GetSpec().GetAnnotations()) {
+		if len(tasks) == 0 || volumespec.OptsOutOfStay(service.GetSpec().GetAnnotations()) {
 			continue
 		}
 		one, byPath := single(service.GetSpec()), map[string][]*skepv1.BindUse{}

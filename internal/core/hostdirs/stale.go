@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // StaleLabel is the engine label that lists the directories which a stopped Docker Engine has left on a node.
@@ -27,7 +28,7 @@ func StaleMounts(spec *api.ServiceSpec, nodes iter.Seq[*api.Node]) (texts []stri
 		}
 		var names []string
 		for n := range nodes {
-			if slices.Contains(model.ListOf(n.GetDescription().GetEngine().GetLabels()[StaleLabel]), dir) {
+			if slices.Contains(secretspec.ListOf(n.GetDescription().GetEngine().GetLabels()[StaleLabel]), dir) {
 				names = append(names, model.NodeName(n))
 			}
 		}

@@ -12,12 +12,12 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 )
 
 // The labels of a service that list host names. Package routes reads all of their syntax.
 const (
-	RoutesLabel    = model.RouteLabel
+	RoutesLabel    = routespec.RouteLabel
 	RedirectsLabel = "skep.https.redirect"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 func TestDecide(t *testing.T) {
@@ -59,7 +59,7 @@ func TestNeeds(t *testing.T) {
 	task := &api.Task{Spec: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: &api.ContainerSpec{
 		Image: "app:1@" + own,
 		Mounts: []*api.Mount{{Type: api.Mount_VOLUME, Source: "assets:1@" + mounted, VolumeOptions: &api.Mount_VolumeOptions{
-			DriverConfig: &api.Driver{Name: model.ImageVolumes},
+			DriverConfig: &api.Driver{Name: imagespec.ImageVolumes},
 		}}},
 	}}}}
 	if !Needs(task, own) || !Needs(task, mounted) || Needs(task, "sha256:cc") {

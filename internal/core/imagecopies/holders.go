@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/logins"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -18,7 +18,7 @@ type Access string
 
 // accessOf returns the Access of each name by which a task uses an image.
 func accessOf(s *store.Snapshot, t *api.Task, digest string) (all []Access) {
-	for _, image := range model.ImagesOf(t.GetSpec().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(t.GetSpec().GetContainer()) {
 		switch {
 		case Digest(image) != digest:
 		case len(logins.Stacks(s, image)) == 0:

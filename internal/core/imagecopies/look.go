@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -21,7 +22,7 @@ func Look(s *store.Snapshot, revisions *history.Images) View {
 	users := map[string][]string{} // services by digest
 	for service := range s.Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
-			for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+			for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 				if d := Digest(image); kept[d] != nil && !slices.Contains(users[d], service.GetId()) {
 					users[d] = append(users[d], service.GetId())
 				}
@@ -66,7 +67,7 @@ func Look(s *store.Snapshot, revisions *history.Images) View {
 		v.Images = append(v.Images, i)
 	}
 	for n := range s.Nodes() {
-		if !Up(n) || !model.TakesImages(n.GetDescription()) {
+		if !Up(n) || !imagespec.TakesImages(n.GetDescription()) {
 			continue
 		}
 		p := n.GetDescription().GetPlatform()
@@ -83,7 +84,7 @@ func neededByTasks(s *store.Snapshot) map[string]bool {
 	digests := map[string]bool{}
 	for t := range s.Tasks() {
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && !model.Terminal(t.GetStatus().GetState()) && s.Service(t.GetServiceId()) != nil {
-			for _, image := range model.ImagesOf(t.GetSpec().GetContainer()) {
+			for _, image := range imagespec.ImagesOf(t.GetSpec().GetContainer()) {
 				digests[Digest(image)] = true
 			}
 		}
@@ -105,7 +106,7 @@ func Up(n *api.Node) bool {
 
 // Needs reports whether a task runs or mounts the image with the given digest.
 func Needs(t *api.Task, digest string) bool {
-	return slices.ContainsFunc(model.ImagesOf(t.GetSpec().GetContainer()), func(image string) bool { return Digest(image) == digest })
+	return slices.ContainsFunc(imagespec.ImagesOf(t.GetSpec().GetContainer()), func(image string) bool { return Digest(image) == digest })
 }
 
 // Had reports whether a task's node obtained its images, as shown by the task having a container ID.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -18,12 +19,12 @@ func Referenced(s *store.Snapshot, names []string) []string {
 	images := slices.Concat(new(history.Images).In(s), deployments.Images(s))
 	for service := range s.Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
-			images = append(images, model.ImagesOf(spec.GetTask().GetContainer())...)
+			images = append(images, imagespec.ImagesOf(spec.GetTask().GetContainer())...)
 		}
 	}
 	for t := range s.Tasks() {
 		if !model.Terminal(t.GetStatus().GetState()) {
-			images = append(images, model.ImagesOf(t.GetSpec().GetContainer())...)
+			images = append(images, imagespec.ImagesOf(t.GetSpec().GetContainer())...)
 		}
 	}
 	slices.Sort(images)

@@ -17,6 +17,12 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netmap"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -60,30 +66,30 @@ type Label struct {
 func All() []Label {
 	service, network, swarm := []Object{Service}, []Object{Network}, []Object{Swarm}
 	return slices.Concat([]Label{
-		{model.StayLabel, service, "`true`, `false`", checkBool},
-		{model.HostDirsLabel, service, "list of absolute paths", checkHostDirs},
-		{model.MoveDataLabel, service, "`true`, `false`", checkBool},
-		{model.BackupLabel, service, "cron expression, such as `0 3 * * *`", checkBackup},
+		{volumespec.StayLabel, service, "`true`, `false`", checkBool},
+		{volumespec.HostDirsLabel, service, "list of absolute paths", checkHostDirs},
+		{volumespec.MoveDataLabel, service, "`true`, `false`", checkBool},
+		{volumespec.BackupLabel, service, "cron expression, such as `0 3 * * *`", checkBackup},
 		{backups.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkBackup},
 		{backups.TargetLabel, service, "name of a backup target", checkBackup},
 		{backups.KeepLabel, service, "list such as `24h,7d,4w,6m,2y`", checkBackup},
 		{backups.ModeLabel, service, "`pause`, `stop`, `hooks`, `dump`", checkBackup},
-		{model.BackupDumpLabel, service, "shell command", checkBackup},
-		{model.BackupBeforeLabel, service, "shell command, or a JSON list of hooks", checkBackup},
-		{model.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
-		{model.BackupTestLabel, service, "shell command", checkBackup},
-		{model.StandbyIntervalLabel, []Object{Service, Task}, "duration from `5s` to `24h`", checkStandby},
-		{model.StandbyPauseLabel, service, "duration from `200ms` to `30s`", checkStandby},
-		{model.FenceLabel, service, "`true`, `false`", checkBool},
-		{model.RunOnceLabel, service, "`true`, `false`", checkBool},
-		{model.FilesLabel, []Object{Service, Volume}, "`copy`", checkFiles},
+		{volumespec.BackupDumpLabel, service, "shell command", checkBackup},
+		{volumespec.BackupBeforeLabel, service, "shell command, or a JSON list of hooks", checkBackup},
+		{volumespec.BackupAfterLabel, service, "shell command, or a JSON list of hooks", checkBackup},
+		{volumespec.BackupTestLabel, service, "shell command", checkBackup},
+		{volumespec.StandbyIntervalLabel, []Object{Service, Task}, "duration from `5s` to `24h`", checkStandby},
+		{volumespec.StandbyPauseLabel, service, "duration from `200ms` to `30s`", checkStandby},
+		{volumespec.FenceLabel, service, "`true`, `false`", checkBool},
+		{workload.RunOnceLabel, service, "`true`, `false`", checkBool},
+		{volumespec.FilesLabel, []Object{Service, Volume}, "`copy`", checkFiles},
 		{containeropt.NoDefaultLabel, service, "list of `read-only`, `no-new-privileges`, `cap-drop`, `userns`, `all`", checkNoDefault},
 		{netspec.ReachLabel, service, "list of `SERVICE[:PORT]`", checkReach},
 		{netspec.EgressAlias, service, "`none`, or a list of address ranges and ports", checkEgress},
 		{netspec.EgressLabel, service, "`none`, or a list of address ranges and ports", checkEgress},
 		{netspec.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
 		{netspec.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
-		{model.NoRestartLabel, service, "list of the service's secrets", nil},
+		{secretspec.NoRestartLabel, service, "list of the service's secrets", nil},
 		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
 		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
 		{routes.Label, service, "list of `HOST[/PATH][=PORT]`", checkRoute},
@@ -110,28 +116,28 @@ func All() []Label {
 		{routes.RateLimitLabel, service, "`REQUESTS/PERIOD`, such as `100/m`", checkRoute},
 		{routes.RateLimitPathsLabel, service, "list of paths", checkRoute},
 		{routes.DownloadPauseLabel, service, "time from `1s` to `24h`", checkRoute},
-		{model.ScaleLabel, service, "`MIN..MAX`, with `cpus=NUMBER`, `requests=NUMBER` or both", checkScale},
-		{model.ScheduleLabel, service, "cron expression, such as `30 2 * * *`", checkSchedule},
+		{workload.ScaleLabel, service, "`MIN..MAX`, with `cpus=NUMBER`, `requests=NUMBER` or both", checkScale},
+		{workload.ScheduleLabel, service, "cron expression, such as `30 2 * * *`", checkSchedule},
 		{runs.ZoneLabel, service, "time zone, such as `Europe/Berlin`", checkSchedule},
 		{runs.OverlapLabel, service, "`skip`, `wait`, `replace`", checkSchedule},
 		{runs.LateLabel, service, "time, such as `1h`", checkSchedule},
 		{runs.TimeoutLabel, service, "time, such as `30m`", checkSchedule},
-		{model.NotifyLabel, service, "`none`", checkNotify},
-		{model.MinReadyLabel, service, "number of tasks", checkMinReady},
-		{model.RebalanceLabel, service, "`true`, `false`", checkBool},
-		{model.WithLabel, service, "list of services", checkAffinity},
-		{model.ApartLabel, service, "list of services", checkAffinity},
-		{model.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
-		{model.RollbackLabel, service, "`stack`", checkRollback},
-		{model.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
+		{workload.NotifyLabel, service, "`none`", checkNotify},
+		{workload.MinReadyLabel, service, "number of tasks", checkMinReady},
+		{workload.RebalanceLabel, service, "`true`, `false`", checkBool},
+		{workload.WithLabel, service, "list of services", checkAffinity},
+		{workload.ApartLabel, service, "list of services", checkAffinity},
+		{workload.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
+		{workload.RollbackLabel, service, "`stack`", checkRollback},
+		{workload.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
 		{containeropt.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
-		{model.CopiesLabel, []Object{Volume}, "`shared`, `separate`", checkCopies},
+		{volumespec.CopiesLabel, []Object{Volume}, "`shared`, `separate`", checkCopies},
 		{netspec.ClosedLabel, network, "`true`, `false`", checkBool},
 		{netspec.SharedLabel, network, "`true`, `false`", checkBool},
 		{model.SwarmNameLabel, swarm, "up to 40 letters, digits, `.`, `-` and `_`", checkSwarmName},
 		{netspec.EncryptLabel, swarm, "`all`", checkEncrypt},
 		{netspec.InternetLabel, swarm, "`true`", checkInternet},
-		{model.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
+		{nodespec.DistanceLabel, swarm, "time up to `500ms`", checkDistance},
 		{netspec.RotateLabel, swarm, "any value", nil},
 		{netmap.DataAddrLabel, []Object{Engine}, "IP address", nil},
 	}, options(), internal())
@@ -198,22 +204,22 @@ func internal() []Label {
 			out = append(out, Label{Key: key, On: on})
 		}
 	}
-	add([]Object{Engine}, containeropt.CDILabel, netspec.EncryptionLabel, netspec.ESPEpochLabel, model.ImagesLabel, netspec.IsolatesLabel,
-		model.LacksLabel, model.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
-		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, model.ProtectsLabel, containeropt.UserNSLabel,
-		netspec.WireGuardKeyLabel, apigrant.NodeLabel, model.RouterLabel, model.LayersPortLabel, ports.DaemonLabel)
+	add([]Object{Engine}, containeropt.CDILabel, netspec.EncryptionLabel, netspec.ESPEpochLabel, imagespec.ImagesLabel, netspec.IsolatesLabel,
+		nodespec.LacksLabel, nodespec.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
+		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, nodespec.ProtectsLabel, containeropt.UserNSLabel,
+		netspec.WireGuardKeyLabel, apigrant.NodeLabel, routespec.RouterLabel, imagespec.LayersPortLabel, ports.DaemonLabel)
 	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel, model.GitLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
-	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, model.ReplacesLabel, model.StartsBesideLabel,
-		model.FormerMountsLabel, model.EvictedLabel, model.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
-	add([]Object{Secret}, model.FormerSecretLabel, model.SecretVersionLabel)
-	add([]Object{Config}, model.FormerConfigLabel, model.ConfigVersionLabel)
-	add([]Object{Secret, Config}, model.FilesSourceLabel, model.RemovedLabel)
-	add([]Object{Task}, model.SkippedLabel, model.ExposedPortLabel)
-	add([]Object{Service}, model.RunLabel)
-	add([]Object{Task}, model.MoveToLabel, model.MovesLabel, model.MoveFailedLabel, model.CanaryTaskLabel)
-	add([]Object{Task}, model.FailedLabel, model.StopReasonLabel)
-	add([]Object{Node}, model.DrainLabel)
+	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, workload.ReplacesLabel, workload.StartsBesideLabel,
+		volumespec.FormerMountsLabel, workload.EvictedLabel, volumespec.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
+	add([]Object{Secret}, secretspec.FormerSecretLabel, secretspec.SecretVersionLabel)
+	add([]Object{Config}, secretspec.FormerConfigLabel, secretspec.ConfigVersionLabel)
+	add([]Object{Secret, Config}, volumespec.FilesSourceLabel, secretspec.RemovedLabel)
+	add([]Object{Task}, secretspec.SkippedLabel, routespec.ExposedPortLabel)
+	add([]Object{Service}, workload.RunLabel)
+	add([]Object{Task}, workload.MoveToLabel, workload.MovesLabel, workload.MoveFailedLabel, workload.CanaryTaskLabel)
+	add([]Object{Task}, workload.FailedLabel, workload.StopReasonLabel)
+	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
 	add([]Object{Service}, ImportStopped)
 	return out
@@ -229,14 +235,14 @@ func checkScale(_, value, _ string) error {
 func checkSchedule(key, value, _ string) error { return runs.CheckLabel(key, value) }
 
 func checkNotify(key, value, _ string) error {
-	if value != model.NotifyNone {
-		return fmt.Errorf("label %s=%s: its only value is %s; to get notifications, remove the label", key, value, model.NotifyNone)
+	if value != workload.NotifyNone {
+		return fmt.Errorf("label %s=%s: its only value is %s; to get notifications, remove the label", key, value, workload.NotifyNone)
 	}
 	return nil
 }
 
 func checkMinReady(_, value, _ string) error {
-	_, err := model.ParseMinReady(value)
+	_, err := workload.ParseMinReady(value)
 	return err
 }
 
@@ -246,7 +252,7 @@ func checkAffinity(key, value, stack string) error {
 }
 
 func checkCanary(_, value, _ string) error {
-	_, err := model.ParseCanary(value)
+	_, err := workload.ParseCanary(value)
 	return err
 }
 
@@ -273,8 +279,8 @@ func checkBool(key, value, _ string) error {
 }
 
 func checkFiles(key, value, _ string) error {
-	if value != model.FilesCopy {
-		return fmt.Errorf("label %s=%s must be %s", key, value, model.FilesCopy)
+	if value != volumespec.FilesCopy {
+		return fmt.Errorf("label %s=%s must be %s", key, value, volumespec.FilesCopy)
 	}
 	return nil
 }
@@ -325,7 +331,7 @@ func checkEgress(key, value, _ string) error {
 }
 
 func checkDistance(_, value, _ string) error {
-	_, err := model.ParseDistance(value)
+	_, err := nodespec.ParseDistance(value)
 	return err
 }
 

@@ -5,14 +5,14 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // This file checks the labels of the volumes that a service mounts.
 
 func checkCopies(key, value, _ string) error {
-	if value != model.CopiesShared && value != model.CopiesSeparate {
-		return fmt.Errorf("label %s must be %s or %s, not %.40q", key, model.CopiesShared, model.CopiesSeparate, value)
+	if value != volumespec.CopiesShared && value != volumespec.CopiesSeparate {
+		return fmt.Errorf("label %s must be %s or %s, not %.40q", key, volumespec.CopiesShared, volumespec.CopiesSeparate, value)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -327,7 +328,7 @@ func TestRunCountsWithItsOwnLimits(t *testing.T) {
 func TestStandbyCountsAsVolumes(t *testing.T) {
 	t.Parallel()
 	db := sized("shop_db", 1, 0, 0, 0)
-	db.Spec.Annotations.Labels = map[string]string{model.StandbyIntervalLabel: "1m"}
+	db.Spec.Annotations.Labels = map[string]string{volumespec.StandbyIntervalLabel: "1m"}
 	mounts := []*api.Mount{{Type: api.Mount_VOLUME, Source: "shop_data", Target: "/data"}}
 	db.Spec.Task.Runtime = &api.TaskSpec_Container{Container: &api.ContainerSpec{Mounts: mounts}}
 	for most, allowed := range map[int64]bool{2: false, 3: true} {

@@ -8,6 +8,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -98,7 +102,7 @@ func TasksOf(s *store.Snapshot, spec *api.ServiceSpec) int64 {
 	switch {
 	case spec.GetReplicated() != nil:
 		return int64(min(spec.GetReplicated().GetReplicas(), most))
-	case spec.GetReplicatedJob() != nil && spec.GetReplicatedJob().GetTotalCompletions() == 0 && model.Scheduled(spec):
+	case spec.GetReplicatedJob() != nil && spec.GetReplicatedJob().GetTotalCompletions() == 0 && workload.Scheduled(spec):
 		return 1
 	case spec.GetReplicatedJob() != nil:
 		return int64(min(spec.GetReplicatedJob().GetMaxConcurrent(), spec.GetReplicatedJob().GetTotalCompletions(), most))
@@ -143,29 +147,29 @@ func tallyOf(s *store.Snapshot, q Quota) *tally {
 
 // add counts an object if it belongs to the quota. A sign of -1 takes it out again.
 func (t *tally) add(o model.Object, sign int64) {
-	if o == nil || model.IsRemoved(o) || !t.quota.holds(model.NameOf(o)) {
+	if o == nil || secretspec.IsRemoved(o) || !t.quota.holds(model.NameOf(o)) {
 		return
 	}
 	switch o := o.(type) {
 	case *api.Network:
 		t.sum[Networks] += sign
 	case *api.Secret:
-		if model.FormerValueOf(o) == "" {
+		if secretspec.FormerValueOf(o) == "" {
 			t.sum[Secrets] += sign
 		}
 	case *api.Config:
-		if o.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] == "" {
+		if o.GetSpec().GetAnnotations().GetLabels()[secretspec.FormerConfigLabel] == "" {
 			t.sum[Configs] += sign
 		}
 	case *api.Service:
 		u, run := useOf(t.s, o.GetSpec()), useOfRun(t.s, o)
-		if model.OneOffOf(o.GetSpec().GetAnnotations()) == "" { // a command is removed some time after it has ended
+		if workload.OneOffOf(o.GetSpec().GetAnnotations()) == "" { // a command is removed some time after it has ended
 			u[Services] = 1
 		}
 		u[CPUs], u[Memory] = max(u[CPUs], run[CPUs]), max(u[Memory], run[Memory])
 		for _, m := range o.GetSpec().GetTask().GetContainer().GetMounts() {
 			t.addMount(m, "", u[Tasks], sign)
-			if model.HasStandby(o.GetSpec().GetAnnotations()) && model.IsNodeVolume(m) { // a standby has two directories
+			if volumespec.HasStandby(o.GetSpec().GetAnnotations()) && volumespec.IsNodeVolume(m) { // a standby has two directories
 				t.addMount(m, "/standby/0", u[Tasks], sign)
 				t.addMount(m, "/standby/1", u[Tasks], sign)
 			}
@@ -177,8 +181,8 @@ func (t *tally) add(o model.Object, sign int64) {
 // addMount counts the volumes of a mount that some tasks have. A suffix distinguishes further copies of them.
 func (t *tally) addMount(m *api.Mount, suffix string, tasks, sign int64) {
 	switch source := m.GetSource(); {
-	case m.GetType() != api.Mount_VOLUME && !model.IsClusterMount(m) || model.MountedImage(m) != "":
-	case source == "" || strings.Contains(source, "{{") || source != model.VolumeOrGroup(m): // each task may get its own
+	case m.GetType() != api.Mount_VOLUME && !volumespec.IsClusterMount(m) || imagespec.MountedImage(m) != "":
+	case source == "" || strings.Contains(source, "{{") || source != volumespec.VolumeOrGroup(m): // each task may get its own
 		t.sum[Volumes] += sign * tasks
 	default:
 		before := t.mounts[source+suffix]

@@ -80,3 +80,23 @@ const ownPrefix = "skep."
 func IsOwn(name string) bool {
 	return len(name) >= len(ownPrefix) && strings.EqualFold(name[:len(ownPrefix)], ownPrefix)
 }
+
+// The kinds of the resources for moves and restores of volumes, the backups of a slot, and where backups go.
+const (
+	TransferKind     = "skep.transfer"
+	BackupKind       = "skep.backup"
+	BackupTargetKind = "skep.backup-target"
+)
+
+// HTTPSKind is the kind and name of the resource that holds the settings of the HTTPS router.
+const HTTPSKind = "skep.https"
+
+// The kinds of the resources that hold the router's certificates, and what is needed to obtain them.
+const (
+	HTTPSKeysKind        = "skep.https-keys"
+	HTTPSAccountKind     = "skep.https-account"
+	HTTPSCertificateKind = "skep.https-certificate"
+)
+
+// StandbyKind is the kind of the resources that describe the standby copies of volumes.
+const StandbyKind = "skep.standby"

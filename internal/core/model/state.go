@@ -144,3 +144,6 @@ func Started(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	return t.GetNodeId() != "" && state >= api.TaskState_STARTING && state != api.TaskState_REJECTED
 }
+
+// NoSuitableNode begins the error of a task that the scheduler cannot place. The reasons follow in parentheses.
+const NoSuitableNode = "no suitable node"

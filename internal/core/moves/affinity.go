@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -34,7 +35,7 @@ func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) [
 	tasks, fixed := running(s, service.GetId()), Stateful(service.GetSpec())
 	found := map[string]bool{}
 	add := func(t *api.Task, yields bool, format, partner, label string) {
-		if model.Ready(t) && model.TakesTasks(s.Node(t.GetNodeId())) && !found[t.GetId()] {
+		if workload.Ready(t) && model.TakesTasks(s.Node(t.GetNodeId())) && !found[t.GetId()] {
 			found[t.GetId()] = true
 			list = append(list, Violation{t, fmt.Sprintf(format, model.NodeName(s.Node(t.GetNodeId())), partner, label), fixed, yields})
 		}
@@ -44,7 +45,7 @@ func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) [
 		nodes, ready := nodesOf(s, p.ID, false)
 		for _, t := range tasks {
 			if ready && !nodes[t.GetNodeId()] {
-				add(t, false, "runs on node %s without service %s (label %s)", p.Name, model.WithLabel)
+				add(t, false, "runs on node %s without service %s (label %s)", p.Name, workload.WithLabel)
 			}
 		}
 	}
@@ -52,7 +53,7 @@ func Violations(s *store.Snapshot, rules affinity.Rules, service *api.Service) [
 		nodes, _ := nodesOf(s, p.ID, true)
 		for _, t := range tasks {
 			if p.Named && nodes[t.GetNodeId()] {
-				add(t, yields(s, rules, service, p), "shares node %s with service %s (label %s)", p.Name, model.ApartLabel)
+				add(t, yields(s, rules, service, p), "shares node %s with service %s (label %s)", p.Name, workload.ApartLabel)
 			}
 		}
 	}
@@ -78,8 +79,8 @@ func nodesOf(s *store.Snapshot, serviceID string, standby bool) (nodes map[strin
 	}
 	for t := range s.TasksByService(serviceID) {
 		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) &&
-			(standby || !model.Standby(t)) {
-			nodes[t.GetNodeId()], ready = true, ready || model.Ready(t)
+			(standby || !workload.Standby(t)) {
+			nodes[t.GetNodeId()], ready = true, ready || workload.Ready(t)
 		}
 	}
 	return nodes, ready
@@ -97,19 +98,19 @@ func enforceAffinity(v View) model.Plan {
 			t := found.Task
 			misplaced[t.GetId()] = true
 			// The orchestrator replaces canaries and standby tasks soon enough.
-			if found.Fixed != "" || found.yields || model.MoveTo(t) != "" || model.IsCanary(t) || model.Standby(t) {
+			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || workload.IsCanary(t) || workload.Standby(t) {
 				continue
 			}
 			if scheduler == nil {
 				scheduler = v.Scheduler(v.State.Whole().Tasks())
 			}
 			if scheduler.FitsElsewhere(service, t) {
-				p.Changes = append(p.Changes, request(t, model.AnyNode))
+				p.Changes = append(p.Changes, request(t, workload.AnyNode))
 			}
 		}
 	}
 	for t := range v.State.Tasks() {
-		if model.MoveTo(t) == model.AnyNode && t.GetDesiredState() <= api.TaskState_RUNNING && !misplaced[t.GetId()] {
+		if workload.MoveTo(t) == workload.AnyNode && t.GetDesiredState() <= api.TaskState_RUNNING && !misplaced[t.GetId()] {
 			p.Changes = append(p.Changes, request(t, ""))
 		}
 	}

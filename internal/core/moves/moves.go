@@ -14,6 +14,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -39,7 +41,7 @@ type View struct {
 func Automatic(s *api.Service) bool { return affinity.Labeled(s) || rebalances(s) }
 
 func rebalances(s *api.Service) bool {
-	return s.GetSpec().GetAnnotations().GetLabels()[model.RebalanceLabel] == "true"
+	return s.GetSpec().GetAnnotations().GetLabels()[workload.RebalanceLabel] == "true"
 }
 
 // Decide requests the moves that the services' labels call for. available returns since when a node has taken tasks,
@@ -82,20 +84,20 @@ func Stateful(spec *api.ServiceSpec) string {
 	switch a := spec.GetAnnotations(); {
 	case spec.GetReplicated() == nil:
 		return "it is not a replicated service"
-	case model.Stays(a):
-		return "it has the label " + model.StayLabel
-	case model.Fenced(a):
-		return "it has the label " + model.FenceLabel
+	case volumespec.Stays(a):
+		return "it has the label " + volumespec.StayLabel
+	case volumespec.Fenced(a):
+		return "it has the label " + volumespec.FenceLabel
 	case slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return m.GetType() == api.Mount_BIND || model.PersistsWrites(m)
+		return m.GetType() == api.Mount_BIND || volumespec.PersistsWrites(m)
 	}):
 		return "it has a writable volume or a bind mount"
-	case model.HasNodeVolume(spec.GetTask()):
+	case volumespec.HasNodeVolume(spec.GetTask()):
 		return "it reads a local volume"
 	}
 	return ""
 }
 
 func request(t *api.Task, target string) model.Change {
-	return model.Change{Kind: model.Update, Object: model.WithTaskLabel(t, model.MoveToLabel, target)}
+	return model.Change{Kind: model.Update, Object: workload.WithTaskLabel(t, workload.MoveToLabel, target)}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -76,11 +77,13 @@ type candidate struct {
 
 func newBalancer(v View, services []*api.Service, named map[string]bool) *balancer {
 	b := &balancer{busy: map[string]bool{}}
-	leaving := func(t *api.Task) bool { return model.MoveTo(t) != "" && t.GetDesiredState() <= api.TaskState_RUNNING }
+	leaving := func(t *api.Task) bool {
+		return workload.MoveTo(t) != "" && t.GetDesiredState() <= api.TaskState_RUNNING
+	}
 	b.scheduler = v.Scheduler(func(yield func(*api.Task) bool) {
 		for t := range v.State.Whole().Tasks() {
 			if leaving(t) {
-				b.busy[model.MoveTo(t)] = true
+				b.busy[workload.MoveTo(t)] = true
 			} else if !yield(t) {
 				return
 			}
@@ -98,7 +101,7 @@ func newBalancer(v View, services []*api.Service, named map[string]bool) *balanc
 			continue
 		}
 		for t := range v.State.TasksByService(service.GetId()) {
-			if n := v.State.Node(model.MoveFailed(t)); n != nil && v.Clock.Sub(model.StatusTime(t)).Abs() < orch.TargetCooldown {
+			if n := v.State.Node(workload.MoveFailed(t)); n != nil && v.Clock.Sub(model.StatusTime(t)).Abs() < orch.TargetCooldown {
 				c.failed[n.GetId()] = true
 				b.skipped = append(b.skipped, Skipped{Service: service, FailedOn: n, Reason: fmt.Sprintf(
 					"it avoids node %s for an hour, because a move to it failed: %s", model.NodeName(n),
@@ -116,11 +119,11 @@ func inProgress(s *store.Snapshot, tasks []*api.Task) []Move {
 	var list []Move
 	for _, t := range tasks {
 		from := t
-		if old := s.Task(model.Moves(t)); old != nil && old.GetDesiredState() > api.TaskState_RUNNING &&
+		if old := s.Task(workload.Moves(t)); old != nil && old.GetDesiredState() > api.TaskState_RUNNING &&
 			t.GetStatus().GetState() < api.TaskState_RUNNING {
 			from = old
 		}
-		if target := model.MoveTo(from); target != "" && target != model.AnyNode {
+		if target := workload.MoveTo(from); target != "" && target != workload.AnyNode {
 			list = append(list, Move{from, target})
 		}
 	}
@@ -133,10 +136,10 @@ func obstacle(s *store.Snapshot, rules affinity.Rules, service *api.Service, nam
 	if why := Stateful(spec); why != "" {
 		return why
 	}
-	replicas, stopsFirst := int(spec.GetReplicated().GetReplicas()), !model.MovesStartFirst(spec)
+	replicas, stopsFirst := int(spec.GetReplicated().GetReplicas()), !workload.MovesStartFirst(spec)
 	switch {
 	case rules[service.GetId()].Followed:
-		return "another service follows it with the label " + model.WithLabel
+		return "another service follows it with the label " + workload.WithLabel
 	case rollout.InProgress(service),
 		slices.ContainsFunc(tasks, func(t *api.Task) bool { return orch.Dirty(service, t, s.Node(t.GetNodeId())) }):
 		return "it is being updated"
@@ -144,14 +147,14 @@ func obstacle(s *store.Snapshot, rules affinity.Rules, service *api.Service, nam
 		return "it has no running task"
 	case len(tasks) != replicas, slices.ContainsFunc(tasks, func(t *api.Task) bool {
 		n := s.Node(t.GetNodeId())
-		return !model.Ready(t) || model.MoveTo(t) != "" || !orch.Runs(t, n) || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
+		return !workload.Ready(t) || workload.MoveTo(t) != "" || !orch.Runs(t, n) || n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN
 	}):
 		return "not all of its tasks are ready and in place"
 	case stopsFirst && replicas == 1 && !named:
 		return "its only task would stop before the new one starts: set update_config.order to start-first, or run `skep rebalance " +
 			model.NameOf(service) + "`"
-	case stopsFirst && replicas > 0 && model.MinReady(spec.GetAnnotations()) >= replicas:
-		return "the label " + model.MinReadyLabel + " lets none of its tasks stop first"
+	case stopsFirst && replicas > 0 && workload.MinReady(spec.GetAnnotations()) >= replicas:
+		return "the label " + workload.MinReadyLabel + " lets none of its tasks stop first"
 	}
 	return ""
 }
@@ -172,7 +175,7 @@ func Notes(s *store.Snapshot, rules affinity.Rules, service *api.Service) []stri
 func (b *balancer) next(available func(nodeID string) bool) []Move {
 	var list []Move
 	for _, c := range b.services {
-		for more := true; more; more = model.MovesStartFirst(c.GetSpec()) {
+		for more := true; more; more = workload.MovesStartFirst(c.GetSpec()) {
 			t, target := b.scheduler.BestMove(c.Service, c.tasks, func(id string) bool { return !b.busy[id] && !c.failed[id] && available(id) })
 			if t == nil {
 				break

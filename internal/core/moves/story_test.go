@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -96,7 +97,7 @@ func (w *world) run(words []string) []string {
 		old := w.named(args[0])
 		fresh := model.Clone(old)
 		fresh.Id, fresh.NodeId, fresh.Meta = old.GetId()+"-new", args[1], nil
-		w.apply(model.Change{Kind: model.Update, Object: model.WithTaskLabel(old, model.StandbyLabel, "true")},
+		w.apply(model.Change{Kind: model.Update, Object: workload.WithTaskLabel(old, workload.StandbyLabel, "true")},
 			model.Change{Kind: model.Create, Object: fresh})
 	case "stop", "end":
 		t := model.Clone(w.named(args[0]))
@@ -224,7 +225,7 @@ func (w *world) schedule() {
 // checkApart fails if a task is placed beside one that it must avoid, or that must avoid it.
 func (w *world) checkApart(t *api.Task) {
 	avoids := func(a, b *api.Task) bool {
-		return w.state.Service(a.GetServiceId()).GetSpec().GetAnnotations().GetLabels()[model.ApartLabel] == b.GetServiceId()
+		return w.state.Service(a.GetServiceId()).GetSpec().GetAnnotations().GetLabels()[workload.ApartLabel] == b.GetServiceId()
 	}
 	for other := range w.state.TasksByNode(t.GetNodeId()) {
 		if model.HoldsResources(other) && (avoids(t, other) || avoids(other, t)) {
@@ -239,17 +240,17 @@ func (w *world) replace(t *api.Task, nodeID string) {
 
 func (w *world) carryOut(succeed bool) {
 	for t := range w.state.Tasks() {
-		switch target := model.MoveTo(t); {
+		switch target := workload.MoveTo(t); {
 		case target == "":
 		case succeed:
-			w.replace(t, strings.TrimPrefix(target, model.AnyNode))
+			w.replace(t, strings.TrimPrefix(target, workload.AnyNode))
 		default:
 			failed := w.newTask(t.GetServiceId(), t.GetSlot(), target)
 			failed.DesiredState = api.TaskState_SHUTDOWN
 			failed.Status = &api.TaskStatus{State: api.TaskState_REJECTED, Err: "no such image", Timestamp: timestamppb.New(w.now)}
-			model.SetTaskLabel(failed, model.MoveFailedLabel, target)
+			model.SetTaskLabel(failed, workload.MoveFailedLabel, target)
 			w.apply(model.Change{Kind: model.Create, Object: failed},
-				model.Change{Kind: model.Update, Object: model.WithTaskLabel(t, model.MoveToLabel, "")})
+				model.Change{Kind: model.Update, Object: workload.WithTaskLabel(t, workload.MoveToLabel, "")})
 		}
 	}
 }
@@ -258,7 +259,7 @@ func (w *world) decide() (out []string) {
 	plan := moves.Decide(w.view(), func(id string) time.Time { return w.joined[id] }, w.now)
 	for _, c := range plan.Changes {
 		t := c.Object.(*api.Task)
-		out = append(out, fmt.Sprintf("%s on %s: %s", model.SlotName(t), t.GetNodeId(), cmp.Or(model.MoveTo(t), "stays after all")))
+		out = append(out, fmt.Sprintf("%s on %s: %s", model.SlotName(t), t.GetNodeId(), cmp.Or(workload.MoveTo(t), "stays after all")))
 	}
 	w.apply(plan.Changes...)
 	return out

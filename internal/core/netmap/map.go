@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -474,7 +475,7 @@ func (m *Map) putTask(id string, old, t *api.Task) []Notice {
 	}
 	notices := slices.Concat(policies, m.setEndpoints(id, endpoints(t, n, m.policies.owners)))
 	// The endpoints of an unready task may not change when it is to stop, but it waits until the nodes confirm an update.
-	if old.GetStatus().GetState() == api.TaskState_RUNNING && !model.Ready(old) &&
+	if old.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(old) &&
 		old.GetDesiredState() <= api.TaskState_RUNNING && t.GetDesiredState() > api.TaskState_RUNNING {
 		for network := range m.tasks[id] {
 			notices = append(notices, m.toMembers(network, Key{Kind: Endpoint, Network: network, ID: id})...)

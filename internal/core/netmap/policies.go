@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -28,7 +30,7 @@ type wishes struct {
 // it, and allows no sources.
 func wishesOf(a *api.Annotations, owners teams.Owners) wishes {
 	w := wishes{labels: [3]string{owners.StackOf(a), a.GetLabels()[netspec.ReachLabel], a.GetLabels()[netspec.EgressLabel]}}
-	w.oneOffOf = model.OneOffOf(a)
+	w.oneOffOf = workload.OneOffOf(a)
 	if sources, err := reach.ParseSources(w.labels[1], w.labels[0]); err == nil {
 		w.sources = sources
 	}
@@ -335,7 +337,7 @@ func (m *Map) AdmitRouters(serviceID string, ports []uint32) []Notice {
 func (m *Map) letIn(id string, s *service, network string) map[string][]reach.Port {
 	ports := map[string][]reach.Port{}
 	for _, port := range m.policies.routed[id] {
-		ports[model.RouterService] = append(ports[model.RouterService], reach.Port{Protocol: reach.TCP, From: port, To: port})
+		ports[routespec.RouterService] = append(ports[routespec.RouterService], reach.Port{Protocol: reach.TCP, From: port, To: port})
 	}
 	for _, source := range s.wishes.sources {
 		from := []string{""}

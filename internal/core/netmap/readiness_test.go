@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 func TestUnreadyTask(t *testing.T) {
@@ -16,13 +17,13 @@ func TestUnreadyTask(t *testing.T) {
 		task.Status.Err = err
 		return m.Apply(put(store.tasks, model.Tasks, task))
 	}
-	for _, err := range []string{model.NotReady, "", model.NotReady} {
+	for _, err := range []string{workload.NotReady, "", workload.NotReady} {
 		set(api.TaskState_RUNNING, err)
 		if u, _ := m.Complete(node.GetId()); u.GetEndpoints()[0].GetRoutable() != (err == "") {
 			t.Errorf("with the error %q, the endpoint is %v", err, u.GetEndpoints()[0])
 		}
 	}
-	if len(set(api.TaskState_SHUTDOWN, model.NotReady)) == 0 {
+	if len(set(api.TaskState_SHUTDOWN, workload.NotReady)) == 0 {
 		t.Error("no node is sent an update to confirm, so the task's stop waits for its timeout")
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -71,7 +73,7 @@ func endpoints(t *api.Task, n *node, owners teams.Owners) map[string]*skepv1.Ove
 		return nil
 	}
 	out := make(map[string]*skepv1.OverlayEndpoint)
-	reachable := model.Routable(t) && n.alive()
+	reachable := workload.Routable(t) && n.alive()
 	// Members of a clustered application must discover each other before they can become healthy.
 	named := reachable || t.GetDesiredState() == api.TaskState_RUNNING && n.alive()
 	discoverable := named && t.GetStatus().GetState() == api.TaskState_STARTING && reason.OfTask(t).Has(reason.NotListening)
@@ -194,7 +196,7 @@ func ownEndpoints(n *api.Node) map[string]*skepv1.OverlayEndpoint {
 				LeadsToPublished: foreign && model.Ingress(a.GetNetwork()),
 			}
 			if !foreign && !model.Ingress(a.GetNetwork()) {
-				out[id].ServiceId = model.RouterService
+				out[id].ServiceId = routespec.RouterService
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -69,7 +70,7 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 		}
 		for _, name := range p.GetNames() {
 			switch {
-			case p.GetKind() == "service" && model.Muted(s.Service(s.IDByName(model.Services, name))):
+			case p.GetKind() == "service" && workload.Muted(s.Service(s.IDByName(model.Services, name))):
 			case p.GetKind() == "swarm":
 				f.Subjects[family(p.GetCode())+"/"+name] = name
 			default:
@@ -101,7 +102,7 @@ func family(code string) string {
 // withoutOutput cuts a text before the first quotation of a container's output, and bounds its length.
 func withoutOutput(text string) string {
 	text = lifecycle.WithoutOutput(text)
-	for _, mark := range []string{"the health check is failing", model.NotReady} {
+	for _, mark := range []string{"the health check is failing", workload.NotReady} {
 		if before, _, found := strings.Cut(text, mark+": "); found {
 			text = before + mark
 		}
@@ -129,14 +130,14 @@ func Events(s *store.Snapshot) []Finding {
 		}
 		for _, r := range record.GetRollouts() {
 			overtaken := rollout.IsRollback(r) && (r != current || r.GetDismissed())
-			if overtaken && !model.Muted(service) && recent(service, cmp.Or(r.GetTrigger().GetAt(), r.GetStarted())) {
+			if overtaken && !workload.Muted(service) && recent(service, cmp.Or(r.GetTrigger().GetAt(), r.GetStarted())) {
 				list = append(list, event(service, r, rollbackCode, "skep explain"))
 			}
 		}
 	}
 	for service, revision := range history.Restored(s) {
 		newest := revision.Number == history.Of(s, service.GetId())[0].Number
-		if name := model.NameOf(service); !model.Muted(service) && (newest || recent(service, revision.At)) {
+		if name := model.NameOf(service); !workload.Muted(service) && (newest || recent(service, revision.At)) {
 			list = append(list, Finding{
 				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
 				Text:  "service " + name + ": returned to an earlier revision by " + model.CallerName(cmp.Or(revision.Who, "a user")),
@@ -151,7 +152,7 @@ func Events(s *store.Snapshot) []Finding {
 // EventOf returns the event that the current rollout of a service shows.
 func EventOf(service *api.Service, r *skepv1.Rollout) (f Finding, ok bool) {
 	switch {
-	case model.Muted(service):
+	case workload.Muted(service):
 	case rollout.RolledBack(r):
 		return event(service, r, rollbackCode, "skep explain"), true
 	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_PROMOTION:

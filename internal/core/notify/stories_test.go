@@ -16,6 +16,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -65,7 +67,7 @@ func (w *story) execute(command string, args []string) {
 	switch command {
 	case "problem":
 		w.problems[args[1]] = &skepv1.Problem{
-			Kind: args[0], Code: args[1], Names: model.ListOf(strings.TrimPrefix(args[2], "-")), Text: strings.Join(args[3:], " "),
+			Kind: args[0], Code: args[1], Names: secretspec.ListOf(strings.TrimPrefix(args[2], "-")), Text: strings.Join(args[3:], " "),
 		}
 	case "because":
 		w.problems[args[1]].Consequences = []*skepv1.Problem{w.problems[args[0]]}
@@ -82,7 +84,7 @@ func (w *story) execute(command string, args []string) {
 			u.StartedAt = timestamppb.New(w.now)
 		}
 	case "mute":
-		service().Spec.Annotations.Labels = map[string]string{model.NotifyLabel: model.NotifyNone}
+		service().Spec.Annotations.Labels = map[string]string{workload.NotifyLabel: workload.NotifyNone}
 	case "stack":
 		w.plan.Record.Target.Stacks = args
 	case "wait":

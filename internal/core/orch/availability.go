@@ -7,6 +7,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -78,23 +80,23 @@ func (w *work) countFrozen(slots []*slot) {
 }
 
 // serves reports whether a task receives traffic, and may go on.
-func (w *work) serves(i *item) bool { return i.live() && model.Ready(i.Task) && !w.mustMove(i) }
+func (w *work) serves(i *item) bool { return i.live() && workload.Ready(i.Task) && !w.mustMove(i) }
 
 // ready reports whether a slot has a task that serves.
 func (w *work) ready(s *slot) bool { return slices.ContainsFunc(s.tasks, w.serves) }
 
 // obstacleTo returns why a serving task may not stop now, for an update or a move with some settings.
-func (w *work) obstacleTo(reason model.StopReason, config *api.UpdateConfig) obstacle {
+func (w *work) obstacleTo(reason workload.StopReason, config *api.UpdateConfig) obstacle {
 	a, labels := w.available, w.service.GetSpec().GetAnnotations()
 	exceeds := func(n int) bool { return config.GetParallelism() > 0 && uint64(n) >= config.GetParallelism() }
 	unavailable := len(a.switching) + len(a.down)
 	switch {
 	case exceeds(len(a.switching)):
 		return tooManySwitching
-	case model.Stays(labels) && exceeds(unavailable):
+	case volumespec.Stays(labels) && exceeds(unavailable):
 		return quorumAtRisk
 	// A rollout must be able to replace a task even if the service never has more than the minimum.
-	case a.ready <= model.MinReady(labels) && (unavailable > 0 || reason == model.StoppedForMove):
+	case a.ready <= workload.MinReady(labels) && (unavailable > 0 || reason == workload.StoppedForMove):
 		return tooFewReady
 	default:
 		return noObstacle
@@ -107,7 +109,7 @@ func (w *work) mayStopFirst(s *slot) bool {
 	if at < 0 || w.rollout.GetForced() || w.revertsTask(s.tasks[at]) {
 		return true
 	}
-	why := w.obstacleTo(model.StoppedForUpdate, w.config())
+	why := w.obstacleTo(workload.StoppedForUpdate, w.config())
 	if w.skipsSlot(s) {
 		why = failedSlotsFirst
 	}
@@ -124,10 +126,10 @@ func (w *work) revertsTask(i *item) bool {
 }
 
 // stop shuts a task down voluntarily. The task records the reason, so that its replacement is no restart.
-func (w *work) stop(s *slot, i *item, reason model.StopReason) {
+func (w *work) stop(s *slot, i *item, reason workload.StopReason) {
 	served := w.serves(i)
 	if served || !i.stopped() && slices.Contains(w.available.switching, s) {
-		w.label(i, model.StopReasonLabel, string(reason))
+		w.label(i, workload.StopReasonLabel, string(reason))
 	}
 	w.desire(i, api.TaskState_SHUTDOWN)
 	if served && !w.ready(s) {
@@ -152,7 +154,7 @@ func (w *work) obstacleWait() (skepv1.RolloutWait_Code, string) {
 	case len(down) == 0:
 	case w.obstacle == quorumAtRisk:
 		return skepv1.RolloutWait_CODE_AVAILABILITY, fmt.Sprintf("%s is down, and with %s no other task stops until it is back: %s",
-			down[0].name(), model.StayLabel, override)
+			down[0].name(), volumespec.StayLabel, override)
 	case w.obstacle == tooFewReady:
 		return skepv1.RolloutWait_CODE_AVAILABILITY, fmt.Sprintf("%s is down, and stopping another task would leave fewer than %s: %s",
 			down[0].name(), w.minReadyLabel(), override)

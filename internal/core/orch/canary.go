@@ -10,11 +10,12 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
-// This file decides the first phase of an update with model.CanaryLabel. A canary runs beside the old task of its slot,
+// This file decides the first phase of an update with workload.CanaryLabel. A canary runs beside the old task of its slot,
 // and is set aside: the other rules see only the old tasks, and create more of them from the previous spec. A promotion
 // removes the canaries' label, which turns them into the first tasks of an ordinary update.
 
@@ -31,26 +32,26 @@ const (
 // stops them or makes them ordinary tasks.
 func (w *work) findCanaries(slots []*slot) {
 	w.canary = nil
-	if c, ok := model.CanaryOf(w.service.GetSpec().GetAnnotations()); ok && w.inCanaryPhase(slots) {
+	if c, ok := workload.CanaryOf(w.service.GetSpec().GetAnnotations()); ok && w.inCanaryPhase(slots) {
 		w.canary = &c
 	} else {
 		rollout.EndCanaries(w.rollout)
 	}
-	upToDate := func(i *item) bool { return !model.IsCanary(i.Task) && !w.dirty(i) }
+	upToDate := func(i *item) bool { return !workload.IsCanary(i.Task) && !w.dirty(i) }
 	for _, s := range slots {
-		if !slices.ContainsFunc(s.tasks, func(i *item) bool { return model.IsCanary(i.Task) }) {
+		if !slices.ContainsFunc(s.tasks, func(i *item) bool { return workload.IsCanary(i.Task) }) {
 			continue
 		}
 		for _, i := range slices.Clone(s.tasks) {
 			switch {
-			case !model.IsCanary(i.Task):
+			case !workload.IsCanary(i.Task):
 			case !i.live() || w.dirty(i):
 				w.desire(i, api.TaskState_SHUTDOWN)
 				s.forgetEnded(i)
 			case w.canary == nil && !model.Started(i.Task) && slices.ContainsFunc(s.live(), upToDate):
 				w.discard(s, i) // the old task is up to date after all, as when its node has come to meet new constraints
 			case w.canary == nil:
-				w.label(i, model.CanaryTaskLabel, "")
+				w.label(i, workload.CanaryTaskLabel, "")
 			case w.lostItsNode(i) || !w.fitsCanaryPhase(s, i):
 				w.discard(s, i)
 			default:
@@ -69,7 +70,7 @@ func (w *work) lostItsNode(i *item) bool {
 
 // fitsCanaryPhase reports whether a canary has another task in its slot, and is of the kind that the service asks for.
 func (w *work) fitsCanaryPhase(s *slot, i *item) bool {
-	return len(s.tasks) != 1 && model.Standby(i.Task) == w.canary.All
+	return len(s.tasks) != 1 && workload.Standby(i.Task) == w.canary.All
 }
 
 // inCanaryPhase reports whether a rollout has old tasks to protect, and has not been promoted.
@@ -82,7 +83,7 @@ func (w *work) inCanaryPhase(slots []*slot) bool {
 	for _, s := range slots {
 		for _, i := range s.live() {
 			switch {
-			case model.IsCanary(i.Task):
+			case workload.IsCanary(i.Task):
 				canaries = canaries || !w.dirty(i)
 			case !w.dirty(i):
 				return false
@@ -128,7 +129,7 @@ func (w *work) runCanaries(slots []*slot) (ended bool) {
 	for _, s := range slots {
 		switch {
 		case s.canary == nil:
-		case model.Ready(s.canary.Task):
+		case workload.Ready(s.canary.Task):
 			node := s.canary.GetNodeId()
 			ready, since = ready+1, later(since, later(w.changed(s.canary), w.nodeSince(node)))
 			observed = observed && w.Nodes[node].GetStatus().GetState() == api.NodeStatus_READY
@@ -196,12 +197,12 @@ func (w *work) addCanaries(slots []*slot, want int) (fit bool) {
 func (w *work) addCanary(s *slot) {
 	s.canary = w.addOf(w.service, s)
 	s.setAside(s.canary)
-	model.SetTaskLabel(s.canary.Task, model.CanaryTaskLabel, "true")
+	model.SetTaskLabel(s.canary.Task, workload.CanaryTaskLabel, "true")
 	if old := s.serving(); old != nil {
-		model.SetTaskLabel(s.canary.Task, model.StartsBesideLabel, old.GetId())
+		model.SetTaskLabel(s.canary.Task, workload.StartsBesideLabel, old.GetId())
 	}
 	if w.canary.All {
-		model.SetTaskLabel(s.canary.Task, model.StandbyLabel, "true")
+		model.SetTaskLabel(s.canary.Task, workload.StandbyLabel, "true")
 	}
 }
 
@@ -212,7 +213,7 @@ func (w *work) failedCanary(slots []*slot) (*item, string) {
 		case i == nil:
 		case i.stopped():
 			return i, fmt.Sprintf("task %s ended (%s)", i.GetId(), progress(i))
-		case i.GetStatus().GetState() == api.TaskState_RUNNING && !model.Ready(i.Task):
+		case i.GetStatus().GetState() == api.TaskState_RUNNING && !workload.Ready(i.Task):
 			return i, fmt.Sprintf("task %s is %s", i.GetId(), i.GetStatus().GetErr())
 		case w.neverReady(i):
 			return i, notReadyText(i)

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -98,7 +99,9 @@ func TestDirty(t *testing.T) {
 	}
 }
 
-func stay(s *api.Service) { s.Spec.Annotations.Labels = map[string]string{model.StayLabel: "true"} }
+func stay(s *api.Service) {
+	s.Spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true"}
+}
 
 func aService() *api.Service {
 	return &api.Service{

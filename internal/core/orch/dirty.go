@@ -8,6 +8,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 )
@@ -39,7 +41,7 @@ func SameTemplate(a, b *api.ServiceSpec) bool {
 	t.NodeId, t.Status = "any", &api.TaskStatus{State: api.TaskState_RUNNING}
 	d := differs(model.TemplateOf(b), t.GetSpec()) // unlike Dirty, this sees new values of secrets that restart no task
 	sameTask := !d.other && !d.placement
-	sameNoRestart := a.GetAnnotations().GetLabels()[model.NoRestartLabel] == b.GetAnnotations().GetLabels()[model.NoRestartLabel]
+	sameNoRestart := a.GetAnnotations().GetLabels()[secretspec.NoRestartLabel] == b.GetAnnotations().GetLabels()[secretspec.NoRestartLabel]
 	return sameTask && !Dirty(&api.Service{Spec: b}, t, nil) && sameNoRestart
 }
 
@@ -52,7 +54,7 @@ func taskOf(spec *api.ServiceSpec) *api.Task {
 // placementLabelsDiffer reports whether two sets of a service's labels place a task differently.
 func placementLabelsDiffer(a, b map[string]string) bool {
 	differs := func(key string) bool { return a[key] != b[key] }
-	return differs(model.StayLabel) || differs(netspec.EgressLabel) || differs(model.MoveDataLabel)
+	return differs(volumespec.StayLabel) || differs(netspec.EgressLabel) || differs(volumespec.MoveDataLabel)
 }
 
 func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
@@ -70,7 +72,8 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 		return true
 	}
 	// A node keeps a lease only for a task that was fenced when it was created.
-	if model.Fenced(s.GetSpec().GetAnnotations()) != model.Fenced(t.GetServiceAnnotations()) && !model.Terminal(t.GetStatus().GetState()) {
+	if volumespec.Fenced(s.GetSpec().GetAnnotations()) != volumespec.Fenced(t.GetServiceAnnotations()) &&
+		!model.Terminal(t.GetStatus().GetState()) {
 		return true
 	}
 	if !containeropt.SameOptions(now, then) || now[containeropt.NoDefaultLabel] != then[containeropt.NoDefaultLabel] ||

@@ -7,6 +7,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // This file decides how long the tasks of a drained node keep running. Until then, they move (see move.go).
@@ -26,14 +29,14 @@ func (w *work) nodeDrained(i *item) bool {
 // moves first.
 func (w *work) paced(i *item) bool {
 	n, spec := w.Nodes[i.GetNodeId()], w.service.GetSpec()
-	switch drain := model.DrainOf(n); {
-	case model.KeepsUntilMoved(n, spec.GetAnnotations()):
+	switch drain := nodespec.DrainOf(n); {
+	case volumespec.KeepsUntilMoved(n, spec.GetAnnotations()):
 		return true
-	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !model.Ready(i.Task) || drain == model.DrainForced:
+	case n.GetStatus().GetState() == api.NodeStatus_DOWN || !workload.Ready(i.Task) || drain == nodespec.DrainForced:
 		return false
-	case drain == model.DrainPaced:
+	case drain == nodespec.DrainPaced:
 		return true
-	case spec.GetReplicated() == nil || !model.MovesStartFirst(spec) && model.MinReady(spec.GetAnnotations()) == 0:
+	case spec.GetReplicated() == nil || !workload.MovesStartFirst(spec) && workload.MinReady(spec.GetAnnotations()) == 0:
 		return false
 	}
 	since, ok := w.DrainSince[n.GetId()]
@@ -45,8 +48,8 @@ func (w *work) paced(i *item) bool {
 
 // drainGivesUp reports whether a task stops although no node accepts its replacement.
 func (w *work) drainGivesUp(from, to *item) bool {
-	plainDrain := w.nodeDrained(from) && model.DrainOf(w.Nodes[from.GetNodeId()]) == ""
-	return plainDrain && model.MinReady(w.service.GetSpec().GetAnnotations()) == 0 && w.due(w.heldSince(to).Add(unplacedLimit))
+	plainDrain := w.nodeDrained(from) && nodespec.DrainOf(w.Nodes[from.GetNodeId()]) == ""
+	return plainDrain && workload.MinReady(w.service.GetSpec().GetAnnotations()) == 0 && w.due(w.heldSince(to).Add(unplacedLimit))
 }
 
 // Occupied reports whether a node with these tasks has one that global services outlast in a drain.
@@ -63,7 +66,7 @@ func Occupied(tasks iter.Seq[*api.Task]) bool {
 // tasks may need it for their logs or their traffic. So does a CSI driver in any drain: it must unmount their volumes.
 func (w *work) drainGlobal(s *slot) {
 	for _, i := range s.live() {
-		driver := containeropt.CSIServiceOf(i.GetServiceAnnotations()).Node() && model.Ready(i.Task) && !w.nodeLost(i)
+		driver := containeropt.CSIServiceOf(i.GetServiceAnnotations()).Node() && workload.Ready(i.Task) && !w.nodeLost(i)
 		stopsLast := w.paced(i) || driver
 		if stopsLast && w.Occupied != nil && w.Occupied(s.node) {
 			w.noteMove(i, "it stops after the node's other tasks")

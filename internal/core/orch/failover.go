@@ -6,6 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -63,13 +65,13 @@ func (w *work) restartBeside(s *slot, old *item) {
 	}
 	t := w.add(s).Task
 	inherit(t, old)
-	model.SetTaskLabel(t, model.StartsBesideLabel, fresh.GetId())
+	model.SetTaskLabel(t, workload.StartsBesideLabel, fresh.GetId())
 }
 
 // stopsAtOnce reports whether an update stops a slot's old task at once, because it does not serve and was not created by
 // restartBeside in order to.
 func (w *work) stopsAtOnce(i *item) bool {
-	restartedBeside := model.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.rollout.GetStarted().AsTime())
+	restartedBeside := workload.StartsBeside(i.Task) != "" && w.dirty(i) && !created(i.Task).Before(w.rollout.GetStarted().AsTime())
 	return w.notServing(i) && (!restartedBeside || w.nodeLost(i))
 }
 
@@ -80,7 +82,7 @@ func inherit(t *api.Task, i *item) {
 	// These labels affect placement, and can change without replacing tasks.
 	labels := map[string]string{}
 	maps.Copy(labels, i.GetServiceAnnotations().GetLabels())
-	for _, key := range [...]string{model.StayLabel, model.MoveDataLabel, netspec.EgressLabel} {
+	for _, key := range [...]string{volumespec.StayLabel, volumespec.MoveDataLabel, netspec.EgressLabel} {
 		delete(labels, key)
 		if value, ok := t.GetServiceAnnotations().GetLabels()[key]; ok {
 			labels[key] = value

@@ -6,6 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // defaultHistory is the number of tasks kept in each slot if the cluster spec sets no limit.
@@ -72,7 +74,7 @@ func (w *work) trim(s *slot, limit int64) {
 	if most := newest.GetSpec().GetRestart().GetMaxAttempts(); most > 0 {
 		limit = max(limit, keepFor(most))
 	}
-	if slices.ContainsFunc(s.tasks, func(i *item) bool { return model.IsCanary(i.Task) }) { // it must not displace the old revision
+	if slices.ContainsFunc(s.tasks, func(i *item) bool { return workload.IsCanary(i.Task) }) { // it must not displace the old revision
 		for _, i := range s.tasks {
 			limit = max(limit, keepFor(max(1, i.GetSpec().GetRestart().GetMaxAttempts()))+1)
 		}
@@ -102,7 +104,7 @@ func (w *work) trim(s *slot, limit int64) {
 // that is scaled to zero and back finds its data. Until the swarm has volume records, the scheduler (core/sched) uses
 // the node of the slot's newest started task.
 func (w *work) findHomes() []*item {
-	if !model.Stays(w.service.GetSpec().GetAnnotations()) {
+	if !volumespec.Stays(w.service.GetSpec().GetAnnotations()) {
 		return nil
 	}
 	newest := make(map[uint64]*item)
@@ -131,7 +133,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 	}
 	// Restarts do not see the records of canaries and failed moves.
 	restarts := &slot{tasks: slices.DeleteFunc(slices.Clone(s.tasks), func(i *item) bool {
-		return !i.live() && model.MoveFailed(i.Task) != "" || model.IsCanary(i.Task)
+		return !i.live() && workload.MoveFailed(i.Task) != "" || workload.IsCanary(i.Task)
 	})}
 	if last := restarts.newest(); last != nil && !sameRevision(last, newest) {
 		needed = append(needed, countedAttempts(s, last)...)
@@ -148,7 +150,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 		if before := s.before(i); before != nil && inCurrentUpdate && !w.inRollout(before) {
 			needed = append(needed, before) // determines whether the update waits for the slot
 		}
-		if target := model.MoveFailed(i.Task); target != "" && target != model.AnyNode && !w.due(w.changed(i).Add(TargetCooldown)) {
+		if target := workload.MoveFailed(i.Task); target != "" && target != workload.AnyNode && !w.due(w.changed(i).Add(TargetCooldown)) {
 			needed = append(needed, i)
 		}
 		if model.IsJob(w.service.GetSpec()) && completedTask(i) {
@@ -161,7 +163,7 @@ func (w *work) needed(s *slot, newest *item) []*item {
 // countedAttempts returns the tasks of a slot that the restart policy of one of them counts.
 func countedAttempts(s *slot, last *item) (list []*item) {
 	for _, i := range slices.Backward(s.tasks) {
-		if sameRevision(i, last) && model.StopReasonOf(i.Task) == "" && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
+		if sameRevision(i, last) && workload.StopReasonOf(i.Task) == "" && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
 			list = append(list, i)
 		}
 	}

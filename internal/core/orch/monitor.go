@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -106,6 +107,6 @@ func notReadyText(i *item) string {
 // neverReady reports whether a task's readiness probe has not succeeded in time.
 func (w *work) neverReady(i *item) bool {
 	starting := i.GetStatus().GetState() == api.TaskState_STARTING && i.GetDesiredState() == api.TaskState_RUNNING
-	hasProbe := i.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+	hasProbe := i.GetServiceAnnotations().GetLabels()[workload.ReadyLabel] != ""
 	return starting && hasProbe && w.due(later(w.changed(i), w.Began).Add(startTimeout))
 }

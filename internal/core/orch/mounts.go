@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
-// passOnMounts records in the new tasks of a service with model.StayLabel where its earlier tasks kept their data, so
+// passOnMounts records in the new tasks of a service with volumespec.StayLabel where its earlier tasks kept their data, so
 // that their nodes can detect a volume at the wrong path.
 func (w *work) passOnMounts() {
 	first := slices.IndexFunc(w.tasks, func(i *item) bool { return i.old == nil })
-	if first <= 0 || !model.Stays(w.service.GetSpec().GetAnnotations()) {
+	if first <= 0 || !volumespec.Stays(w.service.GetSpec().GetAnnotations()) {
 		return
 	}
 	newest := map[uint64]*item{}
@@ -19,6 +19,6 @@ func (w *work) passOnMounts() {
 		newest[i.GetSlot()] = i
 	}
 	for _, i := range w.tasks[first:] {
-		model.SetFormerMounts(i.Task, cmp.Or(newest[i.GetSlot()], w.tasks[first-1]).Task)
+		volumespec.SetFormerMounts(i.Task, cmp.Or(newest[i.GetSlot()], w.tasks[first-1]).Task)
 	}
 }

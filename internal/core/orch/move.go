@@ -8,6 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -29,14 +31,14 @@ type move struct{ from, to *item }
 
 // displaced reports whether a task is to move. One whose data moves with it is left to core/transfers.
 func (w *work) displaced(i *item) bool {
-	return w.nodeDrained(i) && !model.MovesData(w.service.GetSpec().GetAnnotations()) || model.MoveTo(i.Task) != ""
+	return w.nodeDrained(i) && !volumespec.MovesData(w.service.GetSpec().GetAnnotations()) || workload.MoveTo(i.Task) != ""
 }
 
 // rebalanced reports whether a task is to move only because another node is better. Such a move is abandoned if it
 // cannot proceed; the others wait.
 func (w *work) rebalanced(i *item) bool {
-	target := model.MoveTo(i.Task)
-	return target != "" && target != model.AnyNode && !w.nodeDrained(i)
+	target := workload.MoveTo(i.Task)
+	return target != "" && target != workload.AnyNode && !w.nodeDrained(i)
 }
 
 // moveConfig returns the settings of moves.
@@ -62,16 +64,16 @@ func (w *work) continueMoves(slots []*slot) {
 
 // findMove sets aside a slot's pending replacement, and the records of those that failed.
 func (w *work) findMove(s *slot) {
-	if !slices.ContainsFunc(s.tasks, func(i *item) bool { return model.Moves(i.Task) != "" }) {
+	if !slices.ContainsFunc(s.tasks, func(i *item) bool { return workload.Moves(i.Task) != "" }) {
 		return
 	}
 	for _, i := range slices.Clone(s.tasks) {
-		from := s.find(model.Moves(i.Task))
+		from := s.find(workload.Moves(i.Task))
 		sourceLive := from != nil && from.live()
 		switch {
-		case model.MoveFailed(i.Task) != "":
+		case workload.MoveFailed(i.Task) != "":
 			s.forgetEnded(i)
-		case !i.live() || model.Moves(i.Task) == "":
+		case !i.live() || workload.Moves(i.Task) == "":
 		case sourceLive && !w.mustMove(from):
 			s.move = &move{from, i}
 			s.setAside(i)
@@ -85,7 +87,7 @@ func (w *work) findMove(s *slot) {
 // continueMove takes the next step of a slot's move.
 func (w *work) continueMove(s *slot) {
 	from, to := s.move.from, s.move.to
-	obstacle := w.obstacleTo(model.StoppedForMove, w.moveConfig())
+	obstacle := w.obstacleTo(workload.StoppedForMove, w.moveConfig())
 	switch {
 	case !w.displaced(from), w.nodeDrained(to), w.updates(s) && !model.Started(to.Task):
 		w.cancelMove(s)
@@ -96,7 +98,7 @@ func (w *work) continueMove(s *slot) {
 		to.GetStatus().GetState() == api.TaskState_NEW && lacksAddress(to, from) && obstacle == noObstacle:
 		w.finishMove(s)
 	case !w.prepared(to):
-		if model.Replaces(to.Task) == "" && to.heldBack() && w.fitsQuota(to) {
+		if workload.Replaces(to.Task) == "" && to.heldBack() && w.fitsQuota(to) {
 			w.desire(to, api.TaskState_RUNNING)
 		}
 		w.noteReplacement(from, to)
@@ -106,13 +108,13 @@ func (w *work) continueMove(s *slot) {
 		} else {
 			w.noteMove(from, "its replacement has just started")
 		}
-	case obstacle == noObstacle || !model.Ready(from.Task):
+	case obstacle == noObstacle || !workload.Ready(from.Task):
 		w.finishMove(s)
 	case w.rebalanced(from):
 		w.cancelMove(s)
 	case obstacle != tooFewReady:
 		w.noteMove(from, waitsForOthers)
-	case model.MovesStartFirst(w.service.GetSpec()) && w.room() == 0:
+	case workload.MovesStartFirst(w.service.GetSpec()) && w.room() == 0:
 		w.noteBlockedMove(from, "%s keeps it running, and the stack's limit has no room for a second task: see `skep limit ls`",
 			w.minReadyLabel())
 	default:
@@ -123,22 +125,22 @@ func (w *work) continueMove(s *slot) {
 // prepared reports whether a replacement can take over: it is ready, or only waits for the old task to stop.
 func (w *work) prepared(to *item) bool {
 	if to.heldBack() {
-		return model.Replaces(to.Task) != "" && to.GetStatus().GetState() == api.TaskState_READY
+		return workload.Replaces(to.Task) != "" && to.GetStatus().GetState() == api.TaskState_READY
 	}
-	return model.Ready(to.Task)
+	return workload.Ready(to.Task)
 }
 
 // finishMove stops the old task, and makes the replacement the slot's task.
 func (w *work) finishMove(s *slot) {
 	s.restore(s.move.to)
-	w.stop(s, s.move.from, model.StoppedForMove)
+	w.stop(s, s.move.from, workload.StoppedForMove)
 	s.move = nil
 }
 
 // cancelMove removes the replacement as if it had never been there.
 func (w *work) cancelMove(s *slot) {
 	if w.rebalanced(s.move.from) {
-		w.label(s.move.from, model.MoveToLabel, "")
+		w.label(s.move.from, workload.MoveToLabel, "")
 	}
 	s.restore(s.move.to)
 	w.discard(s, s.move.to)
@@ -148,12 +150,12 @@ func (w *work) cancelMove(s *slot) {
 // failMove stops the replacement, and keeps it as the record of the failure. The old task keeps serving.
 func (w *work) failMove(s *slot) {
 	from, to := s.move.from, s.move.to
-	target := model.AnyNode
+	target := workload.AnyNode
 	if w.rebalanced(from) {
-		target = model.MoveTo(from.Task)
-		w.label(from, model.MoveToLabel, "")
+		target = workload.MoveTo(from.Task)
+		w.label(from, workload.MoveToLabel, "")
 	}
-	w.label(to, model.MoveFailedLabel, target)
+	w.label(to, workload.MoveFailedLabel, target)
 	w.desire(to, api.TaskState_SHUTDOWN)
 	s.restore(to)
 	s.forgetEnded(to)
@@ -195,8 +197,8 @@ func (w *work) beginMoves(slots []*slot) {
 		live := s.live()
 		from := live[slices.IndexFunc(live, w.displaced)]
 		switch failed := s.lastFailedMove(); {
-		case w.rebalanced(from) && w.Nodes[model.MoveTo(from.Task)] != nil && !model.TakesTasks(w.Nodes[model.MoveTo(from.Task)]):
-			w.label(from, model.MoveToLabel, "") // its target has gone since the request
+		case w.rebalanced(from) && w.Nodes[workload.MoveTo(from.Task)] != nil && !model.TakesTasks(w.Nodes[workload.MoveTo(from.Task)]):
+			w.label(from, workload.MoveToLabel, "") // its target has gone since the request
 		case len(live) > 1 || w.updates(s):
 			w.noteMove(from, "the update of the service replaces it")
 		case from.GetStatus().GetState() != api.TaskState_RUNNING:
@@ -206,7 +208,7 @@ func (w *work) beginMoves(slots []*slot) {
 		case free <= 0:
 			w.noteMove(from, waitsForOthers)
 		default:
-			w.beginMove(s, from, model.MovesStartFirst(w.service.GetSpec()) && w.roomBeside(slots) > 0)
+			w.beginMove(s, from, workload.MovesStartFirst(w.service.GetSpec()) && w.roomBeside(slots) > 0)
 			free--
 		}
 	}
@@ -221,16 +223,16 @@ func (w *work) beginMove(s *slot, from *item, startFirst bool) {
 		inherit(to.Task, from)
 	}
 	if w.rebalanced(from) {
-		to.NodeId = model.MoveTo(from.Task)
+		to.NodeId = workload.MoveTo(from.Task)
 	}
-	model.SetTaskLabel(to.Task, model.MovesLabel, from.GetId())
+	model.SetTaskLabel(to.Task, workload.MovesLabel, from.GetId())
 	if startFirst {
-		model.SetTaskLabel(to.Task, model.StartsBesideLabel, from.GetId())
+		model.SetTaskLabel(to.Task, workload.StartsBesideLabel, from.GetId())
 		if w.fitsQuota(to) {
 			w.desire(to, api.TaskState_RUNNING)
 		}
 	} else {
-		model.SetTaskLabel(to.Task, model.ReplacesLabel, from.GetId())
+		model.SetTaskLabel(to.Task, workload.ReplacesLabel, from.GetId())
 	}
 	s.move = &move{from, to}
 	s.setAside(to)
@@ -245,8 +247,8 @@ func (w *work) inMove(s *slot) bool {
 	}
 	for _, i := range slices.Backward(s.tasks) {
 		switch {
-		case model.Moves(i.Task) == "" || model.MoveFailed(i.Task) != "":
-		case i.live() && model.Ready(i.Task):
+		case workload.Moves(i.Task) == "" || workload.MoveFailed(i.Task) != "":
+		case i.live() && workload.Ready(i.Task):
 			return !w.due(w.changed(i).Add(w.moveConfig().GetDelay().AsDuration()))
 		default:
 			// A task that was shut down has been replaced by an update or another move, which count by themselves.
@@ -261,7 +263,7 @@ func (w *work) inMove(s *slot) bool {
 func (s *slot) lastFailedMove() *item {
 	var last *item
 	for _, i := range slices.Concat(s.aside, s.tasks) {
-		if model.MoveFailed(i.Task) != "" && (last == nil || created(i.Task).After(created(last.Task))) {
+		if workload.MoveFailed(i.Task) != "" && (last == nil || created(i.Task).After(created(last.Task))) {
 			last = i
 		}
 	}
@@ -276,7 +278,7 @@ func (w *work) roomBeside(slots []*slot) int {
 	}
 	for _, s := range slots {
 		for _, i := range s.aside {
-			if i.GetDesiredState() <= api.TaskState_RUNNING && model.Replaces(i.Task) == "" {
+			if i.GetDesiredState() <= api.TaskState_RUNNING && workload.Replaces(i.Task) == "" {
 				room--
 			}
 		}
@@ -302,7 +304,7 @@ func (w *work) noteReplacement(from, to *item) {
 }
 
 func (w *work) minReadyLabel() string {
-	return fmt.Sprintf("%s=%d", model.MinReadyLabel, model.MinReady(w.service.GetSpec().GetAnnotations()))
+	return fmt.Sprintf("%s=%d", workload.MinReadyLabel, workload.MinReady(w.service.GetSpec().GetAnnotations()))
 }
 
 // progress describes the state of a task, with its error.

@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -100,7 +102,7 @@ func Enforce(v NodeView, now time.Time) model.Plan {
 			continue
 		}
 		t = model.Clone(t)
-		if fenced(service) || model.FencedTask(t) {
+		if fenced(service) || volumespec.FencedTask(t) {
 			t.DesiredState = api.TaskState_SHUTDOWN
 		} else {
 			t.Status.State = api.TaskState_REJECTED
@@ -122,7 +124,7 @@ func satisfies(n *api.Node, spec *api.TaskSpec) bool {
 
 // takesOverLater reports whether a task is held until another has stopped, and may be placed on that one's resources.
 func takesOverLater(t *api.Task) bool {
-	return t.GetDesiredState() == api.TaskState_READY && model.Replaces(t) != ""
+	return t.GetDesiredState() == api.TaskState_READY && workload.Replaces(t) != ""
 }
 
 // needsPolicies reports whether a task is in a closed network or its service has restricted egress.

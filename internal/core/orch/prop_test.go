@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -158,7 +159,7 @@ func (t *storyGenerator) next() {
 			"skep.drain= drain", "skep.drain=paced drain", "skep.drain=paced drain", "pause", "active", "deaf", "hears", "gone", "x=1", "x=2"))
 	case "move":
 		task := t.tasks[rapid.IntRange(0, len(t.tasks)-1).Draw(t.T, "task")]
-		if target := t.pick("target", append(slices.Sorted(maps.Keys(t.nodes)), model.AnyNode)...); model.Ready(task) {
+		if target := t.pick("target", append(slices.Sorted(maps.Keys(t.nodes)), workload.AnyNode)...); workload.Ready(task) {
 			t.addStep("move %s %s", t.names[task.GetId()], target)
 		}
 	case "evict":
@@ -251,7 +252,7 @@ func (t *storyGenerator) checkWanted() {
 		case model.IsJob(t.service.GetSpec()) && completedTask(i):
 			has[t.place(i.Task)] = true
 		case i.stopped():
-		case model.Moves(i.Task) != "" && i.heldBack() && model.MinReady(t.service.GetSpec().GetAnnotations()) > 0:
+		case workload.Moves(i.Task) != "" && i.heldBack() && workload.MinReady(t.service.GetSpec().GetAnnotations()) > 0:
 		case i.live() && i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() == api.TaskState_RUNNING &&
 			!model.IsJob(t.service.GetSpec()):
 			if has[t.place(i.Task)] {

@@ -5,7 +5,8 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -56,7 +57,7 @@ func (w *work) occupancy(all []*slot) (occupied, dead []*slot) {
 	for _, s := range all {
 		newest := s.newest()
 		switch {
-		case len(s.live()) > 0, model.Evicted(newest.Task):
+		case len(s.live()) > 0, workload.Evicted(newest.Task):
 			occupied = append(occupied, s)
 		case !w.replaceable(s, newest):
 			occupied = append(occupied, s)
@@ -111,8 +112,8 @@ func (w *work) grow(occupied, dead []*slot, n uint64) []*slot {
 func (w *work) shrink(occupied []*slot, n uint64) []*slot {
 	byNumber := func(a, b *slot) int { return cmp.Compare(a.number, b.number) }
 	spec := w.service.GetSpec()
-	grouped := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), model.IsGroupMount)
-	if w.Protected || model.Stays(spec.GetAnnotations()) || grouped {
+	grouped := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), volumespec.IsGroupMount)
+	if w.Protected || volumespec.Stays(spec.GetAnnotations()) || grouped {
 		slices.SortFunc(occupied, byNumber)
 	} else {
 		occupied = w.bestFirst(occupied)

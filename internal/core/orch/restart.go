@@ -6,6 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Grace returns how long a task may take to stop before it is killed.
@@ -17,15 +19,15 @@ func Grace(t *api.Task) time.Duration {
 }
 
 // FenceLabel forbids two running tasks in a slot of a service.
-const FenceLabel = model.FenceLabel
+const FenceLabel = volumespec.FenceLabel
 
 // fenced reports whether a service forbids two running tasks in a slot.
-func fenced(s *api.Service) bool { return model.Fenced(s.GetSpec().GetAnnotations()) }
+func fenced(s *api.Service) bool { return volumespec.Fenced(s.GetSpec().GetAnnotations()) }
 
 // fenced reports whether the service is fenced by its label, or by a cluster volume of one of its tasks.
 func (w *work) fenced() bool {
-	fencedByVolume := func(i *item) bool { return len(i.GetVolumes()) > 0 && !i.stopped() && model.FencedTask(i.Task) }
-	return fenced(w.service) || model.HasClusterMount(w.service.GetSpec().GetTask()) && slices.ContainsFunc(w.tasks, fencedByVolume)
+	fencedByVolume := func(i *item) bool { return len(i.GetVolumes()) > 0 && !i.stopped() && volumespec.FencedTask(i.Task) }
+	return fenced(w.service) || volumespec.HasClusterMount(w.service.GetSpec().GetTask()) && slices.ContainsFunc(w.tasks, fencedByVolume)
 }
 
 // nodeLost reports whether what runs on the task's node must be considered dead.
@@ -57,10 +59,10 @@ func (w *work) restartDelay() time.Duration {
 
 // restartable reports whether the restart policy replaces a task after it terminates.
 func (w *work) restartable(s *slot, i *item) bool {
-	if model.Evicted(i.Task) {
+	if workload.Evicted(i.Task) {
 		return true
 	}
-	if model.UsedFormerMount(i.Task) {
+	if volumespec.UsedFormerMount(i.Task) {
 		return false
 	}
 	complete := i.GetStatus().GetState() == api.TaskState_COMPLETE
@@ -77,7 +79,7 @@ func (w *work) restartable(s *slot, i *item) bool {
 		}
 	}
 	most := i.GetSpec().GetRestart().GetMaxAttempts()
-	return most == 0 || model.StopReasonOf(i.Task) != "" || w.attempts(s, i) < most
+	return most == 0 || workload.StopReasonOf(i.Task) != "" || w.attempts(s, i) < most
 }
 
 // attempts counts a slot's restarts at the task's revision within the policy's window, excluding restart delays. The
@@ -98,11 +100,11 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 	var count uint64
 	var before *item
 	for _, t := range s.tasks {
-		if t.gone || !sameRevision(t, i) || model.MoveFailed(t.Task) != "" {
+		if t.gone || !sameRevision(t, i) || workload.MoveFailed(t.Task) != "" {
 			continue
 		}
 		// The first task is not a restart, and nor is one that follows a voluntary stop.
-		isRestart := before != nil && model.StopReasonOf(before.Task) == "" && model.Moves(t.Task) != before.GetId()
+		isRestart := before != nil && workload.StopReasonOf(before.Task) == "" && workload.Moves(t.Task) != before.GetId()
 		if isRestart && !w.createdAtSkewAdjusted(t).Before(since) {
 			count++
 		}
@@ -143,7 +145,7 @@ func (w *work) restart(s *slot) {
 			w.createReplacement(s, i)
 		}
 	}
-	if newest := s.newest(); newest != nil && len(s.live()) == 0 && model.Evicted(newest.Task) {
+	if newest := s.newest(); newest != nil && len(s.live()) == 0 && workload.Evicted(newest.Task) {
 		w.createReplacement(s, newest)
 		w.markSwitching(s)
 	}

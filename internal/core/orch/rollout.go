@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -18,7 +20,7 @@ import (
 
 // loadRollouts reads the record of the service. A one-off command has none.
 func (w *work) loadRollouts() {
-	if spec := w.service.GetSpec(); w.service != nil && (!model.IsJob(spec) || model.OneOffOf(spec.GetAnnotations()) == "") {
+	if spec := w.service.GetSpec(); w.service != nil && (!model.IsJob(spec) || workload.OneOffOf(spec.GetAnnotations()) == "") {
 		w.rollouts = rollout.Load(w.Rollouts, w.service)
 		w.rollout = rollout.Current(w.rollouts)
 	}
@@ -50,7 +52,7 @@ func (w *work) rolloutChanges(tasks []*item) (changes []model.Change) {
 }
 
 // counted reports whether a rollout has counted the failure of a task, which may be nil.
-func counted(t *api.Task) bool { return t.GetAnnotations().GetLabels()[model.FailedLabel] != "" }
+func counted(t *api.Task) bool { return t.GetAnnotations().GetLabels()[workload.FailedLabel] != "" }
 
 // inRollout reports whether a task was created by the current rollout.
 func (w *work) inRollout(i *item) bool { return rollout.Owns(w.rollout, i.Task) }
@@ -125,7 +127,7 @@ func (w *work) countFailures(s *slot) (n int) {
 			cause = w.cause(skepv1.RolloutCause_CODE_NOT_READY, i, notReadyText(i))
 		}
 		if cause != nil {
-			w.label(i, model.FailedLabel, "true")
+			w.label(i, workload.FailedLabel, "true")
 			rollout.NoteFailure(w.rollout, cause)
 			n++
 		}
@@ -168,7 +170,7 @@ func (w *work) mostOf(spec *api.ServiceSpec) *uint64 {
 // as far as the stack's quota allows.
 func (w *work) rollBack() {
 	s, failed := w.editService(), w.rollout
-	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), model.KeepAuth(s.GetSpec(), s.GetPreviousSpec())), NextSpecVersion(s)
+	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), routespec.KeepAuth(s.GetSpec(), s.GetPreviousSpec())), NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())

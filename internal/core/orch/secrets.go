@@ -3,6 +3,7 @@ package orch
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // withRotatedSecrets returns a task's spec with the new secret IDs substituted for rotations that do not restart the task.
@@ -10,7 +11,7 @@ func withRotatedSecrets(s *api.Service, t *api.Task) *api.TaskSpec {
 	spec := model.SpecOf(t)
 	for i, have := range spec.GetContainer().GetSecrets() {
 		for _, want := range s.GetSpec().GetTask().GetContainer().GetSecrets() {
-			if want.GetSecretName() != have.GetSecretName() || want.GetSecretId() == have.GetSecretId() || !model.Spared(s.GetSpec(), t, want) {
+			if want.GetSecretName() != have.GetSecretName() || want.GetSecretId() == have.GetSecretId() || !secretspec.Spared(s.GetSpec(), t, want) {
 				continue
 			}
 			if spec == t.GetSpec() {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // This file switches between the two sets of a blue/green release. A standby task of the service's current revision
@@ -27,10 +27,10 @@ func (w *work) switchSets(slots []*slot) {
 				w.activate(s, i, atomic)
 			}
 		}
-		settled := slices.ContainsFunc(s.live(), func(i *item) bool { return !model.Standby(i.Task) && !w.dirty(i) })
+		settled := slices.ContainsFunc(s.live(), func(i *item) bool { return !workload.Standby(i.Task) && !w.dirty(i) })
 		for _, i := range s.live() {
 			switch {
-			case !model.Standby(i.Task):
+			case !workload.Standby(i.Task):
 			case settled && w.usable(i) && !w.due(w.standbySince(i).Add(standbyTime)):
 				s.setAside(i)
 			default:
@@ -40,17 +40,17 @@ func (w *work) switchSets(slots []*slot) {
 	}
 }
 
-func liveStandby(i *item) bool { return i.live() && model.Standby(i.Task) }
+func liveStandby(i *item) bool { return i.live() && workload.Standby(i.Task) }
 
 // usable reports whether a standby task could take over.
 func (w *work) usable(i *item) bool {
-	return model.Ready(i.Task) && !w.nodeLost(i) && !w.nodeDrained(i)
+	return workload.Ready(i.Task) && !w.nodeLost(i) && !w.nodeDrained(i)
 }
 
 // activate gives a standby task the traffic of its slot. An older task becomes the standby; a newer one has been rolled
 // back, and stops.
 func (w *work) activate(s *slot, active *item, atomic bool) {
-	w.label(active, model.StandbyLabel, "")
+	w.label(active, workload.StandbyLabel, "")
 	for _, i := range s.live() {
 		switch {
 		case i == active:
@@ -58,7 +58,7 @@ func (w *work) activate(s *slot, active *item, atomic bool) {
 			s.setAside(i)
 			w.due(w.now.Add(1))
 		case created(i.Task).Before(created(active.Task)):
-			w.label(i, model.StandbyLabel, "true")
+			w.label(i, workload.StandbyLabel, "true")
 		default:
 			w.desire(i, api.TaskState_SHUTDOWN)
 		}
@@ -67,7 +67,7 @@ func (w *work) activate(s *slot, active *item, atomic bool) {
 
 // activeSince returns when a task last took over as a standby, by the current leader's clock, or zero.
 func (w *work) activeSince(i *item) time.Time {
-	if model.Standby(i.old) {
+	if workload.Standby(i.old) {
 		return w.now
 	}
 	return w.Seen[i.GetId()].Standby
@@ -75,7 +75,7 @@ func (w *work) activeSince(i *item) time.Time {
 
 // standbySince returns when a task became the standby, by the current leader's clock.
 func (w *work) standbySince(i *item) time.Time {
-	if !model.Standby(i.old) {
+	if !workload.Standby(i.old) {
 		return w.now
 	}
 	return later(w.Seen[i.GetId()].Standby, w.Began)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 const (
@@ -99,7 +100,7 @@ func (w *work) startable(s *slot, i *item) bool {
 			return false
 		}
 	}
-	return !model.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)
+	return !volumespec.HasWritableMount(i.GetSpec()) || w.onlyWriter(s, i)
 }
 
 // delayOver reports whether a task's restart delay is over, or does not apply.

@@ -14,6 +14,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -100,12 +103,12 @@ func (s *story) run(words []string) {
 	case "evict":
 		s.editTask(args[0], func(t *api.Task) {
 			t.DesiredState = api.TaskState_SHUTDOWN
-			model.SetTaskLabel(t, model.EvictedLabel, "true")
+			model.SetTaskLabel(t, workload.EvictedLabel, "true")
 		})
 	case "move":
-		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, model.MoveToLabel, args[1]) })
+		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, workload.MoveToLabel, args[1]) })
 	case "unready":
-		s.editTask(args[0], func(t *api.Task) { t.Status.Err = model.NotReady + ": connection refused" })
+		s.editTask(args[0], func(t *api.Task) { t.Status.Err = workload.NotReady + ": connection refused" })
 	case "command":
 		state := api.TaskState(s.enum(api.TaskState_value, strings.ToUpper(args[0])))
 		s.commands = []*api.Task{{Id: "command", NodeId: "n1", DesiredState: api.TaskState_COMPLETE, Status: &api.TaskStatus{State: state}}}
@@ -268,7 +271,7 @@ func (s *story) node(id string, args []string) {
 			})
 		case arg == "expired":
 			s.editNode(id, func(n *api.Node) {
-				n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: "heartbeat failure" + model.LeasesOver}
+				n.Status = &api.NodeStatus{State: api.NodeStatus_DOWN, Message: "heartbeat failure" + nodespec.LeasesOver}
 			})
 			for _, t := range s.tasks {
 				if t.GetNodeId() == id && !model.Terminal(t.GetStatus().GetState()) && fenced(s.service) {
@@ -360,13 +363,13 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			kind := api.Mount_Type(s.enum(api.Mount_Type_value, strings.ToUpper(value)))
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: kind, Source: "data", Target: "/data"}}
 		case "group":
-			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: model.GroupPrefix + value, Target: "/data"}}
+			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: volumespec.GroupPrefix + value, Target: "/data"}}
 		case "stay":
-			label(spec.Annotations, model.StayLabel, value)
+			label(spec.Annotations, volumespec.StayLabel, value)
 		case "min-ready", "ready", "run-once":
 			label(spec.Annotations, "skep."+key, value)
 		case "canary":
-			label(spec.Annotations, model.CanaryLabel, value)
+			label(spec.Annotations, workload.CanaryLabel, value)
 			s.canaries = true
 		case "fence":
 			label(spec.Annotations, FenceLabel, value)

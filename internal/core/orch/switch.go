@@ -9,6 +9,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -19,7 +21,7 @@ import (
 
 // startsFirst reports whether a new task starts while the old one of its slot runs.
 func (w *work) startsFirst(fresh *item) bool {
-	return w.startFirst() && model.Replaces(fresh.Task) == ""
+	return w.startFirst() && workload.Replaces(fresh.Task) == ""
 }
 
 // replace adds a task of the target revision to a slot, and stops all tasks except the one that is serving.
@@ -27,11 +29,11 @@ func (w *work) replace(s *slot, startFirst bool) {
 	serving := s.serving()
 	for _, i := range s.live() {
 		if i != serving || w.stopsAtOnce(i) {
-			w.stop(s, i, model.StoppedForUpdate)
+			w.stop(s, i, workload.StoppedForUpdate)
 		}
 	}
 	if startFirst && serving != nil && serving.live() {
-		model.SetTaskLabel(w.add(s).Task, model.StartsBesideLabel, serving.GetId())
+		model.SetTaskLabel(w.add(s).Task, workload.StartsBesideLabel, serving.GetId())
 		return
 	}
 	w.stopOthers(s, w.create(s))
@@ -43,7 +45,7 @@ func (w *work) stopOthers(s *slot, keep *item) {
 		switch {
 		case i == keep:
 		case !w.dirty(i) || w.dirty(keep) || w.stopsAtOnce(i):
-			w.stop(s, i, model.StoppedForUpdate)
+			w.stop(s, i, workload.StoppedForUpdate)
 		case w.wrongOrder(s, keep, i):
 			first := !w.startsFirst(keep) || besideAnother(keep, i) // a held task can be scheduled onto the old task's resources
 			if w.discard(s, keep); !w.paused() {
@@ -55,7 +57,7 @@ func (w *work) stopOthers(s *slot, keep *item) {
 				w.discard(s, keep) // which frees its place in the batch for a slot that is down
 				return
 			}
-			w.stop(s, i, model.StoppedForUpdate)
+			w.stop(s, i, workload.StoppedForUpdate)
 		}
 	}
 }
@@ -78,9 +80,9 @@ func (w *work) updatesStartFirst() bool {
 // besideAnother reports whether a writer was to start beside another task than old, which has since returned with its
 // node. That node would hold it until old stops, while old waits for it to run.
 func besideAnother(fresh, old *item) bool {
-	beside := model.StartsBeside(fresh.Task)
+	beside := workload.StartsBeside(fresh.Task)
 	namesAnother := beside != "" && beside != old.GetId()
-	return namesAnother && model.HasWritableMount(fresh.GetSpec()) && fresh.GetStatus().GetState() < api.TaskState_STARTING
+	return namesAnother && volumespec.HasWritableMount(fresh.GetSpec()) && fresh.GetStatus().GetState() < api.TaskState_STARTING
 }
 
 // takesOver reports whether the old task of a slot may stop in favour of the new one.
@@ -121,7 +123,7 @@ func (w *work) stranded(s *slot) (fresh, old *item) {
 		return nil, nil
 	}
 	fresh = live[0]
-	old = s.find(model.Replaces(fresh.Task))
+	old = s.find(workload.Replaces(fresh.Task))
 	cannotPrepare := fresh.GetStatus().GetState() < api.TaskState_READY && fresh.GetStatus().GetErr() != ""
 	if old == nil || !cannotPrepare || w.dirty(fresh) {
 		return nil, nil
@@ -155,7 +157,7 @@ func (w *work) lostSince(old, fresh *item) time.Time {
 	switch {
 	case old.endedItself() && model.TakesTasks(w.Nodes[old.GetNodeId()]):
 		return w.changed(old)
-	case w.nodeLost(old) && (model.Stays(old.GetServiceAnnotations()) || fresh.because(reason.VolumeNodeRequired)):
+	case w.nodeLost(old) && (volumespec.Stays(old.GetServiceAnnotations()) || fresh.because(reason.VolumeNodeRequired)):
 		// The old revision cannot run elsewhere either.
 	case w.nodeLost(old):
 		since = w.NodeSince[old.GetNodeId()]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Seen records when the current leader observed a task's events, by its own clock. A zero time means that the event
@@ -17,7 +18,7 @@ type Seen struct {
 	Ran     time.Time // when it started running; also set if that predates this leader
 	Changed time.Time // when its observed state last changed
 	Stopped time.Time // when its desired state changed to stop it
-	Standby time.Time // when it got or lost model.StandbyLabel
+	Standby time.Time // when it got or lost workload.StandbyLabel
 }
 
 // Next returns s updated for a change to the task's record, observed at now by a leader that took over at began.
@@ -25,7 +26,7 @@ func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 	if old.GetDesiredState() <= api.TaskState_COMPLETE && updated.GetDesiredState() > api.TaskState_COMPLETE {
 		s.Stopped = now
 	}
-	if old != nil && model.Standby(old) != model.Standby(updated) {
+	if old != nil && workload.Standby(old) != workload.Standby(updated) {
 		s.Standby = now
 	}
 	before, after := old.GetStatus().GetState(), updated.GetStatus().GetState()

@@ -6,6 +6,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -32,7 +35,7 @@ func Held(n *api.Node) bool {
 
 // expired reports whether a fenced task on an unresponsive node has stopped because its lease expired.
 func (w *work) expired(i *item) bool {
-	return model.LeasesExpired(w.Nodes[i.GetNodeId()]) && model.FencedTask(i.Task)
+	return nodespec.LeasesExpired(w.Nodes[i.GetNodeId()]) && volumespec.FencedTask(i.Task)
 }
 
 // Lost reports whether a node is presumed dead, so that its tasks must be replaced. n is nil for a removed node.
@@ -49,7 +52,7 @@ func (w *work) unreachable(i *item) bool {
 
 // returned reports whether a task serves again after its node's outage, while a replacement still has its slot.
 func (w *work) returned(i *item) bool {
-	serves := i.GetDesiredState() == api.TaskState_RUNNING && model.Ready(i.Task)
+	serves := i.GetDesiredState() == api.TaskState_RUNNING && workload.Ready(i.Task)
 	return i.excluded && serves && !w.mustMove(i)
 }
 
@@ -60,7 +63,7 @@ func (w *work) release(s *slot, i *item) {
 		return
 	}
 	if !i.stopped() && w.nodeDrained(i) {
-		w.label(i, model.StopReasonLabel, string(model.StoppedForDrain))
+		w.label(i, workload.StopReasonLabel, string(workload.StoppedForDrain))
 	}
 	w.desire(i, api.TaskState_SHUTDOWN)
 }
@@ -107,7 +110,7 @@ func (w *work) settled(i *item) bool { return w.due(w.nodeSince(i.GetNodeId()).A
 func (w *work) dropPendingReplacements(s *slot) {
 	for _, i := range s.live() {
 		starting := i.GetDesiredState() == api.TaskState_RUNNING && i.GetStatus().GetState() < api.TaskState_RUNNING
-		if model.Replaces(i.Task) != "" && starting && !w.dirty(i) {
+		if workload.Replaces(i.Task) != "" && starting && !w.dirty(i) {
 			w.withdraw(s, i)
 		}
 	}
@@ -116,11 +119,11 @@ func (w *work) dropPendingReplacements(s *slot) {
 // diverged reports whether a replacement of an old task runs on another copy of its local volumes. Clients have written
 // to that copy since, so going back would lose data a second time. A replacement in a crash loop does not count.
 func (w *work) diverged(s *slot, old, replacement *item) bool {
-	if model.StartsBeside(old.Task) == model.Replaces(replacement.Task) || w.inRollout(old) && w.dirty(replacement) {
+	if workload.StartsBeside(old.Task) == workload.Replaces(replacement.Task) || w.inRollout(old) && w.dirty(replacement) {
 		return false // old is the new task of an update, such as a promoted canary, and the task beside it was replaced
 	}
-	onOtherCopy := model.HasLocalVolume(old.GetSpec()) && replacement.GetNodeId() != old.GetNodeId()
-	tookOver := model.Replaces(replacement.Task) != "" && replacement.running()
+	onOtherCopy := volumespec.HasLocalVolume(old.GetSpec()) && replacement.GetNodeId() != old.GetNodeId()
+	tookOver := workload.Replaces(replacement.Task) != "" && replacement.running()
 	return onOtherCopy && tookOver && !s.crashedAfter(old)
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -19,7 +20,7 @@ func (w *work) complete(slots []*slot) {
 		return
 	}
 	rollout.Complete(w.rollout, w.Clock)
-	if w.config().GetFailureAction() != api.UpdateConfig_CONTINUE && !model.RunsOnce(w.service.GetSpec()) &&
+	if w.config().GetFailureAction() != api.UpdateConfig_CONTINUE && !workload.RunsOnce(w.service.GetSpec()) &&
 		slices.ContainsFunc(slots, w.hasRun) {
 		rollout.Succeed(w.rollout)
 	}
@@ -67,7 +68,7 @@ func (w *work) runAt(s *slot) time.Time {
 			return w.now
 		case i.failedOrRejected():
 			return time.Time{}
-		case i.live() && model.Ready(i.Task) && !model.RunsOnce(w.service.GetSpec()):
+		case i.live() && workload.Ready(i.Task) && !workload.RunsOnce(w.service.GetSpec()):
 			return w.monitorEnd(i)
 		case i.live() && model.RestartCondition(i.GetSpec()) != api.RestartPolicy_ANY: // an earlier success belongs to an earlier rollout
 			return time.Time{}
@@ -81,7 +82,7 @@ func (w *work) noteFirstFailure(slots []*slot) {
 	if w.rollout.GetCause() != nil {
 		return
 	}
-	once := model.RunsOnce(w.service.GetSpec()) || model.IsJob(w.service.GetSpec())
+	once := workload.RunsOnce(w.service.GetSpec()) || model.IsJob(w.service.GetSpec())
 	for _, s := range slots {
 		for _, i := range s.tasks {
 			if !w.inRollout(i) || !i.failedOrRejected() {

@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // View is the complete input of a decider, which does not modify it.
@@ -71,7 +72,7 @@ type View struct {
 }
 
 // NodesOf returns the IDs of a task's node and of the target of its move. Either may name no node.
-func NodesOf(t *api.Task) [2]string { return [2]string{t.GetNodeId(), model.MoveTo(t)} }
+func NodesOf(t *api.Task) [2]string { return [2]string{t.GetNodeId(), workload.MoveTo(t)} }
 
 // A Headroom is the capacity that a stack's quota leaves for the held tasks of one of its services.
 type Headroom struct {

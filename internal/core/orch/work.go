@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -86,10 +87,10 @@ type work struct {
 	tasks   []*item // oldest first
 	// leaving holds, by slot, the tasks marked for removal that may still be running. It includes View.Former.
 	leaving map[slotKey][]*item
-	homes   []*item       // tasks that pin later tasks of their slots to a node
-	places  int           // number of slots with tasks that are meant to run
-	canary  *model.Canary // set in the canary phase of an update
-	ahead   time.Duration // skew of the clock that wrote the stored timestamps
+	homes   []*item          // tasks that pin later tasks of their slots to a node
+	places  int              // number of slots with tasks that are meant to run
+	canary  *workload.Canary // set in the canary phase of an update
+	ahead   time.Duration    // skew of the clock that wrote the stored timestamps
 	wake    time.Time
 	// verdictDeferred is set while a route fails, and another service may be the cause.
 	verdictDeferred bool
@@ -165,7 +166,7 @@ func (w *work) edit(i *item) *api.Task {
 }
 
 // label sets a label of a task, or removes it if the value is "".
-func (w *work) label(i *item, key, value string) { i.Task = model.WithTaskLabel(i.Task, key, value) }
+func (w *work) label(i *item, key, value string) { i.Task = workload.WithTaskLabel(i.Task, key, value) }
 
 // editService returns a mutable copy of the service.
 func (w *work) editService() *api.Service {
@@ -186,7 +187,7 @@ func (w *work) create(s *slot) *item {
 	}
 	i := w.add(s)
 	if earlier != nil {
-		model.SetTaskLabel(i.Task, model.ReplacesLabel, earlier.GetId())
+		model.SetTaskLabel(i.Task, workload.ReplacesLabel, earlier.GetId())
 	}
 	return i
 }

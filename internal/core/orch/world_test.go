@@ -18,6 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -423,10 +425,10 @@ func (w *world) applyTask(kind model.ChangeKind, t *api.Task, verbose bool) {
 
 // role describes what sets a task apart from the others of its service.
 func role(t *api.Task) (text string) {
-	if model.IsCanary(t) {
+	if workload.IsCanary(t) {
 		text += ", canary"
 	}
-	if model.Standby(t) {
+	if workload.Standby(t) {
 		text += ", standby"
 	}
 	return text
@@ -467,7 +469,7 @@ func (w *world) schedule() bool {
 			}
 			has, counted := 0, uint64(0)
 			for _, o := range w.tasks {
-				if o.GetId() == model.Replaces(t) && t.GetDesiredState() == api.TaskState_READY {
+				if o.GetId() == workload.Replaces(t) && t.GetDesiredState() == api.TaskState_READY {
 					continue
 				}
 				if o.GetNodeId() == id && o.GetStatus().GetState() >= api.TaskState_ASSIGNED && !model.Terminal(o.GetStatus().GetState()) {
@@ -753,7 +755,7 @@ func (w *world) checkCompletion(p model.Plan) {
 		case w.limit > 0 && k.nodeDrained(i) && k.mustMove(i): // a later part of the plan stops it
 		case t.GetStatus().GetState() == api.TaskState_RUNNING:
 			decided[w.place(t)] = true
-		case updates(s, t) && !model.IsCanary(t):
+		case updates(s, t) && !workload.IsCanary(t):
 			waits[w.place(t)] = true
 		}
 	}
@@ -771,20 +773,20 @@ func (w *world) checkMinReady(p model.Plan) {
 	k := newWork(w.view(), w.own())
 	for _, t := range tasks {
 		before := w.task(t.GetId())
-		if !model.Ready(t) || before == nil || before.GetDesiredState() > api.TaskState_RUNNING {
+		if !workload.Ready(t) || before == nil || before.GetDesiredState() > api.TaskState_RUNNING {
 			continue
 		}
 		// Updates, scaling and the end of a drain's time limit are not moves.
 		byMove := t.GetDesiredState() == api.TaskState_SHUTDOWN && !k.mustMove(&item{Task: before, old: before}) &&
 			slices.ContainsFunc(w.tasks, func(o *api.Task) bool {
-				return model.Moves(o) == t.GetId() && o.GetDesiredState() == api.TaskState_READY && !k.dirty(&item{Task: o})
+				return workload.Moves(o) == t.GetId() && o.GetDesiredState() == api.TaskState_READY && !k.dirty(&item{Task: o})
 			})
 		moved = moved || byMove
 		if !byMove && !Lost(w.nodes[t.GetNodeId()]) {
 			ready[w.place(t)] = true
 		}
 	}
-	if least := model.MinReady(s.GetSpec().GetAnnotations()); moved && len(ready) < least {
+	if least := workload.MinReady(s.GetSpec().GetAnnotations()); moved && len(ready) < least {
 		w.broken("a move leaves %d ready tasks, want %d", len(ready), least)
 	}
 }
@@ -834,7 +836,7 @@ func (w *world) checkParallelism(p model.Plan) {
 	}
 	begins := slices.ContainsFunc(p.Changes, func(c model.Change) bool {
 		t, ok := c.Object.(*api.Task)
-		return ok && c.Kind == model.Create && !model.IsCanary(t) && w.begins(s, t)
+		return ok && c.Kind == model.Create && !workload.IsCanary(t) && w.begins(s, t)
 	})
 	under, free := w.inProgress(s, tasks, config.GetDelay().AsDuration())
 	if begins && uint64(len(under)) > config.GetParallelism()+free {
@@ -937,12 +939,12 @@ func (w *world) checkTasks(whole bool) {
 		if t.GetDesiredState() >= api.TaskState_REMOVE {
 			continue
 		}
-		if model.IsCanary(t) {
+		if workload.IsCanary(t) {
 			w.wasCanary[t.GetId()] = true
 			limit = max(limit, 2) // its record does not displace those of the old revision
 		}
 		limit = max(limit, int(t.GetSpec().GetRestart().GetMaxAttempts())+1)
-		if target := model.MoveFailed(t); target != "" && target != model.AnyNode || role(t) != "" && !model.Terminal(t.GetStatus().GetState()) {
+		if target := workload.MoveFailed(t); target != "" && target != workload.AnyNode || role(t) != "" && !model.Terminal(t.GetStatus().GetState()) {
 			continue // these are kept in addition
 		}
 		if t.GetDesiredState() <= api.TaskState_COMPLETE && t.GetStatus().GetState() <= api.TaskState_RUNNING {
@@ -1013,7 +1015,7 @@ func (w *world) mostLive() int {
 // lostPairs counts the tasks of a start-first update that are on a lost node together with the one they run beside.
 func (w *world) lostPairs() (n int) {
 	for _, t := range w.tasks {
-		if old := w.task(model.StartsBeside(t)); old != nil && t.GetNodeId() != "" && old.GetNodeId() == t.GetNodeId() && Lost(w.nodes[t.GetNodeId()]) {
+		if old := w.task(workload.StartsBeside(t)); old != nil && t.GetNodeId() != "" && old.GetNodeId() == t.GetNodeId() && Lost(w.nodes[t.GetNodeId()]) {
 			n++
 		}
 	}
@@ -1028,14 +1030,14 @@ func (w *world) checkContainers() {
 				continue
 			}
 			first, second := w.task(a), w.task(b)
-			if model.Fenced(second.GetServiceAnnotations()) {
+			if volumespec.Fenced(second.GetServiceAnnotations()) {
 				w.broken("two containers of the fenced slot %s: %s and %s", place, w.names[a], w.names[b])
 			}
-			rejected := first == nil || model.Terminal(first.GetStatus().GetState())                     // by the enforcer: only its node knows when it stops
-			beside := model.StartsBeside(second) == a || model.IsCanary(first) || model.IsCanary(second) // as nodes allow
+			rejected := first == nil || model.Terminal(first.GetStatus().GetState())                              // by the enforcer: only its node knows when it stops
+			beside := workload.StartsBeside(second) == a || workload.IsCanary(first) || workload.IsCanary(second) // as nodes allow
 			pair := [2]string{a, b}
 			w.sharing[pair] = w.sharing[pair] || beside
-			if !rejected && !w.sharing[pair] && model.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() {
+			if !rejected && !w.sharing[pair] && volumespec.HasWritableMount(second.GetSpec()) && first.GetNodeId() == second.GetNodeId() {
 				w.broken("two writers in slot %s on %s: %s and %s", place, first.GetNodeId(), w.names[a], w.names[b])
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/distribution/reference"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 // stackImage is the label that holds the image of a stack's service as written in the Compose file. Clients add a
@@ -20,7 +20,7 @@ const stackImage = "com.docker.stack.image"
 // nor a digest. Invalid references are skipped; they are rejected elsewhere.
 func named(spec *api.ServiceSpec) []reference.Named {
 	var out []reference.Named
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if n, err := reference.ParseNormalizedNamed(image); err == nil {
 			out = append(out, reference.TagNameOnly(n))
 		}

@@ -6,7 +6,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/logins"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -19,18 +21,18 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 		return nil
 	}
 	for _, m := range c.GetMounts() {
-		name := strings.ReplaceAll(model.VolumeOrGroup(m), "{{.Service.Name}}", spec.GetAnnotations().GetName())
-		volume := m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m)
+		name := strings.ReplaceAll(volumespec.VolumeOrGroup(m), "{{.Service.Name}}", spec.GetAnnotations().GetName())
+		volume := m.GetType() == api.Mount_VOLUME && imagespec.MountedImage(m) == "" || volumespec.IsClusterMount(m)
 		if stack := owners.Stack(name); stack != "" && volume {
 			texts = append(texts, fmt.Sprintf("has access to its nodes and mounts volume %s, which the operators of stack %s can write to: "+
 				"if it runs or trusts files there, they get that access. Use a volume whose name is in no stack", name, stack))
 		}
 	}
-	follows := spec.GetAnnotations().GetLabels()[model.FollowLabel] != ""
+	follows := spec.GetAnnotations().GetLabels()[workload.FollowLabel] != ""
 	if image := c.GetImage(); (follows || !strings.Contains(image, "@")) && len(logins.Stacks(s, image)) > 0 {
 		texts = append(texts, fmt.Sprintf("has access to its nodes and takes new versions of %s, from a registry for which a stack has "+
 			"credentials: any user who can push there gets that access. Deploy it with a digest and without the label %s",
-			image, model.FollowLabel))
+			image, workload.FollowLabel))
 	}
 	if len(texts) == 0 || len(HostAccess(spec, Of(s).HostNetwork)) == 0 {
 		return nil

@@ -9,7 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
@@ -54,14 +55,14 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 	for _, m := range c.GetMounts() {
 		d := m.GetVolumeOptions().GetDriverConfig()
 		switch {
-		case model.MountedImage(m) != "":
-		case d.GetName() == model.PluginRuntime:
+		case imagespec.MountedImage(m) != "":
+		case d.GetName() == imagespec.PluginRuntime:
 			by = append(by, "the runtime plugin")
 		case m.GetType() == api.Mount_BIND:
 			by = append(by, "the bind mount of "+m.GetSource())
 		case len(d.GetOptions()) > 0 || d.GetName() != "" && d.GetName() != "local":
 			by = append(by, "the volume driver options of "+m.GetTarget())
-		case m.GetType() != api.Mount_VOLUME && m.GetType() != api.Mount_TMPFS && !model.IsClusterMount(m):
+		case m.GetType() != api.Mount_VOLUME && m.GetType() != api.Mount_TMPFS && !volumespec.IsClusterMount(m):
 			by = append(by, "the mount of "+m.GetTarget())
 		}
 	}

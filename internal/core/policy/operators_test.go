@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 func TestHostAccess(t *testing.T) {
@@ -23,7 +24,7 @@ func TestHostAccess(t *testing.T) {
 			c.Privileges = &api.Privileges{NoNewPrivileges: true}
 			c.Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "v"}, {Type: api.Mount_TMPFS}, {
 				Type: api.Mount_VOLUME, Source: "assets:1",
-				VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: model.ImageVolumes}},
+				VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: imagespec.ImageVolumes}},
 			}}
 		}),
 		"the bind mount of /":        spec(func(c *api.ContainerSpec) { c.Mounts = []*api.Mount{{Type: api.Mount_BIND, Source: "/"}} }),

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Managers do not know a container's user if the service leaves that to the image. The no-root rule is therefore
@@ -37,7 +37,10 @@ func explicitRoot(_ Set, spec *api.ServiceSpec, _ []string) []Finding {
 		return out // the invalid label is rejected elsewhere
 	}
 	hooks := slices.Concat(o.PostStart, o.PreStop)
-	for _, label := range []string{model.BackupBeforeLabel, model.BackupAfterLabel, model.BackupDumpLabel, model.BackupTestLabel} {
+	for _, label := range []string{
+		volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel, volumespec.BackupDumpLabel,
+		volumespec.BackupTestLabel,
+	} {
 		more, _ := containeropt.ReadHooks(spec.GetAnnotations().GetLabels()[label]) // none if it is unset or invalid
 		hooks = append(hooks, more...)
 	}

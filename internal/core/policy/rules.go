@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -97,7 +98,7 @@ func pluginsRule() Rule {
 	r := consentRule(containeropt.ConsentPlugins, "services that install plugins or storage drivers on their nodes")
 	byLabel := r.find
 	r.Since, r.find = feature.LevelStorage, func(s Set, spec *api.ServiceSpec, values []string) []Finding {
-		if model.PluginOf(spec.GetTask()) != nil {
+		if imagespec.PluginOf(spec.GetTask()) != nil {
 			return []Finding{{key: "plugin", What: "the runtime plugin", Instead: "install it on each node with `docker plugin install`"}}
 		}
 		return byLabel(s, spec, values)
@@ -186,7 +187,7 @@ func oneOf(choices ...string) func(string) (string, error) {
 }
 
 func missingLimits(s Set, spec *api.ServiceSpec, values []string) []Finding {
-	if model.PluginOf(spec.GetTask()) != nil { // limits do not apply to plugins
+	if imagespec.PluginOf(spec.GetTask()) != nil { // limits do not apply to plugins
 		return nil
 	}
 	limits := spec.GetTask().GetResources().GetLimits()

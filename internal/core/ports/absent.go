@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -23,7 +23,7 @@ func Absent(s *store.Snapshot, spec *api.ServiceSpec) []string {
 		if !reported && netspec.BindsPorts(n.GetDescription()) {
 			return nil
 		}
-		for _, a := range model.ListOf(addrs) {
+		for _, a := range secretspec.ListOf(addrs) {
 			has[a] = true
 		}
 	}

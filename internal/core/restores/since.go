@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -28,7 +29,7 @@ func Since(s *store.Snapshot, t *skepv1.VolumeTransfer) *skepv1.ChangesSinceBack
 				secrets.note(model.NameOf(secret), secret.GetMeta().GetCreatedAt().AsTime())
 			}
 		}
-		if model.IsJob(service.GetSpec()) || model.RunsOnce(service.GetSpec()) {
+		if model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec()) {
 			jobs.noteTasks(s, service)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 )
 
@@ -54,7 +54,7 @@ func adopt(record *Record, service *api.Service) *Record {
 // canaryPaused reports whether a paused update may have been in its canary phase, which its status does not show. The
 // orchestrator ends that phase if tasks have been replaced.
 func canaryPaused(old, r *skepv1.Rollout, service *api.Service) bool {
-	_, canaries := model.CanaryOf(service.GetSpec().GetAnnotations())
+	_, canaries := workload.CanaryOf(service.GetSpec().GetAnnotations())
 	continued := old.GetLastSpecVersion() == r.GetLastSpecVersion() && (old.GetPromoted() || old.GetSkipsCanary())
 	return canaries && !continued && !IsRollback(r) && !PausedByFailure(r)
 }

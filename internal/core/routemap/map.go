@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -223,7 +224,7 @@ func record(site routes.Site, backends []routes.Backend) *skepv1.RoutedService {
 		if b.Ready {
 			r.Tasks = append(r.Tasks, &skepv1.RoutedTask{
 				Id: b.Task.GetId(), Name: model.TaskName(b.Task), NetworkId: b.NetworkID, Address: b.Address, Port: b.Port,
-				Weight: weight[model.IsCanary(b.Task)], SpecVersion: b.Task.GetSpecVersion().GetIndex(),
+				Weight: weight[workload.IsCanary(b.Task)], SpecVersion: b.Task.GetSpecVersion().GetIndex(),
 			})
 		}
 	}
@@ -253,14 +254,14 @@ func addOptions(r *skepv1.RoutedService, site routes.Site) {
 // weights returns the weights of canaries (true) and of the other tasks that give the canaries their share of the
 // requests. It returns nil if all tasks are equal.
 func weights(service *api.Service, backends []routes.Backend) map[bool]uint32 {
-	canary, _ := model.CanaryOf(service.GetSpec().GetAnnotations())
+	canary, _ := workload.CanaryOf(service.GetSpec().GetAnnotations())
 	if canary.Share == 0 {
 		return nil
 	}
 	ready := map[bool]uint32{}
 	for _, b := range backends {
 		if b.Ready {
-			ready[model.IsCanary(b.Task)]++
+			ready[workload.IsCanary(b.Task)]++
 		}
 	}
 	if len(ready) < 2 {

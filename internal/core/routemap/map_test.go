@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/routemap"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -94,7 +95,7 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 	case 1:
 		states := []api.NodeStatus_State{api.NodeStatus_READY, api.NodeStatus_DOWN, api.NodeStatus_UNKNOWN}
 		n := &api.Node{Id: node, Status: &api.NodeStatus{State: states[r.IntN(len(states))]}}
-		n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{model.RouterLabel: fmt.Sprint(r.IntN(4) > 0)}}}
+		n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: fmt.Sprint(r.IntN(4) > 0)}}}
 		n.Attachments = task("", "", "", 0).GetNetworks()[:r.IntN(2)]
 		if old := tx.Snapshot().Node(node); old != nil {
 			n.Meta = old.GetMeta()
@@ -116,7 +117,7 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 	}
 	t := task(name+node, name, node, []api.TaskState{api.TaskState_READY, api.TaskState_RUNNING, api.TaskState_FAILED}[r.IntN(3)])
 	if r.IntN(2) == 0 {
-		t.Annotations = &api.Annotations{Labels: map[string]string{model.ExposedPortLabel: "3000"}}
+		t.Annotations = &api.Annotations{Labels: map[string]string{routespec.ExposedPortLabel: "3000"}}
 	}
 	return put(tx, t)
 }
@@ -215,7 +216,7 @@ func TestIncrementsAddUp(t *testing.T) {
 // Frequent changes that do not concern routers must not make the leader look at every node and routed task.
 func TestUnrelatedChanges(t *testing.T) {
 	s, _ := write(t, start(t), func(tx *store.Tx) error {
-		engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+		engine := &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 		return errors.Join(tx.RaiseLevel(crand.Reader, feature.LevelEvents, ""),
 			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}), tx.Create(service("web", "a.test")),
 			tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}))
@@ -251,7 +252,7 @@ func TestUnrelatedChanges(t *testing.T) {
 func TestCostOfAChangeIsFlat(t *testing.T) {
 	cost := func(services int) float64 {
 		s, _ := write(t, start(t), func(tx *store.Tx) error {
-			engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+			engine := &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 			errs := []error{
 				routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true}),
 				tx.Create(&api.Node{Id: "router", Description: &api.NodeDescription{Engine: engine}}),
@@ -285,7 +286,7 @@ func TestOlderRouterRefusesProtectedService(t *testing.T) {
 	s, _ := write(t, start(t), func(tx *store.Tx) error {
 		v := service("wiki", "wiki.test")
 		maps.Copy(v.GetSpec().GetAnnotations().GetLabels(), map[string]string{routes.AuthLabel: "Login.test/check/?a=b", routes.AuthPathsLabel: "/admin"})
-		engine := &api.EngineDescription{Labels: map[string]string{model.RouterLabel: "true"}}
+		engine := &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}
 		return errors.Join(tx.Create(v), tx.Create(&api.Node{Id: "n", Description: &api.NodeDescription{Engine: engine}}),
 			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443}))
 	})

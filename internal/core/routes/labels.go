@@ -12,7 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostname"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 )
 
 // The labels of a service that configure the router.
@@ -22,7 +22,7 @@ const (
 	BackendLabel     = "skep.https.backend"
 	StripLabel       = "skep.https.strip"
 	AllowLabel       = "skep.https.allow"
-	UsersLabel       = model.RouteUsersLabel
+	UsersLabel       = routespec.RouteUsersLabel
 	CertificateLabel = "skep.https.certificate"
 	TimeoutLabel     = "skep.https.timeout"
 	AllowPathsLabel  = "skep.https.allow.paths"
@@ -31,9 +31,9 @@ const (
 	PreflightLabel   = "skep.https.users.preflight"
 	OnErrorsLabel    = "skep.https.on-errors"
 
-	AuthLabel           = model.RouteAuthLabel
-	AuthHeadersLabel    = model.RouteAuthHeadersLabel
-	AuthPathsLabel      = model.RouteAuthPathsLabel
+	AuthLabel           = routespec.RouteAuthLabel
+	AuthHeadersLabel    = routespec.RouteAuthHeadersLabel
+	AuthPathsLabel      = routespec.RouteAuthPathsLabel
 	AuthServerLabel     = "skep.https.auth-server"
 	SessionCookiesLabel = "skep.https.auth-server.cookies"
 	CompressLabel       = "skep.https.compress"

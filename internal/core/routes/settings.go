@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -21,7 +22,7 @@ func Settings() store.Setting[*skepv1.HTTPSSettings] {
 func Routing(settings *skepv1.HTTPSSettings) func(*api.Node) bool {
 	constraints, err := constraint.ParseConstraints(settings.GetConstraints())
 	return func(n *api.Node) bool {
-		return settings.GetEnabled() && err == nil && model.HasRouter(n.GetDescription()) && constraint.MatchAll(constraints, n)
+		return settings.GetEnabled() && err == nil && routespec.HasRouter(n.GetDescription()) && constraint.MatchAll(constraints, n)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -125,7 +127,7 @@ func Backends(s *store.Snapshot, site Site) (Site, []Backend) {
 		}
 		slices.Sort(b.Ports)
 		b.Ports = slices.Compact(b.Ports)
-		b.Ready = model.Routable(t) && node.GetStatus().GetState() != api.NodeStatus_DOWN && (b.Port != 0 || !site.NeedsPort())
+		b.Ready = workload.Routable(t) && node.GetStatus().GetState() != api.NodeStatus_DOWN && (b.Port != 0 || !site.NeedsPort())
 		list = append(list, b)
 	}
 	slices.SortFunc(list, func(a, b Backend) int { return cmp.Compare(a.Task.GetId(), b.Task.GetId()) })
@@ -146,8 +148,8 @@ func LabeledPorts(labels map[string]string, exposed uint32) []uint32 {
 // portOf returns a task's port for routes that name none, or zero while its node has yet to report it. Docker Engines
 // and older nodes never do.
 func portOf(t *api.Task, node *api.Node) uint32 {
-	text, reported := t.GetAnnotations().GetLabels()[model.ExposedPortLabel]
-	if !reported && model.HasRouter(node.GetDescription()) {
+	text, reported := t.GetAnnotations().GetLabels()[routespec.ExposedPortLabel]
+	if !reported && routespec.HasRouter(node.GetDescription()) {
 		return 0
 	}
 	port, _ := strconv.ParseUint(text, 10, 16) // zero if the image exposes no port or several

@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -32,13 +34,13 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 	switch {
 	case len(req.GetCommand()) == 0:
 		return nil, model.Invalidf("no command given")
-	case c == nil || model.OneOffOf(spec.GetAnnotations()) != "":
+	case c == nil || workload.OneOffOf(spec.GetAnnotations()) != "":
 		return nil, model.Invalidf("service %s has no settings for a command: name a service that runs containers", name)
 	}
 	if err := checkFence(s, service); err != nil {
 		return nil, err
 	}
-	spec.Annotations = &api.Annotations{Name: model.OneOffPrefix(name) + suffix, Labels: commandLabels(spec.GetAnnotations())}
+	spec.Annotations = &api.Annotations{Name: workload.OneOffPrefix(name) + suffix, Labels: commandLabels(spec.GetAnnotations())}
 	spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
 	spec.Endpoint, spec.Update, spec.Rollback = nil, nil, nil
 	spec.Task.Restart = &api.RestartPolicy{Condition: api.RestartPolicy_NONE}
@@ -68,8 +70,8 @@ func CommandSpec(s *store.Snapshot, service *api.Service, req *skepv1.RunCommand
 
 // commandLabels returns the labels of a service that apply to its one-off commands.
 func commandLabels(a *api.Annotations) map[string]string {
-	labels := map[string]string{model.RunLabel: a.GetName()}
-	dropped := append(feature.ControllerLabels(a), model.RunLabel, model.StayLabel, netspec.PublishAddressLabel,
+	labels := map[string]string{workload.RunLabel: a.GetName()}
+	dropped := append(feature.ControllerLabels(a), workload.RunLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
 		containeropt.OptionLabel("mac-address"),
 		containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"))
 	for key, value := range maps.All(a.GetLabels()) {
@@ -88,7 +90,7 @@ func usedByTemplate(key string) bool { return !strings.Contains(key, ".") }
 
 // checkFence refuses a command next to a task of a fenced service, or next to another command of it.
 func checkFence(s *store.Snapshot, service *api.Service) error {
-	if !model.Fenced(service.GetSpec().GetAnnotations()) {
+	if !volumespec.Fenced(service.GetSpec().GetAnnotations()) {
 		return nil
 	}
 	name := model.NameOf(service)
@@ -96,13 +98,13 @@ func checkFence(s *store.Snapshot, service *api.Service) error {
 		state := t.GetStatus().GetState()
 		if !model.Terminal(state) && (state >= api.TaskState_ASSIGNED || t.GetDesiredState() <= api.TaskState_COMPLETE) {
 			return model.Errorf(model.Precondition, "service %s has the label %s, so no command may run next to its task %s: "+
-				"use `skep exec`, or stop the service first", name, model.FenceLabel, t.GetId())
+				"use `skep exec`, or stop the service first", name, volumespec.FenceLabel, t.GetId())
 		}
 	}
 	for other := range s.Services() {
-		if model.OneOffOf(other.GetSpec().GetAnnotations()) == name && Newest(Find(s, other.GetId())).GetEnded() == nil {
+		if workload.OneOffOf(other.GetSpec().GetAnnotations()) == name && Newest(Find(s, other.GetId())).GetEnded() == nil {
 			return model.Errorf(model.Precondition, "service %s has the label %s, and its command %s is still running: wait for it",
-				name, model.FenceLabel, model.NameOf(other))
+				name, volumespec.FenceLabel, model.NameOf(other))
 		}
 	}
 	return nil
@@ -110,12 +112,12 @@ func checkFence(s *store.Snapshot, service *api.Service) error {
 
 // FencedCommands returns the tasks of a service's one-off commands if the service is fenced, and otherwise nil.
 func FencedCommands(s *store.Snapshot, service *api.Service) []*api.Task {
-	if !model.Fenced(service.GetSpec().GetAnnotations()) {
+	if !volumespec.Fenced(service.GetSpec().GetAnnotations()) {
 		return nil
 	}
 	var tasks []*api.Task
 	for other := range s.Services() {
-		if model.OneOffOf(other.GetSpec().GetAnnotations()) == model.NameOf(service) {
+		if workload.OneOffOf(other.GetSpec().GetAnnotations()) == model.NameOf(service) {
 			tasks = slices.AppendSeq(tasks, s.TasksByService(other.GetId()))
 		}
 	}

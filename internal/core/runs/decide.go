@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -112,7 +113,7 @@ type decision struct {
 // Decide ends the run of a service that is over, and starts the one that is due.
 func Decide(v View, now time.Time) Plan {
 	old, job := Find(v.State, v.ServiceID), v.State.Service(v.ServiceID)
-	if !model.HasRuns(job.GetSpec()) {
+	if !workload.HasRuns(job.GetSpec()) {
 		return Plan{serviceID: v.ServiceID, changed: old != nil}
 	}
 	d := &decision{View: v, Plan: Plan{serviceID: v.ServiceID, Record: proto.CloneOf(old)}, now: now, job: job}
@@ -126,7 +127,7 @@ func Decide(v View, now time.Time) Plan {
 		d.schedule()
 	}
 	d.startQueued()
-	if !model.Scheduled(job.GetSpec()) {
+	if !workload.Scheduled(job.GetSpec()) {
 		d.retire()
 	}
 	d.changed = !proto.Equal(old, d.Record)
@@ -145,12 +146,12 @@ func (d *decision) due(after time.Duration) bool {
 // begin creates the record. A job that gets its schedule while it runs finishes that run.
 func (d *decision) begin() {
 	d.Record = new(skepv1.JobRecord)
-	if !model.Scheduled(d.job.GetSpec()) {
+	if !workload.Scheduled(d.job.GetSpec()) {
 		d.Record.Queued = new(skepv1.JobRun)
 		return
 	}
 	number := d.job.GetJobStatus().GetJobIteration().GetIndex()
-	if previous := d.job.GetPreviousSpec(); previous != nil && !model.HasRuns(previous) && d.mayRun(number) {
+	if previous := d.job.GetPreviousSpec(); previous != nil && !workload.HasRuns(previous) && d.mayRun(number) {
 		started := cmp.Or(d.job.GetJobStatus().GetLastExecution(), timestamppb.New(d.Clock))
 		d.Record.Runs = []*skepv1.JobRun{{Number: number, State: Running, Started: started}}
 		d.keepSpec(previous, d.job.GetPreviousSpecVersion())
@@ -183,7 +184,7 @@ func (d *decision) mayRun(number uint64) bool {
 // outdated reports whether the spec of a scheduled job has changed since its running run began.
 func (d *decision) outdated() bool {
 	spec := new(api.ServiceSpec)
-	return model.Scheduled(d.job.GetSpec()) && proto.Unmarshal(d.Record.GetSpec(), spec) == nil &&
+	return workload.Scheduled(d.job.GetSpec()) && proto.Unmarshal(d.Record.GetSpec(), spec) == nil &&
 		!proto.Equal(specdiff.Normal(spec), specdiff.Normal(d.job.GetSpec()))
 }
 

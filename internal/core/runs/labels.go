@@ -11,14 +11,15 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/cron"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
-// The settings of model.ScheduleLabel.
+// The settings of workload.ScheduleLabel.
 const (
-	ZoneLabel    = model.ScheduleLabel + ".zone"
-	OverlapLabel = model.ScheduleLabel + ".overlap"
-	LateLabel    = model.ScheduleLabel + ".late"
-	TimeoutLabel = model.ScheduleLabel + ".timeout"
+	ZoneLabel    = workload.ScheduleLabel + ".zone"
+	OverlapLabel = workload.ScheduleLabel + ".overlap"
+	LateLabel    = workload.ScheduleLabel + ".late"
+	TimeoutLabel = workload.ScheduleLabel + ".timeout"
 )
 
 // The values of OverlapLabel.
@@ -39,11 +40,11 @@ type settings struct {
 	late, timeout time.Duration // a timeout of zero means none
 }
 
-// CheckLabel validates model.ScheduleLabel or one of its settings.
+// CheckLabel validates workload.ScheduleLabel or one of its settings.
 func CheckLabel(key, value string) error {
 	var err error
 	switch key {
-	case model.ScheduleLabel:
+	case workload.ScheduleLabel:
 		_, err = cron.Parse(value, "")
 	case ZoneLabel:
 		_, err = cron.Zone(value)
@@ -69,12 +70,12 @@ func readSettings(labels map[string]string) (settings, error) {
 		return max(d, 0)
 	}
 	s := settings{
-		text: strings.TrimSpace(labels[model.ScheduleLabel] + " " + labels[ZoneLabel]), overlap: cmp.Or(labels[OverlapLabel], skip),
+		text: strings.TrimSpace(labels[workload.ScheduleLabel] + " " + labels[ZoneLabel]), overlap: cmp.Or(labels[OverlapLabel], skip),
 		late: cmp.Or(duration(LateLabel), defaultLate), timeout: duration(TimeoutLabel),
 	}
 	var err error
-	if s.schedule, err = cron.Parse(labels[model.ScheduleLabel], labels[ZoneLabel]); err != nil {
-		err = fmt.Errorf("label %s=%s: %w", model.ScheduleLabel, labels[model.ScheduleLabel], err)
+	if s.schedule, err = cron.Parse(labels[workload.ScheduleLabel], labels[ZoneLabel]); err != nil {
+		err = fmt.Errorf("label %s=%s: %w", workload.ScheduleLabel, labels[workload.ScheduleLabel], err)
 	}
 	return s, err
 }
@@ -82,21 +83,21 @@ func readSettings(labels map[string]string) (settings, error) {
 // Check refuses schedule labels that do not fit each other or their service.
 func Check(spec *api.ServiceSpec) error {
 	labels := spec.GetAnnotations().GetLabels()
-	if _, scheduled := labels[model.ScheduleLabel]; !scheduled {
+	if _, scheduled := labels[workload.ScheduleLabel]; !scheduled {
 		for _, key := range []string{ZoneLabel, OverlapLabel, LateLabel, TimeoutLabel} {
 			if _, ok := labels[key]; ok {
-				return fmt.Errorf("label %s has no effect without %s: add a schedule, or remove the label", key, model.ScheduleLabel)
+				return fmt.Errorf("label %s has no effect without %s: add a schedule, or remove the label", key, workload.ScheduleLabel)
 			}
 		}
 		return nil
 	}
 	if !model.IsJob(spec) {
-		return fmt.Errorf("label %s is only for jobs: set the mode to replicated-job or global-job", model.ScheduleLabel)
+		return fmt.Errorf("label %s is only for jobs: set the mode to replicated-job or global-job", workload.ScheduleLabel)
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if strings.HasPrefix(key, cronjobPrefix) {
 			return fmt.Errorf("with the labels %s and %s, both Skep and swarm-cronjob would start it: remove the labels %s*",
-				model.ScheduleLabel, key, cronjobPrefix)
+				workload.ScheduleLabel, key, cronjobPrefix)
 		}
 	}
 	_, err := readSettings(labels)
@@ -114,7 +115,7 @@ func CronjobAdvice(labels map[string]string) string {
 	}
 	advice := fmt.Sprintf("Skep ignores the labels %s*. To have Skep run it, use the mode replicated-job with %s replicas "+
 		"(global-job for a global service) and replace them with %s=%q",
-		cronjobPrefix, cmp.Or(strings.TrimPrefix(labels[cronjobPrefix+"replicas"], "0"), "0"), model.ScheduleLabel, schedule)
+		cronjobPrefix, cmp.Or(strings.TrimPrefix(labels[cronjobPrefix+"replicas"], "0"), "0"), workload.ScheduleLabel, schedule)
 	if labels[cronjobPrefix+"skip-running"] != "true" {
 		advice += " and " + OverlapLabel + "=" + replace
 	}

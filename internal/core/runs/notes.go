@@ -7,7 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -24,7 +24,7 @@ func Notes(s *store.Snapshot, service *api.Service) []string {
 	if r.GetQueued() != nil {
 		notes = append(notes, "the next run starts when this one has ended")
 	}
-	if of := model.OneOffOf(service.GetSpec().GetAnnotations()); of != "" {
+	if of := workload.OneOffOf(service.GetSpec().GetAnnotations()); of != "" {
 		return append(notes, "this is a one-off command of service "+of+", which is removed an hour after it ends")
 	}
 	if r.GetNotice() != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -107,7 +108,7 @@ func Active(service *api.Service, r *skepv1.JobRecord) *api.Service {
 
 // ForOrchestrator returns what orch needs to know about the runs of a service, or nil if it has none.
 func ForOrchestrator(s *store.Snapshot, service *api.Service) *orch.JobRuns {
-	if !model.HasRuns(service.GetSpec()) {
+	if !workload.HasRuns(service.GetSpec()) {
 		return nil
 	}
 	r := Find(s, service.GetId())

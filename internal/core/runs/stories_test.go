@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -100,7 +101,7 @@ func (w *story) execute(command string, args []string) {
 	case "job":
 		w.putJob("report", args)
 	case "command":
-		w.putJob("web-run-1", []string{model.RunLabel + "=web", "replicas=1"})
+		w.putJob("web-run-1", []string{workload.RunLabel + "=web", "replicas=1"})
 	case "wait":
 		end := w.now.Add(d)
 		for !w.wake.IsZero() && !w.wake.After(end) {

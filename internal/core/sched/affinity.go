@@ -3,7 +3,8 @@ package sched
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Affinity returns the rules that were last set.
@@ -21,10 +22,10 @@ func (s *State) affinities(t *api.Task) []filter {
 	var out []filter
 	rule := s.affinity[t.GetServiceId()]
 	for _, p := range rule.With {
-		reason := plural("service " + p.Name + ", named in label " + model.WithLabel + ", has no task on %s")
+		reason := plural("service " + p.Name + ", named in label " + workload.WithLabel + ", has no task on %s")
 		if p.ID == "" {
 			reason = func(int) string {
-				return "service " + p.Name + ", named in label " + model.WithLabel + ", does not exist in this stack"
+				return "service " + p.Name + ", named in label " + workload.WithLabel + ", does not exist in this stack"
 			}
 		}
 		out = append(out, filter{"With", reason, func(n *node) bool { return p.ID != "" && n.serves(p.ID) }})
@@ -33,7 +34,7 @@ func (s *State) affinities(t *api.Task) []filter {
 		if p.ID == "" {
 			continue
 		}
-		service, theirs, own := "service "+p.Name+", named in label "+model.ApartLabel+",", s.dataNodes(p.ID), s.dataNodes(t.GetServiceId())
+		service, theirs, own := "service "+p.Name+", named in label "+workload.ApartLabel+",", s.dataNodes(p.ID), s.dataNodes(t.GetServiceId())
 		out = append(out,
 			filter{"Apart", plural(service + " has a task on %s"), func(n *node) bool { return n.byService[p.ID]+n.stopping[p.ID] == 0 }},
 			// Otherwise a pending task would take the node during a restart of the other, and lock it out of its data.
@@ -46,7 +47,7 @@ func (s *State) affinities(t *api.Task) []filter {
 func (n *node) serves(service string) bool {
 	if n.byService[service] > 0 {
 		for _, t := range n.tasks {
-			if t.GetServiceId() == service && active(t) && !model.Standby(t) {
+			if t.GetServiceId() == service && active(t) && !workload.Standby(t) {
 				return true
 			}
 		}
@@ -58,7 +59,7 @@ func (n *node) serves(service string) bool {
 func (s *State) dataNodes(service string) map[string]bool {
 	nodes := map[string]bool{}
 	for at, t := range s.homes {
-		if at.service == service && (model.Stays(t.GetServiceAnnotations()) || model.HasLocalVolume(t.GetSpec())) {
+		if at.service == service && (volumespec.Stays(t.GetServiceAnnotations()) || volumespec.HasLocalVolume(t.GetSpec())) {
 			nodes[t.GetNodeId()] = true
 		}
 	}

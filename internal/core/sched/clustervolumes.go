@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // SetClusterVolumes adds the swarm's cluster volumes to a new State. Apply follows their changes.
@@ -42,6 +43,6 @@ func (s *State) giveVolumes(t *api.Task, n *node) {
 		return
 	}
 	if t.Volumes, _ = r.On(n.Node); s.pool.Fenced(t) {
-		model.SetTaskLabel(t, model.VolumeFenceLabel, "true")
+		model.SetTaskLabel(t, volumespec.VolumeFenceLabel, "true")
 	}
 }

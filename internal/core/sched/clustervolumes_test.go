@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 func TestClusterVolumeGoesToOneTaskAtATime(t *testing.T) {
@@ -42,7 +43,7 @@ func TestClusterVolumeGoesToOneTaskAtATime(t *testing.T) {
 	}})
 	changed := schedule()
 	first := changed["first"]
-	if len(first.GetVolumes()) != 1 || !model.FencedTask(first) || !strings.Contains(changed["second"].GetStatus().GetErr(), "task first") {
+	if len(first.GetVolumes()) != 1 || !volumespec.FencedTask(first) || !strings.Contains(changed["second"].GetStatus().GetErr(), "task first") {
 		t.Fatalf("after the volume was created: %v", changed)
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 )
@@ -167,9 +168,9 @@ func plugins(t *api.Task) []filter {
 	}
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
 		name := m.GetVolumeOptions().GetDriverConfig().GetName()
-		if model.MountedImage(m) != "" || name == model.PluginRuntime {
+		if imagespec.MountedImage(m) != "" || name == imagespec.PluginRuntime {
 			what := "image mounts"
-			if name == model.PluginRuntime {
+			if name == imagespec.PluginRuntime {
 				what = "plugin services"
 			}
 			out = append(out, filter{"Plugin", plural(what + " are not supported by the version on %s"), func(n *node) bool {

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -203,7 +205,7 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 			task.SpecVersion.Index = uint64(number(t, value))
 		case "replaces":
 			task.DesiredState = api.TaskState_READY
-			model.SetTaskLabel(task, model.ReplacesLabel, value)
+			model.SetTaskLabel(task, workload.ReplacesLabel, value)
 		case "data":
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value}}
 		case "slot":
@@ -243,7 +245,7 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 				task.Networks = networkWith(driver, subnet)
 			}
 		case "stay":
-			task.ServiceAnnotations = &api.Annotations{Labels: map[string]string{model.StayLabel: value}}
+			task.ServiceAnnotations = &api.Annotations{Labels: map[string]string{volumespec.StayLabel: value}}
 		case "option":
 			if task.GetServiceAnnotations().GetLabels() == nil {
 				task.ServiceAnnotations = &api.Annotations{Labels: map[string]string{}}
@@ -256,7 +258,7 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 		case "log":
 			task.LogDriver = &api.Driver{Name: value}
 		case "project-volume":
-			options := &api.Mount_VolumeOptions{Labels: map[string]string{model.FilesLabel: model.FilesCopy}}
+			options := &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.FilesLabel: volumespec.FilesCopy}}
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value, VolumeOptions: options}}
 		case "cluster-volume":
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: value}}

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -34,9 +35,10 @@ func (s *State) noteHome(t *api.Task) {
 	if !model.Started(t) || t.GetSlot() == 0 {
 		return
 	}
-	keeps := model.Stays(t.GetServiceAnnotations()) || slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
-	})
+	keeps := volumespec.Stays(t.GetServiceAnnotations()) ||
+		slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
+			return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
+		})
 	if old := s.homes[slotOf(t)]; keeps && (old == nil || old.GetId() == t.GetId() || before(old, t)) {
 		s.homes[slotOf(t)] = t
 	}
@@ -66,14 +68,14 @@ type home struct {
 
 // home returns the home of a task, or nil if it has no data.
 func (s *State) home(t *api.Task) *home {
-	h := &home{stay: model.Stays(t.GetServiceAnnotations())}
-	if t.GetNodeId() != "" || !h.stay && !model.HasNodeVolume(t.GetSpec()) {
+	h := &home{stay: volumespec.Stays(t.GetServiceAnnotations())}
+	if t.GetNodeId() != "" || !h.stay && !volumespec.HasNodeVolume(t.GetSpec()) {
 		return nil
 	}
 	if s.locate != nil {
 		h.Location = s.locate(t)
 	}
-	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && (h.stay || model.HasLocalVolume(t.GetSpec())) {
+	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && (h.stay || volumespec.HasLocalVolume(t.GetSpec())) {
 		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay
 	}
 	if h.node = s.nodes[h.NodeID]; h.NodeID == "" && !h.blocked() && len(h.Shared) == 0 {
@@ -95,7 +97,7 @@ func (h *home) accepts(t *api.Task, pipe pipeline) bool {
 	if h.node == nil || h.blocked() {
 		return false
 	}
-	if model.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations()) && h.node.GetStatus().GetState() == api.NodeStatus_READY {
+	if volumespec.KeepsUntilMoved(h.node.Node, t.GetServiceAnnotations()) && h.node.GetStatus().GetState() == api.NodeStatus_READY {
 		pipe = slices.DeleteFunc(slices.Clone(pipe), func(f filter) bool { return f.name == readyFilter })
 	}
 	return pipe.refusedBy(h.node) < 0
@@ -125,7 +127,7 @@ func (h *home) filter() (filter, []reason.Code) {
 		why += ", which is paused"
 	}
 	if h.stay {
-		why += ", label " + model.StayLabel
+		why += ", label " + volumespec.StayLabel
 	}
 	if h.Required {
 		codes = []reason.Code{reason.VolumeNodeRequired}
@@ -144,7 +146,8 @@ func (h *home) avoidance() filter {
 
 // noteMounts indexes a task that holds resources by the data that it may share, or removes it from the index.
 func (s *State) noteMounts(t *api.Task, present bool) {
-	if !model.HasNodeVolume(t.GetSpec()) && !model.Stays(t.GetServiceAnnotations()) || t.GetSlot() == 0 && t.GetJobIteration() == nil {
+	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumespec.Stays(t.GetServiceAnnotations()) || t.GetSlot() == 0 &&
+		t.GetJobIteration() == nil {
 		return
 	}
 	for _, name := range append(volumes.Shared(t), volumes.Directories(t)...) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -17,8 +17,8 @@ func TestReasonOfHold(t *testing.T) {
 		held string
 		want bool
 	}{
-		{model.TransferHold + "move of volume db to node n2", true},
-		{model.BackupHold + "db.1", true},
+		{volumespec.TransferHold + "move of volume db to node n2", true},
+		{volumespec.BackupHold + "db.1", true},
 		{"any other text", true},
 		{"", false},
 	} {

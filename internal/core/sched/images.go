@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 // KeepImages sets the sorted digests of the images that are in no registry. Pending tasks are retried if they changed.
@@ -24,7 +25,7 @@ func (s *State) keptImage(t *api.Task) []filter {
 		return nil
 	}
 	why := "image " + strings.ReplaceAll(name, "%", "%%") + " is in no registry, and "
-	takes := func(n *node) bool { return model.TakesImages(n.GetDescription()) }
+	takes := func(n *node) bool { return imagespec.TakesImages(n.GetDescription()) }
 	return []filter{
 		{
 			"Image", plural(why + "%s with Docker Engine cannot get it from others"), func(n *node) bool {

@@ -3,6 +3,7 @@ package sched
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 )
 
@@ -13,7 +14,7 @@ const KernelFilter = "Kernel"
 // that the reason names the missing one.
 func kernels(t *api.Task) []filter {
 	need := func(name, what, why string) filter {
-		label := model.LacksLabel + name
+		label := nodespec.LacksLabel + name
 		return filter{
 			name:   KernelFilter,
 			reason: plural(why + " " + what + ", missing on %s"),
@@ -23,7 +24,7 @@ func kernels(t *api.Task) []filter {
 			},
 		}
 	}
-	out := []filter{need(model.LacksOverlay, "the overlay file system in the kernel", "containers need")}
+	out := []filter{need(nodespec.LacksOverlay, "the overlay file system in the kernel", "containers need")}
 	overlay, vxlan := false, false
 	for _, a := range t.GetNetworks() {
 		if model.Overlay(a.GetNetwork()) {
@@ -31,20 +32,20 @@ func kernels(t *api.Task) []filter {
 		}
 	}
 	if vxlan {
-		out = append(out, need(model.LacksVXLAN, "vxlan in the kernel", "overlay networks need"))
+		out = append(out, need(nodespec.LacksVXLAN, "vxlan in the kernel", "overlay networks need"))
 	}
 	if overlay || len(t.GetEndpoint().GetPorts()) > 0 {
-		out = append(out, need(model.LacksNFTables, "nf_tables in the kernel", "networks need"))
+		out = append(out, need(nodespec.LacksNFTables, "nf_tables in the kernel", "networks need"))
 	}
 	limits := t.GetSpec().GetResources().GetLimits()
 	if limits.GetMemoryBytes() > 0 {
-		out = append(out, need(model.LacksMemory, "the cgroup controller for memory", "the memory limit needs"))
+		out = append(out, need(nodespec.LacksMemory, "the cgroup controller for memory", "the memory limit needs"))
 	}
 	if limits.GetNanoCpus() > 0 {
-		out = append(out, need(model.LacksCPU, "the cgroup controller for cpu", "the CPU limit needs"))
+		out = append(out, need(nodespec.LacksCPU, "the cgroup controller for cpu", "the CPU limit needs"))
 	}
 	if t.GetSpec().GetContainer().GetPidsLimit() > 0 {
-		out = append(out, need(model.LacksPids, "the cgroup controller for pids", "the PID limit needs"))
+		out = append(out, need(nodespec.LacksPids, "the cgroup controller for pids", "the PID limit needs"))
 	}
 	return out
 }

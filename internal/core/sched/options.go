@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
 
@@ -62,7 +63,7 @@ func optionsOf(t *api.Task) *containeropt.Options {
 
 // consent rejects every node while a service's options need a consent that has not been granted.
 func (s *State) consent(t *api.Task) filter {
-	if model.PluginOf(t.GetSpec()) != nil &&
+	if imagespec.PluginOf(t.GetSpec()) != nil &&
 		!slices.Contains(s.rules.Consents(t.GetServiceAnnotations().GetName()), containeropt.ConsentPlugins) {
 		const why = "plugins need an administrator's consent: run `skep allow plugins`"
 		return filter{"Consent", func(int) string { return why }, func(*node) bool { return false }}

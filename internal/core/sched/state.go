@@ -14,6 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -171,7 +173,7 @@ func (s *State) setNode(stored *api.Node) {
 // pending tasks are retried when any of these fields changes. If a filter needs another field, add it here.
 func relevant(n *api.Node) *api.Node {
 	status := &api.NodeStatus{State: n.GetStatus().GetState(), Addr: n.GetStatus().GetAddr()}
-	if model.LeasesExpired(n) {
+	if nodespec.LeasesExpired(n) {
 		reason.SetMessage(status, "", reason.New(reason.LeasesExpired))
 	}
 	return &api.Node{
@@ -333,7 +335,7 @@ func (s *State) setTask(t *api.Task) {
 // sameHold reports whether two versions of a task are equivalent for resource accounting.
 func sameHold(a, b *api.Task) bool {
 	return a.GetNodeId() == b.GetNodeId() && active(a) == active(b) && a.GetServiceId() == b.GetServiceId() &&
-		sameResources(a, b) && model.Standby(a) == model.Standby(b)
+		sameResources(a, b) && workload.Standby(a) == workload.Standby(b)
 }
 
 func add[K comparable](index map[K]map[string]*api.Task, key K, t *api.Task) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -16,7 +18,7 @@ import (
 // replaced returns the task whose resources a pending task can reuse, or nil if there is none. The orchestrator holds
 // the pending task until the other has stopped.
 func (s *State) replaced(t *api.Task) *api.Task {
-	old := s.known[model.Replaces(t)]
+	old := s.known[workload.Replaces(t)]
 	if t.GetDesiredState() != api.TaskState_READY || !model.HoldsResources(old) {
 		return nil
 	}
@@ -42,7 +44,7 @@ func (s *State) placeSuccessors(p *model.Plan, tasks []*api.Task, now time.Time)
 		if n := s.nodes[old.GetNodeId()]; n == nil || !ready(n) {
 			old = nil
 		}
-		if h == nil && old == nil && !model.HasClusterMount(t.GetSpec()) {
+		if h == nil && old == nil && !volumespec.HasClusterMount(t.GetSpec()) {
 			return false
 		}
 		s.without(old, func() { s.placeSuccessor(p, t, h, s.nodes[old.GetNodeId()], now) })
@@ -122,9 +124,9 @@ func (s *State) fitsSoon(t *api.Task, pipe pipeline, n *node) bool {
 	if n == nil {
 		return false
 	}
-	leaving := map[string]bool{model.StartsBeside(t): true}
+	leaving := map[string]bool{workload.StartsBeside(t): true}
 	for _, other := range n.tasks {
-		leaving[cmp.Or(model.Replaces(other), model.StartsBeside(other))] = true
+		leaving[cmp.Or(workload.Replaces(other), workload.StartsBeside(other))] = true
 	}
 	for _, other := range slices.Collect(maps.Values(n.tasks)) {
 		if !active(other) || leaving[other.GetId()] {

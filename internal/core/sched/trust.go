@@ -2,7 +2,7 @@ package sched
 
 import (
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 // Trust sets the function that returns why a service's image must not run, or "" if it may. Set again if its results
@@ -18,7 +18,7 @@ func (s *State) signature(t *api.Task) filter {
 	if s.untrusted == nil {
 		return filter{}
 	}
-	for _, image := range model.ImagesOf(t.GetSpec().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(t.GetSpec().GetContainer()) {
 		if why := s.untrusted(t.GetServiceAnnotations().GetName(), image); why != "" {
 			return filter{"Signature", func(int) string { return why }, func(*node) bool { return false }}
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 const (
@@ -30,21 +31,21 @@ func (c Config) StaleAfter() time.Duration { return max(staleIntervals*c.Interva
 
 // ConfigOf reads the labels of a service.
 func ConfigOf(labels map[string]string) (Config, error) {
-	if labels[model.StandbyIntervalLabel] == "" {
-		if labels[model.StandbyPauseLabel] != "" {
+	if labels[volumespec.StandbyIntervalLabel] == "" {
+		if labels[volumespec.StandbyPauseLabel] != "" {
 			return Config{}, model.Invalidf("label %s needs the label %s: add that, as in %[2]s=1m",
-				model.StandbyPauseLabel, model.StandbyIntervalLabel)
+				volumespec.StandbyPauseLabel, volumespec.StandbyIntervalLabel)
 		}
 		return Config{}, nil
 	}
-	interval, intervalErr := readDuration(model.StandbyIntervalLabel, labels[model.StandbyIntervalLabel])
-	pause, pauseErr := readDuration(model.StandbyPauseLabel, cmp.Or(labels[model.StandbyPauseLabel], defaultPause.String()))
+	interval, intervalErr := readDuration(volumespec.StandbyIntervalLabel, labels[volumespec.StandbyIntervalLabel])
+	pause, pauseErr := readDuration(volumespec.StandbyPauseLabel, cmp.Or(labels[volumespec.StandbyPauseLabel], defaultPause.String()))
 	if err := cmp.Or(intervalErr, pauseErr); err != nil {
 		return Config{}, err
 	}
 	if pause > interval/2 {
 		return Config{}, model.Invalidf("label %s must be at most half of %s, or the tasks could be paused most of the time",
-			model.StandbyPauseLabel, model.StandbyIntervalLabel)
+			volumespec.StandbyPauseLabel, volumespec.StandbyIntervalLabel)
 	}
 	return Config{Interval: interval, Pause: pause}, nil
 }
@@ -57,7 +58,7 @@ func CheckLabel(key, value string) error {
 
 func readDuration(key, value string) (time.Duration, error) {
 	least, most, valid := minInterval, maxInterval, "from 5s to 24h, such as 1m"
-	if key == model.StandbyPauseLabel {
+	if key == volumespec.StandbyPauseLabel {
 		least, most, valid = minPause, MaxPause, "from 200ms to 30s, such as 2s"
 	}
 	d, err := time.ParseDuration(value)

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 )
 
@@ -21,7 +21,7 @@ func TestConfigOf(t *testing.T) {
 		{"10s", "6s", "at most half"},
 		{"", "1s", "needs the label skep.standby"},
 	} {
-		got := fmt.Sprintln(standby.ConfigOf(map[string]string{model.StandbyIntervalLabel: c.interval, model.StandbyPauseLabel: c.pause}))
+		got := fmt.Sprintln(standby.ConfigOf(map[string]string{volumespec.StandbyIntervalLabel: c.interval, volumespec.StandbyPauseLabel: c.pause}))
 		if !strings.Contains(got, c.want) {
 			t.Errorf("interval %q, pause %q: %s, want %s", c.interval, c.pause, got, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -33,7 +34,7 @@ func (g Group) Slot() *skepv1.Slot { return g.Failover.GetSlots()[0] }
 
 // Groups returns the groups of the services that have the label, within a snapshot's scope.
 func Groups(s *store.Snapshot) []Group {
-	services := s.ServicesWithLabel(model.StandbyIntervalLabel)
+	services := s.ServicesWithLabel(volumespec.StandbyIntervalLabel)
 	if len(services) == 0 || !s.Allows(feature.LevelStandby) {
 		return nil
 	}

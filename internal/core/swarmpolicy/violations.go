@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -38,7 +40,7 @@ func Warnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 func warnings(s *store.Snapshot, owners teams.Owners, spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
 	var list []string
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if why := trust.Warns(s, a.GetName(), image); why != "" {
 			list = append(list, why)
 		}
@@ -94,7 +96,7 @@ func Violations(s *store.Snapshot, keep func(limits.Quota) bool) []*skepv1.Polic
 		for _, f := range rules.Check(nil, spec) {
 			texts = append(texts, FindingText(f))
 		}
-		for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+		for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 			if why := trust.Refuses(s, name, image); why != "" {
 				texts = append(texts, "it gets no new tasks: "+why)
 			}
@@ -139,7 +141,7 @@ func taskViolations(s *store.Snapshot, owners teams.Owners, defaults containerop
 		}
 		if !constraint.MatchAll(allowed, n) {
 			then := "its next task starts elsewhere"
-			if model.HasLocalVolume(t.GetSpec()) {
+			if volumespec.HasLocalVolume(t.GetSpec()) {
 				then = "its data is there, and its next task cannot start on it"
 			}
 			list = append(list, fmt.Sprintf("it runs on node %s, which team %s may not use: %s", model.NodeName(n), team.GetName(), then))

@@ -6,6 +6,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -30,8 +32,8 @@ func (o Owners) Foreign(s *store.Snapshot, spec *api.ServiceSpec, teamsOnly bool
 	}
 	c := spec.GetTask().GetContainer()
 	for _, m := range c.GetMounts() {
-		if m.GetType() == api.Mount_VOLUME && model.MountedImage(m) == "" || model.IsClusterMount(m) {
-			source := strings.ReplaceAll(model.VolumeOrGroup(m), "{{.Service.Name}}", service)
+		if m.GetType() == api.Mount_VOLUME && imagespec.MountedImage(m) == "" || volumespec.IsClusterMount(m) {
+			source := strings.ReplaceAll(volumespec.VolumeOrGroup(m), "{{.Service.Name}}", service)
 			check("volume", source, o.expansions(source)...)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -106,11 +107,11 @@ func (d *deriver) aboutNamed(name string) *skepv1.Event {
 
 func (d *deriver) secret(old, s *api.Secret) {
 	a := s.GetSpec().GetAnnotations()
-	if version := a.GetLabels()[model.SecretVersionLabel]; version != "" && model.FormerValueOf(s) == "" {
+	if version := a.GetLabels()[secretspec.SecretVersionLabel]; version != "" && secretspec.FormerValueOf(s) == "" {
 		about := &skepv1.Event{Secret: a.GetName(), Stack: stackname.FromLabel(a)}
 		if old == nil && version != "1" {
 			d.add(about, "secret-rotated", Info, "Secret %s rotated to version %s", a.GetName(), version)
-		} else if model.FormerValueOf(old) != "" {
+		} else if secretspec.FormerValueOf(old) != "" {
 			d.add(about, "secret-rotated", Info, "Secret %s rolled back to version %s", a.GetName(), version)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 )
@@ -22,7 +23,7 @@ const maxChanges = 3
 
 func (d *deriver) service(old, v *api.Service) {
 	either := cmp.Or(v, old)
-	if model.OneOffOf(either.GetSpec().GetAnnotations()) != "" { // its run has an event
+	if workload.OneOffOf(either.GetSpec().GetAnnotations()) != "" { // its run has an event
 		return
 	}
 	about, name := aboutService(either.GetSpec().GetAnnotations()), model.NameOf(either)

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -80,7 +81,7 @@ func whyFailed(status *api.TaskStatus) string {
 // completed notes the success of a job without a schedule, once its last task has completed.
 func (d *deriver) completed(t *api.Task) {
 	service := d.state.Service(t.GetServiceId())
-	if spec := service.GetSpec(); !model.IsJob(spec) || model.HasRuns(spec) || slices.Contains(d.succeeded, service) {
+	if spec := service.GetSpec(); !model.IsJob(spec) || workload.HasRuns(spec) || slices.Contains(d.succeeded, service) {
 		return
 	}
 	var done uint64

@@ -18,6 +18,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -258,7 +260,7 @@ func TestServices(t *testing.T) {
 	w.put(service("shop_db"))
 	w.want("service-created info: Service shop_db created by ci", "stack-deployed info: Stack shop deployed as revision 5 by ci")
 	w.web(func(v *api.Service) {
-		v.UpdateStatus, v.GetSpec().GetReplicated().Replicas, v.Spec.Annotations.Labels[model.ScaleLabel] = nil, 1, "1..5,cpus=1"
+		v.UpdateStatus, v.GetSpec().GetReplicated().Replicas, v.Spec.Annotations.Labels[workload.ScaleLabel] = nil, 1, "1..5,cpus=1"
 	})
 	w.flush()
 	w.seen = timeline.List(w.state, timeline.Query{Limit: 1})[0].GetId()
@@ -291,7 +293,7 @@ func TestRecords(t *testing.T) {
 		record(w, model.HTTPSCertificateKind, "a.test", c)
 	}
 	w.put(&api.Secret{Id: "k", Spec: &api.SecretSpec{
-		Annotations: &api.Annotations{Name: "shop_key", Labels: map[string]string{model.SecretVersionLabel: "2"}},
+		Annotations: &api.Annotations{Name: "shop_key", Labels: map[string]string{secretspec.SecretVersionLabel: "2"}},
 	}})
 	w.want("job-failed error: Job shop_web failed: exit code 2", "job-succeeded info: Job shop_web succeeded",
 		"backup-completed info: Backup of shop_web finished, 2.05kB", "backup-failed error: Backup of shop_web failed: disk full",

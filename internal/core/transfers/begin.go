@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -118,7 +120,7 @@ func CheckIdle(s *store.Snapshot, slot volumes.Slot) error {
 func MayRunOn(s *store.Snapshot, slot volumes.Slot, nodeID string) bool {
 	n := s.Node(nodeID)
 	return n != nil && slices.ContainsFunc(volumes.Tasks(s, slot), func(t *api.Task) bool {
-		fenced := model.FencedTask(t) && model.LeasesExpired(n)
+		fenced := volumespec.FencedTask(t) && nodespec.LeasesExpired(n)
 		return t.GetNodeId() == nodeID && !fenced && (model.HoldsResources(t) || t.GetStatus().GetState() == api.TaskState_ORPHANED)
 	})
 }

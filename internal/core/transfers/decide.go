@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -143,7 +144,7 @@ func serving(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 		if len(wanted) == 0 && slices.ContainsFunc(volumes.Tasks(s, slot), completed) { // as a migration does
 			continue
 		}
-		if replicas > 0 && !volumes.ScaledDown(s, slot) && !slices.ContainsFunc(wanted, model.Ready) {
+		if replicas > 0 && !volumes.ScaledDown(s, slot) && !slices.ContainsFunc(wanted, workload.Ready) {
 			return false
 		}
 	}

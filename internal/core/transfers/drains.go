@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -14,7 +15,7 @@ import (
 // Leaving reports whether a drain moves the data of a slot. The record may be nil.
 func Leaving(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	n := s.Node(record.GetCurrent().GetNodeId())
-	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && model.MovesData(volumes.Service(s, record).GetSpec().GetAnnotations())
+	return n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && volumespec.MovesData(volumes.Service(s, record).GetSpec().GetAnnotations())
 }
 
 // Drain is a slot whose data is to leave a drained node.
@@ -37,7 +38,7 @@ func Drains(s *store.Snapshot) []Drain {
 		return nil
 	}
 	var names []string
-	for _, service := range s.ServicesWithLabel(model.MoveDataLabel) {
+	for _, service := range s.ServicesWithLabel(volumespec.MoveDataLabel) {
 		names = append(names, model.NameOf(service))
 	}
 	slices.Sort(names)

@@ -7,6 +7,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -108,11 +110,11 @@ func NeedsConfirmation(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	}
 	isUnfenced := func(slot *skepv1.Slot) bool {
 		hasFencedTask := slices.ContainsFunc(volumes.Tasks(s, slot), func(task *api.Task) bool {
-			return task.GetNodeId() == from.GetId() && model.FencedTask(task)
+			return task.GetNodeId() == from.GetId() && volumespec.FencedTask(task)
 		})
 		return !hasFencedTask || MayRunOn(s, slot, from.GetId())
 	}
-	return !model.LeasesExpired(from) || slices.ContainsFunc(writers(s, t), isUnfenced)
+	return !nodespec.LeasesExpired(from) || slices.ContainsFunc(writers(s, t), isUnfenced)
 }
 
 // FailoverCommand returns how to start a failover. It begins with a verb.

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -103,10 +104,10 @@ func checkMember(s *store.Snapshot, t *skepv1.VolumeTransfer, r *skepv1.SlotVolu
 		case m.GetType() == api.Mount_BIND && !m.GetReadonly() && r.GetStay():
 			return model.Errorf(model.Precondition, "%s writes to the directory %s of node %s, and bind mounts cannot move: use a volume",
 				slot, m.GetSource(), t.GetFrom())
-		case m.GetType() == api.Mount_BIND && slices.Contains(model.HostDirs(spec.GetAnnotations().GetLabels()), path.Clean(m.GetSource())):
+		case m.GetType() == api.Mount_BIND && slices.Contains(volumespec.HostDirs(spec.GetAnnotations().GetLabels()), path.Clean(m.GetSource())):
 			return model.Errorf(model.Precondition, "%s reads the directory %s of node %s, and bind mounts cannot move: use a volume",
 				slot, m.GetSource(), t.GetFrom())
-		case !model.IsNodeVolume(m):
+		case !volumespec.IsNodeVolume(m):
 		case t.GetToNodeId() != "" && i < len(there) && there[i].GetSource() != m.GetSource():
 			return model.Errorf(model.Precondition, "%s would look for volume %s on node %s, not %s: take the node out of the name's template",
 				slot, there[i].GetSource(), t.GetTo(), m.GetSource())

@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -75,13 +77,13 @@ func Obstacle(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	}
 	for _, slot := range t.GetSlots() {
 		service := volumes.Service(s, slot)
-		least, left, stops := model.MinReady(service.GetSpec().GetAnnotations()), 0, false
+		least, left, stops := workload.MinReady(service.GetSpec().GetAnnotations()), 0, false
 		if least == 0 || t.GetKind() != skepv1.VolumeTransfer_MOVE {
 			continue
 		}
 		for task := range s.TasksByService(service.GetId()) {
 			switch {
-			case !model.Routable(task):
+			case !workload.Routable(task):
 			case Involves(t, &skepv1.Slot{Service: slot.GetService(), Slot: task.GetSlot()}):
 				stops = true
 			case s.Node(task.GetNodeId()).GetStatus().GetState() == api.NodeStatus_READY:
@@ -89,7 +91,7 @@ func Obstacle(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 			}
 		}
 		if stops && left < least {
-			return fmt.Sprintf("%s=%d keeps %s running: stopping it would leave too few ready tasks", model.MinReadyLabel, least,
+			return fmt.Sprintf("%s=%d keeps %s running: stopping it would leave too few ready tasks", workload.MinReadyLabel, least,
 				volumes.SlotName(slot))
 		}
 	}
@@ -125,7 +127,7 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 
 func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots() {
-		if err := volumes.Hold(tx, random, slot, &skepv1.VolumeHold{Text: model.TransferHold + Title(t)}, Names(t)...); err != nil {
+		if err := volumes.Hold(tx, random, slot, &skepv1.VolumeHold{Text: volumespec.TransferHold + Title(t)}, Names(t)...); err != nil {
 			return err
 		}
 	}

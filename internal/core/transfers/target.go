@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -17,7 +18,7 @@ import (
 // standIn returns a task like the next one of a slot on the target node, nil if its service is gone or a one-off command.
 func standIn(s *store.Snapshot, t *skepv1.VolumeTransfer, slot *skepv1.Slot) *api.Task {
 	service := volumes.Service(s, slot)
-	if service == nil || model.OneOffOf(service.GetSpec().GetAnnotations()) != "" {
+	if service == nil || workload.OneOffOf(service.GetSpec().GetAnnotations()) != "" {
 		return nil
 	}
 	task := orch.NewTask(service, s.Cluster(), slot.GetSlot(), t.GetToNodeId(), api.TaskState_RUNNING,

@@ -15,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -80,7 +82,7 @@ func (w *world) service(name string, replicas uint64, mounts string, edits ...fu
 		c.Mounts = append(c.Mounts, m)
 	}
 	spec := &api.ServiceSpec{
-		Annotations: &api.Annotations{Name: name, Labels: map[string]string{model.StayLabel: "true", model.MoveDataLabel: "true"}},
+		Annotations: &api.Annotations{Name: name, Labels: map[string]string{volumespec.StayLabel: "true", volumespec.MoveDataLabel: "true"}},
 		Task:        &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}},
 		Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: replicas}},
 	}
@@ -172,7 +174,7 @@ func TestSlotsThatShareVolumesMoveTogether(t *testing.T) {
 	w.advance(move, 2)
 	for task := range w.s.Tasks() {
 		record := volumes.Find(w.s, task.GetServiceId(), 1)
-		if stops := task.GetServiceId() != "other"; stops != model.Evicted(task) || stops != (record.GetHeld() != "") ||
+		if stops := task.GetServiceId() != "other"; stops != workload.Evicted(task) || stops != (record.GetHeld() != "") ||
 			record.GetCurrent().GetNodeId() != "n1" {
 			t.Errorf("before the switch, task %s is to be %s, with the record %v", task.GetId(), task.GetDesiredState(), record)
 		}
@@ -228,14 +230,14 @@ func TestMovesReserveRoom(t *testing.T) {
 
 func TestDrainMovesOneSlotAtATime(t *testing.T) {
 	w := newWorld(t)
-	w.service("db", 2, "data-{{.Task.Slot}}", func(s *api.ServiceSpec) { s.Annotations.Labels[model.MinReadyLabel] = "1" })
+	w.service("db", 2, "data-{{.Task.Slot}}", func(s *api.ServiceSpec) { s.Annotations.Labels[workload.MinReadyLabel] = "1" })
 	move := w.begin("db")
 	mayBegin := func() bool {
 		return slices.ContainsFunc(transfers.Drains(w.s), func(d transfers.Drain) bool { return d.Wait == "" })
 	}
 	second := model.Clone(w.s.Task("db2n1"))
-	second.Status.Err = model.NotReady
-	if w.put(second); !strings.Contains(transfers.Obstacle(w.s, move), model.MinReadyLabel) {
+	second.Status.Err = workload.NotReady
+	if w.put(second); !strings.Contains(transfers.Obstacle(w.s, move), workload.MinReadyLabel) {
 		t.Error("the only ready task may stop")
 	}
 	second = model.Clone(w.s.Task("db2n1"))

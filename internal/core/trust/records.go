@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -134,7 +135,7 @@ func sweep(tx *store.Tx) error {
 	}
 	used := map[string]bool{}
 	use := func(spec *api.ServiceSpec) {
-		for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+		for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 			used[recordName(imagecopies.Digest(image))] = true
 		}
 	}

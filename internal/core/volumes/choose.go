@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // This file decides which copy of one volume a task must use.
@@ -26,7 +27,7 @@ func (q *query) choose(r *record, m mount) choice {
 	own := copyOn(r, u.GetNodeId())
 	released := u != nil && u.GetNodeId() == "" && !u.GetUnconfirmed()
 	switch {
-	case own.GetExternal() && !model.Stays(q.spec.GetAnnotations()):
+	case own.GetExternal() && !volumespec.Stays(q.spec.GetAnnotations()):
 		return choice{}
 	case m.shared() && homeOf(r) != nil:
 		return q.shareHome(r, m)
@@ -94,7 +95,7 @@ func (q *query) predecessorsCopy(r *record) *nodeCopy {
 
 // commandsCopy returns, for a one-off command, the copy that its service writes to; otherwise nil.
 func (q *query) commandsCopy(r *record) *nodeCopy {
-	service := model.OneOffOf(q.spec.GetAnnotations())
+	service := workload.OneOffOf(q.spec.GetAnnotations())
 	u := first(r.GetUsers(), func(u *consumer) bool {
 		return strings.EqualFold(u.GetService(), service) && q.isMainWriter(u) && mayBeHome(r, copyOn(r, u.GetNodeId()))
 	})
@@ -152,7 +153,7 @@ func (q *query) take(r *record, m mount, c *nodeCopy) choice {
 	return taken
 }
 
-func (q *query) isCommand() bool { return model.OneOffOf(q.spec.GetAnnotations()) != "" }
+func (q *query) isCommand() bool { return workload.OneOffOf(q.spec.GetAnnotations()) != "" }
 
 // holdOn returns why the writers of a copy are held, or "".
 func holdOn(r *record, c *nodeCopy) string {

@@ -12,6 +12,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -109,7 +111,7 @@ func (c *claim) compare(m mount, id string) (wait string) {
 	if here.GetId() != "" && here.GetId() != id {
 		consumers := slices.DeleteFunc(consumersOn(r, here.GetNodeId()), func(u *consumer) bool { return !c.misses(u) })
 		if u := first(consumers, (*consumer).GetProtected); u != nil {
-			if here.Lost = true; model.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
+			if here.Lost = true; volumespec.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
 				return ""
 			}
 			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, "+
@@ -176,6 +178,6 @@ func belongTo(u *consumer, s *api.Service) {
 func evict(tx *store.Tx, t *api.Task) error {
 	t = model.Clone(t)
 	t.DesiredState = api.TaskState_SHUTDOWN
-	model.SetTaskLabel(t, model.EvictedLabel, "true")
+	model.SetTaskLabel(t, workload.EvictedLabel, "true")
 	return tx.Update(t)
 }

@@ -9,17 +9,18 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file chooses the first node of a slot with model.StayLabel by its bind mounts. Its pin then keeps it there.
+// This file chooses the first node of a slot with volumespec.StayLabel by its bind mounts. Its pin then keeps it there.
 
 // readOnlySuffix ends the name of a directory that a task only reads.
 const readOnlySuffix = ":ro"
 
-// Directories is like Shared, for the bind mounts of a task with model.StayLabel. Compare the names with SameData.
+// Directories is like Shared, for the bind mounts of a task with volumespec.StayLabel. Compare the names with SameData.
 func Directories(t *api.Task) (names []string) {
-	if !model.Stays(t.GetServiceAnnotations()) {
+	if !volumespec.Stays(t.GetServiceAnnotations()) {
 		return nil
 	}
 	labeled := hostdirs.Labeled(t.GetServiceAnnotations(), t.GetSpec())
@@ -139,5 +140,5 @@ func ClaimDirectories(tx *store.Tx, random io.Reader, t *api.Task, existing map[
 // hasDirectories reports whether all data of a slot is in bind mounts, of which a node is known to have a copy.
 func hasDirectories(s *store.Snapshot, slot Slot, nodeID string) bool {
 	spec := Service(s, slot).GetSpec()
-	return !model.HasLocalVolume(spec.GetTask()) && hostdirs.HasData(s, spec, nodeID)
+	return !volumespec.HasLocalVolume(spec.GetTask()) && hostdirs.HasData(s, spec, nodeID)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -129,7 +130,7 @@ func (rs *recordSet) splits(r *record) (list []Finding) {
 	common := copyOn(r, reference.GetNodeId())
 	for _, u := range active {
 		dismissed := u.GetAccepted() && reference.GetAccepted()
-		intended := rs.copiesLabel(u) == model.CopiesSeparate || rs.copiesLabel(reference) == model.CopiesSeparate
+		intended := rs.copiesLabel(u) == volumespec.CopiesSeparate || rs.copiesLabel(reference) == volumespec.CopiesSeparate
 		if u.GetNodeId() == reference.GetNodeId() || dismissed || intended {
 			continue
 		}
@@ -170,7 +171,7 @@ func (rs *recordSet) unused(r *record) []Finding {
 		return rs.unmounted(r)
 	case reference == nil || reference.GetUnconfirmed(): // for the latter, status asks for a choice between the copies
 		return nil
-	case rs.copiesLabel(reference) == model.CopiesSeparate:
+	case rs.copiesLabel(reference) == volumespec.CopiesSeparate:
 		return nil
 	}
 	c := first(r.GetCopies(), func(c *nodeCopy) bool {

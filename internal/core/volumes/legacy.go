@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -120,7 +121,7 @@ func holdIn(text string) *skepv1.VolumeHold {
 		return nil
 	}
 	hold := &skepv1.VolumeHold{Text: text}
-	if name, ok := strings.CutPrefix(text, model.BackupHold); ok {
+	if name, ok := strings.CutPrefix(text, volumespec.BackupHold); ok {
 		hold.Backup, _ = SlotNamed(name) // it was written from a slot
 	}
 	return hold

@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/constraint"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -43,7 +43,7 @@ func (at Location) excludes(nodeID string) bool {
 
 // Locate returns where a task of a service has its data.
 func Locate(s *store.Snapshot, t *api.Task) Location {
-	if !model.HasNodeVolume(t.GetSpec()) && !model.Stays(t.GetServiceAnnotations()) {
+	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumespec.Stays(t.GetServiceAnnotations()) {
 		return Location{}
 	}
 	return open(s).locate(s.Whole().Service(t.GetServiceId()).GetSpec(), t)
@@ -71,7 +71,7 @@ type query struct {
 }
 
 func (rs *recordSet) query(spec *api.ServiceSpec, t *api.Task) *query {
-	return &query{rs, spec, t, slotOfTask(t), Protects(rs.s, spec), model.OptsOutOfStay(spec.GetAnnotations())}
+	return &query{rs, spec, t, slotOfTask(t), Protects(rs.s, spec), volumespec.OptsOutOfStay(spec.GetAnnotations())}
 }
 
 func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
@@ -116,9 +116,9 @@ func (q *query) knows(r *record) bool {
 	return hasRoom && !isEmpty(r)
 }
 
-// staysWithUnmounted reports whether model.StayLabel pins the slot to the node of volumes that it no longer mounts.
+// staysWithUnmounted reports whether volumespec.StayLabel pins the slot to the node of volumes that it no longer mounts.
 func (q *query) staysWithUnmounted(uses []use) bool {
-	return model.Stays(q.spec.GetAnnotations()) && len(uses) > 0 && inUse(uses)[0].GetUnmounted()
+	return volumespec.Stays(q.spec.GetAnnotations()) && len(uses) > 0 && inUse(uses)[0].GetUnmounted()
 }
 
 // weight orders the choices for the volumes of one task by which decides its node.

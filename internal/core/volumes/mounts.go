@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -20,7 +22,7 @@ type mount struct {
 	// name is that of the record.
 	name, source string
 	readOnly     bool
-	// copies is the value of model.CopiesLabel, or "".
+	// copies is the value of volumespec.CopiesLabel, or "".
 	copies string
 }
 
@@ -42,7 +44,7 @@ func (m mount) perNode() bool { return strings.Contains(m.name, anyNode) }
 func (m mount) perSlot() bool { return isPin(m.name) || strings.Contains(m.source, ".Task.Slot") }
 
 // shared reports whether all tasks must use one copy of the volume.
-func (m mount) shared() bool { return m.copies == model.CopiesShared }
+func (m mount) shared() bool { return m.copies == volumespec.CopiesShared }
 
 // replicasSeparate reports whether the replicas of a service, which may be nil, may have their own copies of a volume.
 // Those that write do, because two databases must never meet on one directory. Those that only read do if going to its
@@ -51,7 +53,7 @@ func replicasSeparate(spec *api.ServiceSpec, m mount) bool {
 	switch {
 	case m.perSlot() || m.shared():
 		return false
-	case !m.readOnly || m.copies == model.CopiesSeparate:
+	case !m.readOnly || m.copies == volumespec.CopiesSeparate:
 		return true
 	default:
 		return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), replicasWouldMeet)
@@ -61,27 +63,27 @@ func replicasSeparate(spec *api.ServiceSpec, m mount) bool {
 // replicasWouldMeet reports whether the replicas on one node would all write to a mount, without a label that allows it.
 func replicasWouldMeet(m *api.Mount) bool {
 	isCommon := !(mount{source: m.GetSource()}).perSlot() && !strings.HasSuffix(m.GetSource(), ".sock")
-	return isCommon && model.PersistsWrites(m) && model.CopiesOf(m) != model.CopiesShared
+	return isCommon && volumespec.PersistsWrites(m) && volumespec.CopiesOf(m) != volumespec.CopiesShared
 }
 
 // mountsOf returns the volumes of a task.
 func mountsOf(t *api.Task) []mount {
 	var list []mount
-	binds := len(model.HostDirs(t.GetServiceAnnotations().GetLabels())) > 0
+	binds := len(volumespec.HostDirs(t.GetServiceAnnotations().GetLabels())) > 0
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
-		binds = binds || m.GetType() == api.Mount_BIND && model.PersistsWrites(m)
-		if !model.IsNodeVolume(m) {
+		binds = binds || m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m)
+		if !volumespec.IsNodeVolume(m) {
 			continue
 		}
 		name := recordName(t, m.GetSource())
 		if i := slices.IndexFunc(list, func(o mount) bool { return o.name == name }); i >= 0 {
 			list[i].readOnly = list[i].readOnly && m.GetReadonly()
-			list[i].copies = cmp.Or(list[i].copies, model.CopiesOf(m))
+			list[i].copies = cmp.Or(list[i].copies, volumespec.CopiesOf(m))
 		} else if name != "" && !isPin(name) {
-			list = append(list, mount{name, m.GetSource(), m.GetReadonly(), model.CopiesOf(m)})
+			list = append(list, mount{name, m.GetSource(), m.GetReadonly(), volumespec.CopiesOf(m)})
 		}
 	}
-	if model.Stays(t.GetServiceAnnotations()) && (binds || !model.HasLocalVolume(t.GetSpec())) {
+	if volumespec.Stays(t.GetServiceAnnotations()) && (binds || !volumespec.HasLocalVolume(t.GetSpec())) {
 		list = append(list, mount{name: pinName(slotOfTask(t))})
 	}
 	return list
@@ -178,7 +180,7 @@ func global(spec *api.ServiceSpec) bool { return spec.GetGlobal() != nil || spec
 // Tracked reports whether the swarm records where the data of a service's tasks is. The tasks of global services never
 // change nodes, and are not consumers.
 func Tracked(spec *api.ServiceSpec) bool {
-	return !global(spec) && (model.Stays(spec.GetAnnotations()) || model.HasNodeVolume(spec.GetTask()))
+	return !global(spec) && (volumespec.Stays(spec.GetAnnotations()) || volumespec.HasNodeVolume(spec.GetTask()))
 }
 
 // several reports whether a service may have several tasks at once.
@@ -192,12 +194,12 @@ func several(spec *api.ServiceSpec) bool {
 // to a local volume with one replica, or to one volume for each slot.
 func Protectable(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
-	decidedByLabels := ProtectedByLabels(spec) || model.OptsOutOfStay(a)
-	if decidedByLabels || global(spec) || model.OneOffOf(a) != "" {
+	decidedByLabels := ProtectedByLabels(spec) || volumespec.OptsOutOfStay(a)
+	if decidedByLabels || global(spec) || workload.OneOffOf(a) != "" {
 		return false
 	}
 	return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return model.IsLocalVolume(m) && (!several(spec) || mount{source: m.GetSource()}.perSlot())
+		return volumespec.IsLocalVolume(m) && (!several(spec) || mount{source: m.GetSource()}.perSlot())
 	})
 }
 
@@ -209,6 +211,6 @@ func Protects(s *store.Snapshot, spec *api.ServiceSpec) bool {
 // ProtectedByLabels reports whether the tasks of a service wait for their data, whatever the swarm's default is.
 func ProtectedByLabels(spec *api.ServiceSpec) bool {
 	a := spec.GetAnnotations()
-	implied := model.GuardsData(a) || model.HasSharedVolume(spec.GetTask())
-	return model.Stays(a) || implied && !model.OptsOutOfStay(a)
+	implied := volumespec.GuardsData(a) || volumespec.HasSharedVolume(spec.GetTask())
+	return volumespec.Stays(a) || implied && !volumespec.OptsOutOfStay(a)
 }

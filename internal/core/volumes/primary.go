@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -120,7 +121,7 @@ func Surplus(s *store.Snapshot, slot Slot) bool {
 // that of a one-off command that has ended.
 func Needed(s *store.Snapshot, slot Slot) bool {
 	service := Service(s, slot)
-	isEndedCommand := model.OneOffOf(service.GetSpec().GetAnnotations()) != "" && len(Wanted(s, slot)) == 0
+	isEndedCommand := workload.OneOffOf(service.GetSpec().GetAnnotations()) != "" && len(Wanted(s, slot)) == 0
 	return service != nil && !Surplus(s, slot) && !isEndedCommand
 }
 

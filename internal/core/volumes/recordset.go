@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -123,7 +124,8 @@ func (rs *recordSet) refresh(r *record, u *consumer) {
 	}
 	if !u.GetUnmounted() && m.readOnly == u.GetReadOnly() { // data keeps the protection that it had when it was last written
 		u.Source = m.source
-		u.Stay, u.Protected, u.Guarded = model.Stays(spec.GetAnnotations()), Protects(rs.s, spec), model.GuardsData(spec.GetAnnotations())
+		u.Stay, u.Protected, u.Guarded = volumespec.Stays(spec.GetAnnotations()), Protects(rs.s, spec),
+			volumespec.GuardsData(spec.GetAnnotations())
 	} else if !u.GetUnmounted() && writes(u) { // a task of an earlier revision may still write
 		u.Protected = u.GetProtected() || Protects(rs.s, spec)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -72,7 +73,7 @@ func (rs *recordSet) standsFor(r *record, slot Slot) (score int) {
 	u, spec := consumerOf(r, slot), Service(rs.s, slot).GetSpec()
 	for _, counts := range []bool{
 		u != nil && rs.isServiceWriter(u) && !rs.isRemovedSlot(u),
-		spec.GetAnnotations().GetLabels()[model.BackupLabel] != "",
+		spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "",
 		spec.GetReplicated() != nil,
 		rs.position(slot) <= 1,
 	} {

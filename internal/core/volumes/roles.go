@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // This file classifies the consumers of a volume by their services.
@@ -22,14 +23,17 @@ func (rs *recordSet) isJob(u *consumer) bool {
 	return u.GetSlot() == 0 || model.IsJob(Service(rs.s, u).GetSpec())
 }
 
-// copiesLabel returns the value of model.CopiesLabel with which a consumer's service mounts the volume, or "".
+// copiesLabel returns the value of volumespec.CopiesLabel with which a consumer's service mounts the volume, or "".
 func (rs *recordSet) copiesLabel(u *consumer) string {
 	mounts := Service(rs.s, u).GetSpec().GetTask().GetContainer().GetMounts()
-	return model.CopiesOf(first(mounts, func(m *api.Mount) bool { return m.GetSource() == u.GetSource() && model.CopiesOf(m) != "" }))
+	return volumespec.CopiesOf(first(mounts, func(m *api.Mount) bool {
+		return m.GetSource() == u.GetSource() &&
+			volumespec.CopiesOf(m) != ""
+	}))
 }
 
 // shares reports whether a consumer must use the same copy as all others that do.
-func (rs *recordSet) shares(u *consumer) bool { return rs.copiesLabel(u) == model.CopiesShared }
+func (rs *recordSet) shares(u *consumer) bool { return rs.copiesLabel(u) == volumespec.CopiesShared }
 
 // isExtraReplica reports whether a consumer is not the first replica of its service and may have a copy of its own. That
 // includes the slots that scaling has removed.

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -15,18 +16,18 @@ import (
 
 // The labels that say how tasks use a volume, as messages name them.
 const (
-	SharedLabel   = model.CopiesLabel + "=" + model.CopiesShared
-	SeparateLabel = model.CopiesLabel + "=" + model.CopiesSeparate
+	SharedLabel   = volumespec.CopiesLabel + "=" + volumespec.CopiesShared
+	SeparateLabel = volumespec.CopiesLabel + "=" + volumespec.CopiesSeparate
 )
 
 // SharesAll reports whether a service, which may be nil, has shared volumes and writes to no other local one. Any of its
 // slots then stands for all.
 func SharesAll(spec *api.ServiceSpec) bool {
-	isOwn := func(m *api.Mount) bool { return model.IsLocalVolume(m) && !model.IsSharedVolume(m) }
-	return model.HasSharedVolume(spec.GetTask()) && !slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), isOwn)
+	isOwn := func(m *api.Mount) bool { return volumespec.IsLocalVolume(m) && !volumespec.IsSharedVolume(m) }
+	return volumespec.HasSharedVolume(spec.GetTask()) && !slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), isOwn)
 }
 
-// CopiesFault returns why a service cannot use a volume as its model.CopiesLabel says, or "".
+// CopiesFault returns why a service cannot use a volume as its volumespec.CopiesLabel says, or "".
 func CopiesFault(spec *api.ServiceSpec) string {
 	mounts := spec.GetTask().GetContainer().GetMounts()
 	for _, m := range mounts {
@@ -34,8 +35,8 @@ func CopiesFault(spec *api.ServiceSpec) string {
 			return fmt.Sprintf("the volume at %s has the label %s, but %s", m.GetTarget(), SharedLabel, why)
 		}
 	}
-	shared := first(mounts, model.IsSharedVolume)
-	own := first(mounts, func(m *api.Mount) bool { return model.IsLocalVolume(m) && replicasWouldMeet(m) })
+	shared := first(mounts, volumespec.IsSharedVolume)
+	own := first(mounts, func(m *api.Mount) bool { return volumespec.IsLocalVolume(m) && replicasWouldMeet(m) })
 	if shared == nil || own == nil || !several(spec) {
 		return ""
 	}
@@ -44,20 +45,20 @@ func CopiesFault(spec *api.ServiceSpec) string {
 }
 
 func sharingFault(spec *api.ServiceSpec, m *api.Mount) string {
-	if model.CopiesOf(m) != model.CopiesShared {
+	if volumespec.CopiesOf(m) != volumespec.CopiesShared {
 		return ""
 	}
 	name := recordName(standIn(&api.Service{Spec: spec}, 1), m.GetSource())
-	isPerTask := !model.PersistsWrites(&api.Mount{Type: m.GetType(), Source: m.GetSource()})
+	isPerTask := !volumespec.PersistsWrites(&api.Mount{Type: m.GetType(), Source: m.GetSource()})
 	switch named := (mount{name: name, source: m.GetSource()}); {
 	case isPerTask || named.perSlot() || named.perNode():
 		return "its name is not the same for all tasks: name it without a template, or remove the label"
-	case !model.IsNodeVolume(m): // its driver shares it
+	case !volumespec.IsNodeVolume(m): // its driver shares it
 		return ""
 	case global(spec):
 		return "a global service has a copy on each node: make the service replicated, or mount another volume"
-	case model.OptsOutOfStay(spec.GetAnnotations()):
-		return "the label " + model.StayLabel + "=false would let a task start on another copy: remove that from the service"
+	case volumespec.OptsOutOfStay(spec.GetAnnotations()):
+		return "the label " + volumespec.StayLabel + "=false would let a task start on another copy: remove that from the service"
 	default:
 		return ""
 	}
@@ -66,7 +67,7 @@ func sharingFault(spec *api.ServiceSpec, m *api.Mount) string {
 // addsReplicas reports whether a spec gives a volume more replicas than the old one, which is nil for a new service.
 func addsReplicas(old, spec *api.ServiceSpec, m mount) bool {
 	wasSame := slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(o *api.Mount) bool {
-		return o.GetSource() == m.source && o.GetReadonly() == m.readOnly && model.CopiesOf(o) == m.copies
+		return o.GetSource() == m.source && o.GetReadonly() == m.readOnly && volumespec.CopiesOf(o) == m.copies
 	})
 	grows := !several(old) || model.Replicas(spec) > model.Replicas(old)
 	return spec.GetReplicated() != nil && several(spec) && (grows || !wasSame)
@@ -86,7 +87,7 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []stri
 	rs, name := open(s), spec.GetAnnotations().GetName()
 	for _, m := range commonMounts(standIn(&api.Service{Spec: spec}, firstSlot(s, spec))) {
 		replicasSplit := addsReplicas(old, spec, m) && replicasSeparate(spec, m)
-		if m.copies == model.CopiesSeparate || old != nil && !replicasSplit {
+		if m.copies == volumespec.CopiesSeparate || old != nil && !replicasSplit {
 			continue
 		}
 		writer, recorded := writerAmong(s, s.Services(), name, m.name), slices.ContainsFunc(rs.get(m.name).GetUsers(), writes)
@@ -108,7 +109,8 @@ func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []stri
 	return list
 }
 
-// writingReplicasWarning warns of replicas that write to a volume without model.CopiesLabel, and may run on some nodes.
+// writingReplicasWarning warns of replicas that write to a volume without volumespec.CopiesLabel, and may run on some
+// nodes.
 func writingReplicasWarning(service, volume string, nodes int) string {
 	effect := "each node gets a separate copy, and the replicas on one node write to the same"
 	if nodes == 1 {

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/sim/golden"
@@ -196,8 +197,8 @@ func specOf(name string, words []string) *api.ServiceSpec {
 func mountOf(word string) *api.Mount {
 	parts := strings.Split(word, ":")
 	m := &api.Mount{Type: api.Mount_VOLUME, Source: parts[0], Target: "/" + parts[0], Readonly: slices.Contains(parts, "ro")}
-	if last := parts[len(parts)-1]; last == model.CopiesShared || last == model.CopiesSeparate {
-		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{model.CopiesLabel: last}}
+	if last := parts[len(parts)-1]; last == volumespec.CopiesShared || last == volumespec.CopiesSeparate {
+		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.CopiesLabel: last}}
 	}
 	return m
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -19,10 +20,10 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 	rs, name := open(s), spec.GetAnnotations().GetName()
 	t := standIn(&api.Service{Id: rs.s.IDByName(model.Services, name), Spec: spec}, firstSlot(s, spec))
 	losesProtection := old != nil && Protects(s, old) && !Protects(s, spec)
-	changesLabel := model.Stays(old.GetAnnotations()) || model.OptsOutOfStay(spec.GetAnnotations())
-	if losesProtection && !changesLabel && model.HasLocalVolume(spec.GetTask()) {
+	changesLabel := volumespec.Stays(old.GetAnnotations()) || volumespec.OptsOutOfStay(spec.GetAnnotations())
+	if losesProtection && !changesLabel && volumespec.HasLocalVolume(spec.GetTask()) {
 		list = append(list, fmt.Sprintf("service %s no longer waits for its data when its node is down: add the label %s=true to keep that",
-			name, model.StayLabel))
+			name, volumespec.StayLabel))
 	}
 	if text := rs.placementWarning(spec, t); text != "" {
 		list = append(list, "service "+name+" "+text)
@@ -32,17 +33,17 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 
 // BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
 func BindWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
-	_, decided := spec.GetAnnotations().GetLabels()[model.StayLabel]
+	_, decided := spec.GetAnnotations().GetLabels()[volumespec.StayLabel]
 	hasOneReplica := spec.GetReplicated() != nil && !several(spec)
 	if decided || !hasOneReplica || Protects(s, spec) {
 		return nil
 	}
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		writesData := m.GetType() == api.Mount_BIND && model.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource())
+		writesData := m.GetType() == api.Mount_BIND && volumespec.PersistsWrites(m) && hostpath.MayHoldData(m.GetSource())
 		if writesData && nodesFor(s.Whole(), spec) > 1 {
 			return []string{fmt.Sprintf("service %s writes to %s on its node, and would start without those files on another: "+
 				"add the label %s=true to keep it with them, or %[3]s=false if all nodes share them",
-				spec.GetAnnotations().GetName(), m.GetSource(), model.StayLabel)}
+				spec.GetAnnotations().GetName(), m.GetSource(), volumespec.StayLabel)}
 		}
 	}
 	return nil
@@ -61,14 +62,14 @@ func (rs *recordSet) placementWarning(spec *api.ServiceSpec, t *api.Task) string
 			return "which its constraints exclude"
 		case down(n):
 			return "which is down or not in the swarm"
-		case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE && !model.KeepsUntilMoved(n, spec.GetAnnotations()):
+		case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE && !volumespec.KeepsUntilMoved(n, spec.GetAnnotations()):
 			return "which is drained or paused"
 		default:
 			return ""
 		}
 	}
 	if text := why(&nodeCopy{NodeId: at.NodeID}); at.NodeID != "" && text != "" && at.Required {
-		step := "`skep volume move` moves it, and the label " + model.StayLabel + "=false starts without it"
+		step := "`skep volume move` moves it, and the label " + volumespec.StayLabel + "=false starts without it"
 		if down(rs.s.Node(at.NodeID)) {
 			step = "bring it back, or see `skep status` for the alternatives"
 		}
@@ -79,7 +80,7 @@ func (rs *recordSet) placementWarning(spec *api.ServiceSpec, t *api.Task) string
 		c := homeOf(r)
 		if u := consumerOf(r, q.slot); u.GetNodeId() != "" && keepsCopy(u) {
 			c = copyOn(r, u.GetNodeId())
-		} else if m.copies == model.CopiesSeparate {
+		} else if m.copies == volumespec.CopiesSeparate {
 			continue
 		}
 		if mayHaveHome(r) && hasData(c) && (why(c) != "" || c.GetNodeId() != at.NodeID) {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -19,11 +20,11 @@ import (
 func CommonMount(a, b *api.TaskSpec) string {
 	for _, m := range a.GetContainer().GetMounts() {
 		source := m.GetSource()
-		if !model.PersistsWrites(m) || strings.Contains(source, ".Service.") || strings.HasSuffix(source, ".sock") {
+		if !volumespec.PersistsWrites(m) || strings.Contains(source, ".Service.") || strings.HasSuffix(source, ".sock") {
 			continue
 		}
 		if slices.ContainsFunc(b.GetContainer().GetMounts(), func(o *api.Mount) bool {
-			return model.PersistsWrites(o) && o.GetSource() == source && o.GetTarget() == m.GetTarget()
+			return volumespec.PersistsWrites(o) && o.GetSource() == source && o.GetTarget() == m.GetTarget()
 		}) {
 			return source
 		}
@@ -41,7 +42,7 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 		return ""
 	}
 	for _, m := range a.GetMounts() {
-		if model.PersistsWrites(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
+		if volumespec.PersistsWrites(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
 			return o.GetTarget() == m.GetTarget() && (o.GetSource() != m.GetSource() || strings.Contains(o.GetSource(), ".Service."))
 		}) {
 			return "" // each has data of its own, and they share something else, such as a directory for dumps
@@ -52,7 +53,7 @@ func Duplicated(existing, spec *api.ServiceSpec) string {
 
 // Exclusive reports whether a service's labels say that no other may run on its data.
 func Exclusive(spec *api.ServiceSpec) bool {
-	return model.Stays(spec.GetAnnotations()) || model.Fenced(spec.GetAnnotations())
+	return volumespec.Stays(spec.GetAnnotations()) || volumespec.Fenced(spec.GetAnnotations())
 }
 
 // CheckNew refuses a new service that differs from an Exclusive one in nothing that could keep their writes apart.

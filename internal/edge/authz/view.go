@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -81,7 +82,7 @@ func (v *View) Image(names []string) bool {
 		return !strings.Contains(name, "@") && stackname.ImageOwner(name, users.Stacks(v.State.Whole())) != ""
 	})
 	for service := range v.State.Services() {
-		used := imageNames(model.ImagesOf(service.GetSpec().GetTask().GetContainer()))
+		used := imageNames(imagespec.ImagesOf(service.GetSpec().GetTask().GetContainer()))
 		if slices.ContainsFunc(used, func(name string) bool { return slices.Contains(asked, name) }) {
 			return true
 		}

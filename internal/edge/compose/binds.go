@@ -16,7 +16,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/tree"
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Bind is a bind mount, with the facts that its service's spec does not hold.
@@ -111,8 +111,8 @@ func (s spellings) pathOf(dir, source string) string {
 func copiesFiles(p *types.Project) (bool, error) {
 	settings, _ := p.Extensions["x-skep"].(map[string]any)
 	mode, given := settings["files"]
-	if given && mode != model.FilesCopy {
-		return false, fmt.Errorf("x-skep.files: %v must be %s", mode, model.FilesCopy)
+	if given && mode != volumespec.FilesCopy {
+		return false, fmt.Errorf("x-skep.files: %v must be %s", mode, volumespec.FilesCopy)
 	}
 	return given, nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/volume"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // clusterSpecKey is the extension, as Docker's client names it, that makes a volume a cluster volume.
@@ -110,7 +110,7 @@ func clusterSource(p *types.Project, at string, v types.ServiceVolumeConfig) (st
 	switch {
 	case v.Volume != nil || v.Bind != nil || v.Tmpfs != nil || v.Image != nil:
 		return "", nil, fmt.Errorf("%s: a mount of type cluster has no options: set them in the volume's %s", at, clusterSpecKey)
-	case strings.HasPrefix(v.Source, model.GroupPrefix):
+	case strings.HasPrefix(v.Source, volumespec.GroupPrefix):
 		return v.Source, new(mount.ClusterOptions), nil
 	case !declared:
 		return "", nil, fmt.Errorf("%s.source: volume %q is not declared below volumes", at, v.Source)

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -33,7 +33,7 @@ func (f *file) volume(m mount.Mount) any {
 	switch {
 	case m.Type == mount.TypeVolume:
 		source, options = f.namedVolume(m)
-	case m.Type == mount.TypeCluster && !strings.HasPrefix(source, model.GroupPrefix):
+	case m.Type == mount.TypeCluster && !strings.HasPrefix(source, volumespec.GroupPrefix):
 		source = f.external(&f.volumes, source)
 	case m.BindOptions != nil:
 		options.set("propagation", m.BindOptions.Propagation)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
@@ -36,7 +36,7 @@ func (p *Deployment) mustFail(b compose.Bind, found hostPaths) bool {
 	i := slices.IndexFunc(p.stack.Services, func(s compose.Service) bool { return s.Key == b.Service })
 	spec := p.stack.Services[i].Spec
 	stopped := spec.Mode.Replicated != nil && spec.Mode.Replicated.Replicas != nil && *spec.Mode.Replicated.Replicas == 0
-	mayHaveNoTask := stopped || p.leavesOut(p.stack.Services[i]) || spec.Labels[model.ScheduleLabel] != "" ||
+	mayHaveNoTask := stopped || p.leavesOut(p.stack.Services[i]) || spec.Labels[workload.ScheduleLabel] != "" ||
 		spec.Mode.Global != nil && spec.TaskTemplate.Placement != nil && len(spec.TaskTemplate.Placement.Constraints) > 0
 	return !mayHaveNoTask && !slices.ContainsFunc(p.stack.Binds, func(other compose.Bind) bool {
 		writesAbove := !other.ReadOnly && hostpath.Within(other.Source, b.Source)

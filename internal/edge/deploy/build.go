@@ -21,7 +21,7 @@ import (
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -147,7 +147,7 @@ func builtLabels(b *compose.Build, image string) map[string]string {
 			tags = append(tags, reference.FamiliarString(named))
 		}
 	}
-	labels := map[string]string{model.BuiltAsLabel: strings.Join(tags, " ")}
+	labels := map[string]string{imagespec.BuiltAsLabel: strings.Join(tags, " ")}
 	maps.Copy(labels, b.Labels)
 	return labels
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -145,9 +145,9 @@ func (p *Deployment) runsOnce(s compose.Service) bool {
 		slices.ContainsFunc(p.stack.Services, func(other compose.Service) bool { return slices.Contains(other.AfterEnd, s.Key) })
 }
 
-// markRunOnce returns a spec with model.RunOnceLabel, unless it sets that label.
+// markRunOnce returns a spec with workload.RunOnceLabel, unless it sets that label.
 func markRunOnce(spec swarm.ServiceSpec) swarm.ServiceSpec {
-	labels := map[string]string{model.RunOnceLabel: "true"}
+	labels := map[string]string{workload.RunOnceLabel: "true"}
 	maps.Copy(labels, spec.Labels)
 	spec.Labels = labels
 	return spec

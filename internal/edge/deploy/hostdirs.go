@@ -12,7 +12,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -91,7 +92,7 @@ func (h *hostDirPlan) apply(deployed []swarm.Service) (create, warnings []string
 // choose returns the sources to create, and why other new ones are not created.
 func (h *hostDirPlan) choose(deployed []swarm.Service) (create, warnings []string) {
 	for _, s := range deployed { // which also holds if the nodes could not be asked
-		h.dirs = append(h.dirs, model.HostDirs(s.Spec.Labels)...)
+		h.dirs = append(h.dirs, volumespec.HostDirs(s.Spec.Labels)...)
 	}
 	parentsFirst := slices.SortedFunc(slices.Values(h.binds), func(a, b compose.Bind) int { return strings.Compare(a.Source, b.Source) })
 	for _, b := range parentsFirst {
@@ -139,13 +140,13 @@ func (h *hostDirPlan) obstacle(dir string) string {
 
 // canStay reports whether a service can be kept on one node.
 func canStay(spec swarm.ServiceSpec) bool {
-	return spec.Mode.Global == nil && spec.Mode.GlobalJob == nil && spec.Labels[model.StayLabel] != "false" &&
-		spec.Labels[model.CanaryLabel] == ""
+	return spec.Mode.Global == nil && spec.Mode.GlobalJob == nil && spec.Labels[volumespec.StayLabel] != "false" &&
+		spec.Labels[workload.CanaryLabel] == ""
 }
 
 // label keeps a service with the directories that it mounts, or whose parents or contents it mounts.
 func (h *hostDirPlan) label(s *compose.Service) {
-	own, stays := model.HostDirs(s.Spec.Labels), false
+	own, stays := volumespec.HostDirs(s.Spec.Labels), false
 	for _, b := range h.binds {
 		source := path.Clean(b.Source)
 		if b.Service != s.Key || !hostpath.MayHoldData(source) {
@@ -159,10 +160,10 @@ func (h *hostDirPlan) label(s *compose.Service) {
 	if !stays || !canStay(s.Spec) {
 		return
 	}
-	labels := map[string]string{model.StayLabel: "true"}
+	labels := map[string]string{volumespec.StayLabel: "true"}
 	maps.Copy(labels, s.Spec.Labels)
 	if slices.Sort(own); len(own) > 0 {
-		labels[model.HostDirsLabel] = strings.Join(slices.Compact(own), ",")
+		labels[volumespec.HostDirsLabel] = strings.Join(slices.Compact(own), ",")
 	}
 	s.Spec.Labels = labels
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -42,11 +42,11 @@ func TestPlanHostDirs(t *testing.T) {
 			plan.services, plan.binds = append(plan.services, s), append(plan.binds, compose.Bind{Service: source, Source: source, Create: !c.long})
 		}
 		var deployed swarm.Service
-		deployed.Spec.Labels = map[string]string{model.HostDirsLabel: c.deployed}
+		deployed.Spec.Labels = map[string]string{volumespec.HostDirsLabel: c.deployed}
 		create, warnings := plan.apply([]swarm.Service{deployed})
 		var labels []string
 		for _, s := range plan.services {
-			labels = append(labels, s.Spec.Labels[model.StayLabel]+s.Spec.Labels[model.HostDirsLabel])
+			labels = append(labels, s.Spec.Labels[volumespec.StayLabel]+s.Spec.Labels[volumespec.HostDirsLabel])
 		}
 		if strings.Join(create, " ") != c.create || strings.TrimSpace(strings.Join(labels, " ")) != c.labels {
 			t.Errorf("%s: creates %q, with the labels %q", name, create, labels)

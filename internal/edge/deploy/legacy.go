@@ -13,7 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -61,6 +61,6 @@ func (w *watch) readLegacy(ctx context.Context, d *client.Client) (*skepv1.Rollo
 
 // withoutLabelWarning drops the warning of an older leader about the label that markRunOnce has added to a service.
 func withoutLabelWarning(s compose.Service, warnings []string) []string {
-	_, own := s.Spec.Labels[model.RunOnceLabel]
-	return slices.DeleteFunc(warnings, func(text string) bool { return !own && strings.Contains(text, model.RunOnceLabel) })
+	_, own := s.Spec.Labels[workload.RunOnceLabel]
+	return slices.DeleteFunc(warnings, func(text string) bool { return !own && strings.Contains(text, workload.RunOnceLabel) })
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
@@ -43,12 +43,12 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 		reads = append(reads, func() { _, _ = p.existingNetwork(ctx, n.Spec.Name) })
 	}
 	for _, s := range p.stack.Secrets {
-		if s.Spec.Labels[model.FilesSourceLabel] == "" {
+		if s.Spec.Labels[volumespec.FilesSourceLabel] == "" {
 			reads = append(reads, func() { _, _ = p.existingSecret(ctx, s.Spec.Name) })
 		}
 	}
 	for _, c := range p.stack.Configs {
-		if c.Spec.Labels[model.FilesSourceLabel] == "" {
+		if c.Spec.Labels[volumespec.FilesSourceLabel] == "" {
 			reads = append(reads, func() { _, _ = p.configID(ctx, c.Spec.Name) })
 		}
 	}
@@ -114,7 +114,7 @@ func (p *Deployment) configID(ctx context.Context, name string) (string, error) 
 
 // generatedFilter selects the configs and secrets that hold the project's files.
 func (p *Deployment) generatedFilter() client.Filters {
-	return StackFilter(p.stack.Name).Add("label", model.FilesSourceLabel)
+	return StackFilter(p.stack.Name).Add("label", volumespec.FilesSourceLabel)
 }
 
 func (p *Deployment) generatedConfigs(ctx context.Context) (client.ConfigListResult, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
@@ -83,7 +83,7 @@ func (p *Deployment) keepHostDirs(ctx context.Context, deployed []swarm.Service,
 
 // copiesFiles reports whether the user has chosen to copy files, now or at an earlier deployment.
 func (p *Deployment) copiesFiles(deployed []swarm.Service) bool {
-	labeled := func(spec swarm.ServiceSpec) bool { return spec.Labels[model.FilesLabel] == model.FilesCopy }
+	labeled := func(spec swarm.ServiceSpec) bool { return spec.Labels[volumespec.FilesLabel] == volumespec.FilesCopy }
 	return p.o.CopyFiles || p.stack.CopyFiles ||
 		slices.ContainsFunc(deployed, func(s swarm.Service) bool { return labeled(s.Spec) }) ||
 		slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return labeled(s.Spec) })
@@ -137,7 +137,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 // exposedFiles warns of the files that are secrets now, and that the swarm still has as configs.
 func (p *Deployment) exposedFiles() (warnings []string) {
 	for _, s := range p.stack.Secrets {
-		if source := s.Spec.Labels[model.FilesSourceLabel]; source != "" && p.unchangedFiles[objectKey{"config", s.Spec.Name}] != "" {
+		if source := s.Spec.Labels[volumespec.FilesSourceLabel]; source != "" && p.unchangedFiles[objectKey{"config", s.Spec.Name}] != "" {
 			warnings = append(warnings, fmt.Sprintf("warning: %s is a secret now, but viewers can still read its earlier content in the "+
 				"config %s, which stays for rollbacks: change any password that it had", projectfiles.Shown(source), s.Spec.Name))
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
 
@@ -78,7 +78,7 @@ func (p *Deployment) readProjectState(ctx context.Context, state *projectfiles.S
 	}
 	state.Sources, p.unchangedFiles = map[string]string{}, map[objectKey]string{}
 	add := func(kind, id string, a swarm.Annotations) {
-		state.Sources[a.Name], p.unchangedFiles[objectKey{kind, a.Name}] = a.Labels[model.FilesSourceLabel], id
+		state.Sources[a.Name], p.unchangedFiles[objectKey{kind, a.Name}] = a.Labels[volumespec.FilesSourceLabel], id
 	}
 	for _, c := range configs.Items {
 		add("config", c.ID, c.Spec.Annotations)

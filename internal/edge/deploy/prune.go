@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -31,7 +31,7 @@ func (p *Deployment) findObsolete(ctx context.Context) error {
 		}
 	}
 	p.obsolete = slices.DeleteFunc(have.Items, func(s swarm.Service) bool {
-		return slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[model.RunLabel] != "" ||
+		return slices.Contains(p.stack.Inactive, s.Spec.Name) || s.Spec.Labels[workload.RunLabel] != "" ||
 			slices.ContainsFunc(p.stack.Services, func(w compose.Service) bool { return w.Spec.Name == s.Spec.Name })
 	})
 	return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -130,7 +130,10 @@ func (p *Deployment) secret(ctx context.Context, s compose.Secret) storedFile {
 	if err != nil {
 		return storedFile{err: fmt.Errorf("find secret %s: %w", s.Spec.Name, err)}
 	}
-	return storedFile{id: now.Secret.ID, updated: now.Secret.ID != have.Secret.ID, version: now.Secret.Spec.Labels[model.SecretVersionLabel]}
+	return storedFile{
+		id: now.Secret.ID, updated: now.Secret.ID != have.Secret.ID,
+		version: now.Secret.Spec.Labels[secretspec.SecretVersionLabel],
+	}
 }
 
 func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
@@ -160,7 +163,10 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 	if err != nil {
 		return storedFile{err: fmt.Errorf("find config %s: %w", c.Spec.Name, err)}
 	}
-	return storedFile{id: now.Config.ID, updated: now.Config.ID != have.Config.ID, version: now.Config.Spec.Labels[model.ConfigVersionLabel]}
+	return storedFile{
+		id: now.Config.ID, updated: now.Config.ID != have.Config.ID,
+		version: now.Config.Spec.Labels[secretspec.ConfigVersionLabel],
+	}
 }
 
 // afterNewSecrets adds to the error of a deployment which secrets it has changed.

@@ -15,7 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -72,7 +72,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		default:
 			one.before, one.replaces = &have, digestOf(have.Spec)
 			// The label alone must not change a service that an earlier version or Docker's client deployed.
-			if p.runsOnce(s) && have.Spec.Labels[model.RunOnceLabel] != "" {
+			if p.runsOnce(s) && have.Spec.Labels[workload.RunOnceLabel] != "" {
 				one.spec = markRunOnce(one.spec)
 			}
 		}

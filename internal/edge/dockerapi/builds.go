@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -116,7 +117,7 @@ func checkBuildTag(s *store.Snapshot, scope users.Scope, tag string) error {
 		return model.Invalidf("a build needs the role admin, unless an admin runs `skep allow builds --stack %s`", stack)
 	}
 	for service := range s.Services() {
-		usesName := slices.ContainsFunc(model.ImagesOf(service.GetSpec().GetTask().GetContainer()), func(image string) bool {
+		usesName := slices.ContainsFunc(imagespec.ImagesOf(service.GetSpec().GetTask().GetContainer()), func(image string) bool {
 			used, err := reference.ParseNormalizedNamed(image)
 			return err == nil && used.Name() == named.Name()
 		})

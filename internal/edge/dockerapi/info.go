@@ -17,7 +17,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/engineversion"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -116,7 +116,7 @@ func (a *API) clusterInfo(ctx context.Context, info *swarm.Info) error {
 			info.Managers++
 		}
 	}
-	if warning := model.UnusedTicks(cluster); warning != "" {
+	if warning := nodespec.UnusedTicks(cluster); warning != "" {
 		info.Warnings = append(info.Warnings, warning)
 	}
 	if info.Managers == 2 {

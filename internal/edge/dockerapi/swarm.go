@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/redact"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -56,7 +57,7 @@ func (a *API) joinSwarm(w http.ResponseWriter, r *http.Request) error {
 	for i, addr := range req.RemoteAddrs {
 		req.RemoteAddrs[i] = httpapi.TrimPasted(addr)
 	}
-	if err := a.swarm.Join(r.Context(), req, r.Header.Get(model.StayUnreachableHeader) != ""); err != nil {
+	if err := a.swarm.Join(r.Context(), req, r.Header.Get(nodespec.StayUnreachableHeader) != ""); err != nil {
 		return err
 	}
 	a.history.restart(a.follow)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -34,7 +34,7 @@ func driverWarnings(ctx context.Context, c api.ControlClient, spec *api.ServiceS
 		config := m.GetVolumeOptions().GetDriverConfig()
 		d := driver{"volume driver", "Volume", config.GetName()}
 		switch {
-		case m.GetType() != api.Mount_VOLUME, d.name == model.PluginRuntime:
+		case m.GetType() != api.Mount_VOLUME, d.name == imagespec.PluginRuntime:
 		case d.name == "" || d.name == "local":
 			// A template gets its value with the task.
 			if err := docker.CheckVolumeOptions(config.GetOptions()); err != nil && !strings.Contains(config.GetOptions()["size"], "{{") {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
@@ -76,7 +76,7 @@ func leftOver(ctx context.Context, docker *moby.Client, stack string, printed []
 	}
 	deployed := slices.Collect(maps.Values(result.Services))
 	for _, service := range list.Items {
-		if !slices.Contains(deployed, service.ID) && service.Spec.Labels[model.RunLabel] == "" {
+		if !slices.Contains(deployed, service.ID) && service.Spec.Labels[workload.RunLabel] == "" {
 			names = append(names, service.Spec.Name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -67,8 +68,8 @@ func (a *Resolver) withImages(ctx context.Context, old, spec *api.ServiceSpec, r
 		return ctx, nil
 	}
 	p := proto.CloneOf(wire.PrincipalOf(ctx))
-	had := model.ImagesOf(old.GetTask().GetContainer())
-	for _, image := range model.ImagesOf(spec.GetTask().GetContainer()) {
+	had := imagespec.ImagesOf(old.GetTask().GetContainer())
+	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
 		if slices.Contains(had, image) {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -111,7 +112,7 @@ func (a *Resolver) findFarImage(ctx context.Context, ref string, auth *registry.
 
 // refuseID hides the nodes' images from a scoped user who asks by ID: an ID does not show whose image it is.
 func refuseID(ctx context.Context, ref string) error {
-	if authz.ViewOf(ctx) != nil && model.MayBeImageID(ref) {
+	if authz.ViewOf(ctx) != nil && imagespec.MayBeImageID(ref) {
 		return model.Errorf(model.NotFound, "No such image: %s", ref)
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 )
@@ -27,7 +27,7 @@ func (a *Resolver) keepResolved(ctx context.Context, spec *api.ServiceSpec) []st
 // keepMounts has the swarm keep the images to which pinMounts gave digests.
 func (a *Resolver) keepMounts(ctx context.Context, spec *api.ServiceSpec) (warnings []string) {
 	for _, m := range spec.GetTask().GetContainer().GetMounts() {
-		name, digest, _ := strings.Cut(model.MountedImage(m), "@")
+		name, digest, _ := strings.Cut(imagespec.MountedImage(m), "@")
 		if asked, known := a.images.get(digest); known {
 			warnings = append(warnings, a.keepImage(ctx, name, digest, asked)...)
 		}
@@ -71,7 +71,7 @@ func (a *Resolver) copiesImages() bool {
 
 func copyImages(s *store.Snapshot) bool {
 	for n := range s.Nodes() {
-		if n.GetStatus().GetState() != api.NodeStatus_DOWN && !model.TakesImages(n.GetDescription()) {
+		if n.GetStatus().GetState() != api.NodeStatus_DOWN && !imagespec.TakesImages(n.GetDescription()) {
 			return false
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 const (
@@ -124,7 +125,7 @@ func (a *Resolver) addDigest(ctx context.Context, spec *api.ServiceSpec, r Reque
 func (a *Resolver) pinMounts(ctx context.Context, old, spec *api.ServiceSpec, r Request) (warnings []string) {
 	container := spec.GetTask().GetContainer()
 	for _, m := range container.GetMounts() {
-		name := model.MountedImage(m)
+		name := imagespec.MountedImage(m)
 		if name == "" || imagecopies.Digest(name) != "" {
 			continue
 		}
@@ -146,7 +147,7 @@ func (a *Resolver) pinMounts(ctx context.Context, old, spec *api.ServiceSpec, r 
 		if asked, known := a.images.get(digest); known && !asked.inRegistry {
 			m.Source = withDigest(name, digest)
 			for _, before := range old.GetTask().GetContainer().GetMounts() {
-				if running := model.MountedImage(before); before.GetTarget() == m.GetTarget() &&
+				if running := imagespec.MountedImage(before); before.GetTarget() == m.GetTarget() &&
 					a.rebuilt(ctx, running, m.GetSource(), a.loginFor(ctx, r, container, name)) {
 					m.Source = running
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 )
@@ -30,8 +31,8 @@ func (a *Resolver) CheckPlan(ctx context.Context, c api.ControlClient, plan *ske
 // CheckPrevious fails if an image of a service's previous spec is gone.
 func (a *Resolver) CheckPrevious(ctx context.Context, service *api.Service) error {
 	current := service.GetSpec().GetTask().GetContainer()
-	images := slices.DeleteFunc(model.ImagesOf(service.GetPreviousSpec().GetTask().GetContainer()), func(image string) bool {
-		return slices.Contains(model.ImagesOf(current), image)
+	images := slices.DeleteFunc(imagespec.ImagesOf(service.GetPreviousSpec().GetTask().GetContainer()), func(image string) bool {
+		return slices.Contains(imagespec.ImagesOf(current), image)
 	})
 	return model.Wrap(model.Precondition, a.checkImages(ctx, current, images, true), "roll back service "+model.NameOf(service))
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 )
@@ -108,7 +108,7 @@ func (a *Resolver) fetchServiceSignatures(ctx context.Context, spec *api.Service
 	}
 	container.Image = image
 	for _, m := range container.GetMounts() {
-		mounted := model.MountedImage(m)
+		mounted := imagespec.MountedImage(m)
 		if mounted == "" {
 			continue
 		}

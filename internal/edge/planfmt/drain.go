@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // DrainAction describes what a drain does with the tasks of one service, and why that needs --force, if it does.
@@ -24,7 +24,7 @@ func DrainAction(m skepclient.NodeMove) (action, blocker string) {
 	case m.Volumes:
 		return "move without data", "its local volumes would stay behind, and its tasks would start with empty ones"
 	case m.Disposable:
-		return "move without data (" + model.StayLabel + "=false), " + order(m), ""
+		return "move without data (" + volumespec.StayLabel + "=false), " + order(m), ""
 	}
 	return "move, " + order(m), ""
 }
@@ -46,7 +46,7 @@ func volumeHint(m skepclient.NodeMove) (hint string) {
 		hint = "; move its data first with `skep volume move " + strings.Join(m.Anchors, "` and `skep volume move ") + "`"
 	}
 	if m.Volumes {
-		hint += "; with the label " + model.MoveDataLabel + "=true, its volumes would move"
+		hint += "; with the label " + volumespec.MoveDataLabel + "=true, its volumes would move"
 	}
 	return hint
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/hostpath"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -25,7 +25,7 @@ func (p *Plan) Apply() {
 	}
 	p.stack.Binds = slices.DeleteFunc(p.stack.Binds, func(b compose.Bind) bool { return b.Relative })
 	for _, service := range p.stack.Services {
-		service.Spec.Labels[model.FilesLabel] = model.FilesCopy
+		service.Spec.Labels[volumespec.FilesLabel] = volumespec.FilesCopy
 		c := service.Spec.TaskTemplate.ContainerSpec
 		targets := targetsOf(c)
 		for _, s := range p.sources {
@@ -47,7 +47,7 @@ func (p *Plan) Apply() {
 func sharesDirectories(spec swarm.ServiceSpec) bool {
 	mode := spec.Mode.Replicated
 	hasReplicas := mode != nil && mode.Replicas != nil && *mode.Replicas > 1
-	return hasReplicas && spec.Labels[model.StayLabel] != "false"
+	return hasReplicas && spec.Labels[volumespec.StayLabel] != "false"
 }
 
 func (p *Plan) declare(o object) {
@@ -92,14 +92,14 @@ func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, target
 	case asVolume, asSubpath:
 		name := Name(p.stack.Name, s.top)
 		options := &mount.VolumeOptions{
-			Subpath: below(s.top, s.path), Labels: map[string]string{stackname.Label: p.stack.Name, model.FilesLabel: model.FilesCopy},
+			Subpath: below(s.top, s.path), Labels: map[string]string{stackname.Label: p.stack.Name, volumespec.FilesLabel: volumespec.FilesCopy},
 		}
 		if shared {
-			options.Labels[model.CopiesLabel] = model.CopiesShared
+			options.Labels[volumespec.CopiesLabel] = volumespec.CopiesShared
 		}
 		c.Mounts[i] = mount.Mount{Type: mount.TypeVolume, Source: name, Target: b.Target, ReadOnly: b.ReadOnly, VolumeOptions: options}
 		for n, part := range p.seeds[name] {
-			target := fmt.Sprintf("%s/%s/%02d", model.SeedDir, name, n+1)
+			target := fmt.Sprintf("%s/%s/%02d", volumespec.SeedDir, name, n+1)
 			if p.state.spareSeed(name) {
 				target += spareSuffix
 			}

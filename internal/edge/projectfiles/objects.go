@@ -9,7 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -24,7 +25,7 @@ type object struct {
 }
 
 func (p *Plan) annotations(o object) swarm.Annotations {
-	return swarm.Annotations{Name: o.name, Labels: map[string]string{stackname.Label: p.stack.Name, model.FilesSourceLabel: o.path}}
+	return swarm.Annotations{Name: o.name, Labels: map[string]string{stackname.Label: p.stack.Name, volumespec.FilesSourceLabel: o.path}}
 }
 
 // generate adds the configs and secrets of a source.
@@ -59,10 +60,10 @@ func (p *Plan) copyOf(e entry) object { return p.objects[strings.ToLower(Name(p.
 
 func (p *Plan) add(o object) error {
 	key := strings.ToLower(o.name) // as the swarm compares names
-	kind, limit := "config", model.MaxConfig
+	kind, limit := "config", secretspec.MaxConfig
 	declared := slices.ContainsFunc(p.stack.Configs, func(c compose.Config) bool { return strings.EqualFold(c.Spec.Name, key) })
 	if o.secret {
-		kind, limit = "secret", model.MaxSecret
+		kind, limit = "secret", secretspec.MaxSecret
 		declared = slices.ContainsFunc(p.stack.Secrets, func(s compose.Secret) bool { return strings.EqualFold(s.Spec.Name, key) })
 	}
 	switch other, taken := p.objects[key]; {
@@ -144,7 +145,7 @@ func (p *Plan) pack(s *source) (parts []object, _ error) {
 	if err := w.Close(); err != nil {
 		return nil, err
 	}
-	for data := range slices.Chunk(archive.Bytes(), model.MaxSecret) {
+	for data := range slices.Chunk(archive.Bytes(), secretspec.MaxSecret) {
 		parts = append(parts, p.seedPart(s.path, len(parts), data))
 	}
 	return parts, nil

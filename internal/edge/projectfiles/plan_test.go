@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
@@ -87,7 +87,7 @@ func mounted(stack *compose.Stack) string {
 		list = append(list, fmt.Sprintf("%s config %s %o", r.File.Name, r.ConfigName, r.File.Mode))
 	}
 	for _, r := range c.Secrets {
-		if strings.HasPrefix(r.File.Name, model.SeedDir) {
+		if strings.HasPrefix(r.File.Name, volumespec.SeedDir) {
 			list = append(list, r.SecretName)
 		} else {
 			list = append(list, fmt.Sprintf("%s secret %s", r.File.Name, r.SecretName))
@@ -105,10 +105,10 @@ func deployed(stack *compose.Stack) projectfiles.State {
 		state.Volumes[m.Source] = true
 	}
 	for _, c := range stack.Configs {
-		state.Sources[c.Spec.Name] = c.Spec.Labels[model.FilesSourceLabel]
+		state.Sources[c.Spec.Name] = c.Spec.Labels[volumespec.FilesSourceLabel]
 	}
 	for _, s := range stack.Secrets {
-		state.Sources[s.Spec.Name] = s.Spec.Labels[model.FilesSourceLabel]
+		state.Sources[s.Spec.Name] = s.Spec.Labels[volumespec.FilesSourceLabel]
 	}
 	return state
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -87,7 +87,7 @@ func (s State) seedParts(volume string) int { return len(s.seedTargets(volume)) 
 func (s State) seedTargets(volume string) (targets []string) {
 	for _, service := range s.users(volume) {
 		for _, r := range containerOf(service.Spec).Secrets {
-			if r.File != nil && hostpath.Within(path.Join(model.SeedDir, volume), r.File.Name) {
+			if r.File != nil && hostpath.Within(path.Join(volumespec.SeedDir, volume), r.File.Name) {
 				targets = append(targets, r.File.Name)
 			}
 		}

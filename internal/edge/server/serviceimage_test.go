@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -30,7 +31,7 @@ func (d *daemon) found(t *testing.T, copying bool) {
 		for n := range tx.Snapshot().Nodes() {
 			n = model.Clone(n)
 			if copying {
-				n.Description.Engine.Labels = map[string]string{model.ImagesLabel: "true"}
+				n.Description.Engine.Labels = map[string]string{imagespec.ImagesLabel: "true"}
 			}
 			if err := tx.Update(n); err != nil {
 				return err
@@ -102,7 +103,7 @@ func TestMountedImages(t *testing.T) {
 	}
 	kept := imagecopies.Kept(d.state.View())
 	for i, m := range d.state.View().Service(made.ID).GetSpec().GetTask().GetContainer().GetMounts() {
-		image, digest, pinned := strings.Cut(model.MountedImage(m), "@")
+		image, digest, pinned := strings.Cut(imagespec.MountedImage(m), "@")
 		if local := i < 2; image != spec.TaskTemplate.ContainerSpec.Mounts[i].Source || pinned != local || (kept[digest] != nil) != local {
 			t.Errorf("%s: pinned to %q, kept: %v", image, digest, kept)
 		}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -54,7 +54,7 @@ func TestCheckReportsMissingFeatures(t *testing.T) {
 	_, err := d.state.Update(t.Context(), func(tx *store.Tx) error {
 		n := proto.CloneOf(tx.Snapshot().Node(managerID))
 		n.Description.Engine.Labels = map[string]string{
-			model.LacksLabel + "firewall": "packets are dropped", model.LacksLabel + "memory": "no limits",
+			nodespec.LacksLabel + "firewall": "packets are dropped", nodespec.LacksLabel + "memory": "no limits",
 		}
 		return tx.Update(n)
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -97,7 +98,10 @@ func (a *API) startDeployment(
 		if err != nil {
 			return nil, model.Wrap(model.Invalid, err, "encode service "+names[i])
 		}
-		service := &skepv1.DeploymentService{Name: names[i], Definition: definition, Images: model.ImagesOf(specs[i].GetTask().GetContainer())}
+		service := &skepv1.DeploymentService{
+			Name: names[i], Definition: definition,
+			Images: imagespec.ImagesOf(specs[i].GetTask().GetContainer()),
+		}
 		volumes.Announce(service, specs[i])
 		req.Services = append(req.Services, service)
 	}
@@ -170,7 +174,7 @@ func (a *API) prepareImages(
 func copyImages(to *swarm.TaskSpec, from *api.TaskSpec) {
 	to.ContainerSpec.Image = from.GetContainer().GetImage()
 	for i, m := range from.GetContainer().GetMounts() {
-		if model.MountedImage(m) != "" {
+		if imagespec.MountedImage(m) != "" {
 			to.ContainerSpec.Mounts[i].Source = m.GetSource()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -90,7 +91,7 @@ func setPaused(ctx context.Context, leader grpc.ClientConnInterface, r *http.Req
 	if err != nil {
 		return nil, err
 	}
-	if model.Scheduled(service.GetSpec()) {
+	if workload.Scheduled(service.GetSpec()) {
 		authz.SetChange(r, "its schedule")
 	}
 	req := &skepv1.SetPausedRequest{ServiceId: service.GetId(), Paused: paused, Force: !paused && r.URL.Query().Get("force") == "true"}

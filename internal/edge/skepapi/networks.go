@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -80,7 +81,7 @@ func addHostProblems(ctx context.Context, control api.ControlClient, report *ske
 	}
 	lacks := make(map[string][]string)
 	for _, n := range nodes.GetNodes() {
-		for _, l := range model.Lacks(n.GetDescription()) {
+		for _, l := range nodespec.Lacks(n.GetDescription()) {
 			if l.OfNetworks() {
 				lacks[n.GetId()] = append(lacks[n.GetId()], l.Text)
 			}

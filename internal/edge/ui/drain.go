@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -63,7 +63,7 @@ func planDrain(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 		p.Lines = append(p.Lines, planfmt.Line{Text: "tasks that cannot move keep running until you stop them on the node's page"})
 	}
 	p.Apply = func(ctx context.Context) (string, error) {
-		return "", deploy.Drain(ctx, c.Client, node.ID, model.DrainPaced)
+		return "", deploy.Drain(ctx, c.Client, node.ID, nodespec.DrainPaced)
 	}
 	return p, nil
 }
@@ -80,14 +80,14 @@ func planForceDrain(ctx context.Context, c *caller, form url.Values) (*plan, err
 	p.Command += " --force"
 	p.Seen, p.Warning = fmt.Sprint(p.Lines), "These tasks stop now, even if no other node can replace them."
 	p.Apply = func(ctx context.Context) (string, error) {
-		return "", deploy.Drain(ctx, c.Client, node.ID, model.DrainForced)
+		return "", deploy.Drain(ctx, c.Client, node.ID, nodespec.DrainForced)
 	}
 	return p, nil
 }
 
 // drainNotice lists the tasks that a paced drain waits for.
 func (v *view) drainNotice(node *api.Node) []notice {
-	if model.DrainOf(node) != model.DrainPaced {
+	if nodespec.DrainOf(node) != nodespec.DrainPaced {
 		return nil
 	}
 	left := remote[[]skepclient.DrainingTask]{

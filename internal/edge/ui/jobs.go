@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -33,8 +34,8 @@ func jobsPage(v *view) []section {
 	for _, o := range list {
 		s, record := v.s.Service(o.GetId()), runs.Find(v.s, o.GetId())
 		schedule, next, actions := dim("Runs once"), none(), cell{}
-		if model.Scheduled(s.GetSpec()) {
-			schedule, next = code(s.GetSpec().GetAnnotations().GetLabels()[model.ScheduleLabel]), whenStamp(record.GetNext())
+		if workload.Scheduled(s.GetSpec()) {
+			schedule, next = code(s.GetSpec().GetAnnotations().GetLabels()[workload.ScheduleLabel]), whenStamp(record.GetNext())
 			actions = cell{v.button("run", "service", o.GetName())}
 		}
 		if record.GetPaused() {

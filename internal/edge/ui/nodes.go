@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -150,7 +151,7 @@ func nodeDetails(n *api.Node, o *skepv1.NodeOverview) facts {
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		labels = append(labels, line(code(key+"="+all[key])))
 	}
-	for _, l := range model.Lacks(d) {
+	for _, l := range nodespec.Lacks(d) {
 		lacks = append(lacks, line(prose(capitalized(l.Text))...))
 	}
 	f.add("Labels", labels...)

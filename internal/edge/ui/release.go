@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -75,7 +76,7 @@ func (v *view) updateNotice(s *api.Service) []notice {
 // canaries counts the canaries of a service.
 func (v *view) canaries(s *api.Service) (running, all int) {
 	for t := range v.s.TasksByService(s.GetId()) {
-		if model.IsCanary(t) && wanted(t) {
+		if workload.IsCanary(t) && wanted(t) {
 			if all++; taskState(t, v.s.Node(t.GetNodeId())) == OK {
 				running++
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // maxContent is the number of bytes of a config that its page shows.
@@ -42,7 +43,7 @@ func secretsPage(v *view) []section {
 	someSecrets, secrets.Pager = paged(v, "page", visiblePayloads(v.s.Secrets()))
 	for _, s := range someSecrets {
 		name, action := cell{text(model.NameOf(s))}, v.button("rotate", "secret", s.GetId())
-		if of := s.GetSpec().GetAnnotations().GetLabels()[model.FormerSecretLabel]; of != "" {
+		if of := s.GetSpec().GetAnnotations().GetLabels()[secretspec.FormerSecretLabel]; of != "" {
 			name, action = append(name, text(" "), tag("previous value")), v.button("unrotate", "secret", of).as("Roll back", s.GetId())
 		}
 		secrets.add(model.NameOf(s), name, linksTo("service", sortedSet(users[s.GetId()])), cell{whenStamp(s.GetMeta().GetCreatedAt())},
@@ -56,7 +57,7 @@ func secretsPage(v *view) []section {
 	someConfigs, configs.Pager = paged(v, "configs", visiblePayloads(v.s.Configs()))
 	for _, c := range someConfigs {
 		name := cell{linkTo("config", model.NameOf(c))}
-		if c.GetSpec().GetAnnotations().GetLabels()[model.FormerConfigLabel] != "" {
+		if c.GetSpec().GetAnnotations().GetLabels()[secretspec.FormerConfigLabel] != "" {
 			name = append(name, text(" "), tag("previous version"))
 		}
 		configs.add(model.NameOf(c), name, linksTo("service", sortedSet(users[c.GetId()])),
@@ -94,5 +95,5 @@ func configPage(v *view) []section {
 
 // visiblePayloads returns the secrets or configs that have not been removed, by name.
 func visiblePayloads[T model.Object](all iter.Seq[T]) []T {
-	return slices.DeleteFunc(slices.SortedFunc(all, byName), func(o T) bool { return model.IsRemoved(o) })
+	return slices.DeleteFunc(slices.SortedFunc(all, byName), func(o T) bool { return secretspec.IsRemoved(o) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/timeline"
 )
@@ -124,7 +125,7 @@ func (v *view) settings(s *api.Service) facts {
 	}
 	all := s.GetSpec().GetAnnotations().GetLabels()
 	for _, key := range slices.Sorted(maps.Keys(all)) {
-		if !strings.HasPrefix(key, "com.docker.stack.") && !strings.HasPrefix(key, model.BackupLabel+".") { // hooks may have passwords
+		if !strings.HasPrefix(key, "com.docker.stack.") && !strings.HasPrefix(key, volumespec.BackupLabel+".") { // hooks may have passwords
 			labels = append(labels, code(key+"="+all[key]))
 		}
 	}

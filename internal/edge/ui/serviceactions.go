@@ -16,6 +16,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -27,9 +28,9 @@ func (v *view) serviceButtons(s *api.Service) toolbar {
 	name := model.NameOf(s)
 	var names []string
 	switch {
-	case model.Scheduled(s.GetSpec()) && runs.Find(v.s, s.GetId()).GetPaused():
+	case workload.Scheduled(s.GetSpec()) && runs.Find(v.s, s.GetId()).GetPaused():
 		names = []string{"run", "resumeschedule", "image"}
-	case model.Scheduled(s.GetSpec()):
+	case workload.Scheduled(s.GetSpec()):
 		names = []string{"run", "holdschedule", "image"}
 	case s.GetSpec().GetGlobal() != nil || s.GetSpec().GetGlobalJob() != nil:
 		names = []string{"image", "restart"}

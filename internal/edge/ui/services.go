@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -72,7 +73,7 @@ func replicas(o *skepv1.ServiceOverview) cell {
 // serviceBadge shows the health of a service, and what changes if it is changing.
 func (v *view) serviceBadge(o *skepv1.ServiceOverview) span {
 	b, s := healthBadge(o.GetHealth()), v.s.Service(o.GetId())
-	if b.State == Idle && model.Scheduled(s.GetSpec()) {
+	if b.State == Idle && workload.Scheduled(s.GetSpec()) {
 		b.Text = "Scheduled"
 	}
 	if b.State != Changing {

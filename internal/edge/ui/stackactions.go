@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/edge/composegen"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -81,7 +82,7 @@ func (c *caller) runningStack(ctx context.Context, name string) (composegen.Stac
 		for i, a := range s.Spec.TaskTemplate.Networks {
 			s.Spec.TaskTemplate.Networks[i].Target = cmp.Or(names[a.Target], a.Target)
 		}
-		if s.Spec.Labels[model.RunLabel] == "" {
+		if s.Spec.Labels[workload.RunLabel] == "" {
 			stack.Services = append(stack.Services, s.Spec)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -96,9 +97,9 @@ func (v *view) tasksCard(explained *skepv1.ExplainResponse, used usage) section 
 	for _, e := range list {
 		task := v.s.Task(e.GetTaskId())
 		name := cell{taskLink(task)}
-		if model.IsCanary(task) {
+		if workload.IsCanary(task) {
 			name = append(name, text(" "), tag("canary"))
-		} else if model.Standby(task) {
+		} else if workload.Standby(task) {
 			name = append(name, text(" "), tag("standby"))
 		}
 		cells := []cell{name, {v.taskBadge(task)}, {v.nodeLink(task.GetNodeId(), "")}, {ago(e.GetSince().AsTime())}}

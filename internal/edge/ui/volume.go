@@ -9,7 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -46,8 +46,8 @@ func volumePage(v *view) []section {
 			head.Toolbar = append(head.Toolbar, v.button("test", "volume", slot))
 		}
 		labels := v.serviceNamed(r.GetService()).GetSpec().GetAnnotations().GetLabels()
-		if config, err := backups.ParseConfig(labels); err == nil && labels[model.BackupLabel] != "" {
-			details.add("Backup schedule", code(labels[model.BackupLabel]))
+		if config, err := backups.ParseConfig(labels); err == nil && labels[volumespec.BackupLabel] != "" {
+			details.add("Backup schedule", code(labels[volumespec.BackupLabel]))
 			details.add("Backup mode", text(string(config.Mode)))
 		}
 		details.add("Backup target", text(status.GetTarget()))

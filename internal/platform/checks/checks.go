@@ -19,7 +19,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 const (
@@ -215,7 +215,7 @@ func (l *List) Labels() []string {
 	for _, f := range l.Findings() {
 		if !f.Minor || f.Reported {
 			text := strings.TrimPrefix(f.Text, warningPrefix)
-			out = append(out, model.LacksLabel+f.Name+"="+strings.ReplaceAll(text, "\n", " "))
+			out = append(out, nodespec.LacksLabel+f.Name+"="+strings.ReplaceAll(text, "\n", " "))
 		}
 	}
 	slices.Sort(out)

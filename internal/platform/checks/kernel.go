@@ -15,7 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // The oldest kernel that Skep supports.
@@ -29,20 +29,20 @@ func Kernel(s System) []Check {
 			Lost: "Skep is not tested with this kernel", Remedy: fmt.Sprintf("use Linux %d.%d or newer", oldestMajor, oldestMinor), Minor: true,
 		},
 		{
-			Name: model.LacksOverlay, Probe: s.probeOverlayFS, For: "file systems of containers",
+			Name: nodespec.LacksOverlay, Probe: s.probeOverlayFS, For: "file systems of containers",
 			Lost: "no container can start", Remedy: s.module("overlay"),
 		},
 		{
-			Name: model.LacksNFTables, Probe: s.within("nf_tables", probeNFTables), For: "networks of containers, published ports",
+			Name: nodespec.LacksNFTables, Probe: s.within("nf_tables", probeNFTables), For: "networks of containers, published ports",
 			Lost: "networks of containers and published ports do not work", Remedy: s.module("nf_tables"),
 		},
 		{
-			Name: model.LacksVXLAN, Probe: s.within("vxlan", probeVXLAN), For: "overlay networks",
+			Name: nodespec.LacksVXLAN, Probe: s.within("vxlan", probeVXLAN), For: "overlay networks",
 			Lost: "overlay networks do not work", Remedy: s.module("vxlan"),
 		},
-		s.controllerCheck(model.LacksMemory, "CONFIG_MEMCG", "memory limits of containers", "memory of containers cannot be limited"),
-		s.controllerCheck(model.LacksCPU, "CONFIG_CGROUP_SCHED", "CPU limits of containers", "CPU time of containers cannot be limited"),
-		s.controllerCheck(model.LacksPids, "CONFIG_CGROUP_PIDS", "limits of a container's processes",
+		s.controllerCheck(nodespec.LacksMemory, "CONFIG_MEMCG", "memory limits of containers", "memory of containers cannot be limited"),
+		s.controllerCheck(nodespec.LacksCPU, "CONFIG_CGROUP_SCHED", "CPU limits of containers", "CPU time of containers cannot be limited"),
+		s.controllerCheck(nodespec.LacksPids, "CONFIG_CGROUP_PIDS", "limits of a container's processes",
 			"the number of a container's processes cannot be limited"),
 		{
 			Name: "pidfd", Probe: probePidfd, For: "supervision of Skep's own processes",

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // CheckSecretDriver returns an error if the plugin is missing or is not a secret driver.
@@ -79,8 +80,8 @@ func (f Finder) Secret(ctx context.Context, secret *api.Secret, task *api.Task) 
 	if err != nil {
 		return nil, false, err
 	}
-	if n := len(answer.Value); n == 0 || n > model.MaxSecret {
-		return nil, false, model.Errorf(model.Invalid, "secret driver %s returned %d bytes, want 1 to %d", driver, n, model.MaxSecret)
+	if n := len(answer.Value); n == 0 || n > secretspec.MaxSecret {
+		return nil, false, model.Errorf(model.Invalid, "secret driver %s returned %d bytes, want 1 to %d", driver, n, secretspec.MaxSecret)
 	}
 	return answer.Value, !answer.DoNotReuse, nil
 }

@@ -21,6 +21,8 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/releases"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/sim/sequence"
 )
 
@@ -95,8 +97,8 @@ func (u *user) create() {
 	}
 	back := model.Clone(config)
 	back.FailureAction = api.UpdateConfig_PAUSE
-	labels := pick(u, nil, nil, map[string]string{model.MinReadyLabel: "2"}, map[string]string{model.StayLabel: "true"},
-		map[string]string{model.CanaryLabel: "1"})
+	labels := pick(u, nil, nil, map[string]string{workload.MinReadyLabel: "2"}, map[string]string{volumespec.StayLabel: "true"},
+		map[string]string{workload.CanaryLabel: "1"})
 	u.start(&api.ServiceSpec{
 		Annotations: &api.Annotations{Name: "web", Labels: labels}, Update: config, Rollback: back,
 		Mode: &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: pick[uint64](u, 1, 2, 3, 4)}},

@@ -10,6 +10,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // oracle checks the rules of rollouts. It sees the changes to the service, its tasks and the nodes, as `docker events` and
@@ -261,7 +263,7 @@ func (o *oracle) slots() map[uint64]bool {
 
 // checkScaleDown checks that the slot of a serving task is not removed in favour of one that does not serve.
 func (o *oracle) checkScaleDown(t *api.Task, slots map[uint64]bool) {
-	if _, kept := slots[t.GetSlot()]; kept || model.Stays(o.labels) || !o.succeeded[t.GetSpec().GetContainer().GetImage()] {
+	if _, kept := slots[t.GetSlot()]; kept || volumespec.Stays(o.labels) || !o.succeeded[t.GetSpec().GetContainer().GetImage()] {
 		return
 	}
 	for slot, serves := range slots {
@@ -299,7 +301,7 @@ func (o *oracle) runsSomewhere(slot uint64) bool {
 // stopped by a rollback at any time, and so may a canary, which is such a task even if only a secret has changed.
 func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	image := t.GetSpec().GetContainer().GetImage()
-	if !o.succeeded[image] || image == imageOf(o.service) || model.IsCanary(t) {
+	if !o.succeeded[image] || image == imageOf(o.service) || workload.IsCanary(t) {
 		return
 	}
 	retry := slices.Contains(o.failedIn[t.GetSlot()], imageOf(o.service)) // as when the old task has returned with its node
@@ -321,9 +323,9 @@ func (o *oracle) checkStop(t *api.Task, slots map[uint64]bool) {
 	switch {
 	case switching >= o.parallelism:
 		o.violation("slot %d was taken out of service beside %d others", t.GetSlot(), switching)
-	case model.Stays(o.labels) && switching+down >= o.parallelism && o.parallelism == 1:
+	case volumespec.Stays(o.labels) && switching+down >= o.parallelism && o.parallelism == 1:
 		o.violation("slot %d of a service with skep.stay was taken out of service while %d others are down", t.GetSlot(), switching+down)
-	case ready < model.MinReady(o.labels) && switching+down > 0 && o.parallelism == 1:
+	case ready < workload.MinReady(o.labels) && switching+down > 0 && o.parallelism == 1:
 		o.violation("slot %d was taken out of service, which leaves %d ready while others are down", t.GetSlot(), ready)
 	}
 }

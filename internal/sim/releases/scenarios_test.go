@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -53,7 +54,7 @@ func TestCanaryWithoutStableRevision(t *testing.T) {
 		u := &user{swarm: startSwarm(t)}
 		u.outage.Store(true)
 		u.start(&api.ServiceSpec{
-			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{model.CanaryLabel: "1"}},
+			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{workload.CanaryLabel: "1"}},
 			Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 2}},
 			Task:        &api.TaskSpec{Runtime: container()},
 		})
@@ -80,7 +81,7 @@ func TestRestoredMigrationRunsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &user{swarm: startSwarm(t)}
 		u.start(&api.ServiceSpec{
-			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{model.RunOnceLabel: "true"}},
+			Annotations: &api.Annotations{Name: "web", Labels: map[string]string{workload.RunOnceLabel: "true"}},
 			Mode:        &api.ServiceSpec_Replicated{Replicated: &api.ReplicatedService{Replicas: 1}},
 			Task:        &api.TaskSpec{Runtime: container(), Restart: &api.RestartPolicy{Condition: api.RestartPolicy_NONE}},
 		})

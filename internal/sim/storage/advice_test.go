@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -75,7 +75,7 @@ func (u *user) followAdvice() error {
 func (u *user) takeStep(text string, step []string) error {
 	if label := step[3]; label != "" {
 		err := u.labelVolume(strings.Replace(namedVolume.FindStringSubmatch(text)[1], "own-", "own-{{.Task.Slot}}", 1), label)
-		if err != nil && label == model.CopiesShared && strings.Contains(err.Error(), volumes.SharedLabel) {
+		if err != nil && label == volumespec.CopiesShared && strings.Contains(err.Error(), volumes.SharedLabel) {
 			return errSkipped // the refusal names what else to change
 		}
 		return err

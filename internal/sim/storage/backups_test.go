@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -109,7 +110,7 @@ type unsavedWrite struct {
 // scheduled reports whether a slot's service asks for backups of a volume.
 func (k slotUse) scheduled(s *store.Snapshot) bool {
 	spec := s.Service(s.IDByName(model.Services, k.service)).GetSpec()
-	return spec.GetAnnotations().GetLabels()[model.BackupLabel] != "" && k.slot <= uint64(max(1, model.Replicas(spec))) &&
+	return spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "" && k.slot <= uint64(max(1, model.Replicas(spec))) &&
 		slices.Contains(usesOf(&api.Task{Spec: spec.GetTask(), Slot: k.slot}), use{name: k.volume})
 }
 

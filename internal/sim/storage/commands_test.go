@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -305,7 +306,7 @@ func (u *user) labelVolume(name, value string) error {
 
 func labelMount(m *api.Mount, value string) {
 	if m.VolumeOptions = nil; value != "" {
-		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{model.CopiesLabel: value}}
+		m.VolumeOptions = &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.CopiesLabel: value}}
 	}
 }
 
@@ -346,8 +347,8 @@ func (u *user) unlocked(f func()) {
 func (u *user) name() string { return pick(u, "db", "web", "app") }
 
 func (u *user) labels() map[string]string {
-	return pick(u, nil, nil, nil, map[string]string{model.StayLabel: "true"}, map[string]string{model.StayLabel: "false"},
-		map[string]string{model.BackupLabel: hourly}, map[string]string{model.BackupLabel: hourly, model.StayLabel: "true"})
+	return pick(u, nil, nil, nil, map[string]string{volumespec.StayLabel: "true"}, map[string]string{volumespec.StayLabel: "false"},
+		map[string]string{volumespec.BackupLabel: hourly}, map[string]string{volumespec.BackupLabel: hourly, volumespec.StayLabel: "true"})
 }
 
 // serviceSpec returns a replicated service. Its mounts are NAME, optionally followed by :ro and by :shared.
@@ -358,7 +359,7 @@ func serviceSpec(name string, replicas uint64, labels map[string]string, mounts 
 		source, readOnly := strings.CutSuffix(m, ":ro")
 		c.Mounts = append(c.Mounts, &api.Mount{Type: api.Mount_VOLUME, Source: source, Target: "/" + source[:3], Readonly: readOnly})
 		if shared {
-			labelMount(c.GetMounts()[len(c.GetMounts())-1], model.CopiesShared)
+			labelMount(c.GetMounts()[len(c.GetMounts())-1], volumespec.CopiesShared)
 		}
 	}
 	return &api.ServiceSpec{

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -15,7 +16,7 @@ import (
 func copiesLabel(spec *api.TaskSpec, name string) string {
 	for _, m := range spec.GetContainer().GetMounts() {
 		if m.GetSource() == name || strings.HasPrefix(m.GetSource(), "own-") && strings.HasPrefix(name, "own-") {
-			return model.CopiesOf(m)
+			return volumespec.CopiesOf(m)
 		}
 	}
 	return ""
@@ -23,12 +24,12 @@ func copiesLabel(spec *api.TaskSpec, name string) string {
 
 // isShared reports whether a service shares a volume. The label counts for the tasks of all its revisions.
 func isShared(spec *api.ServiceSpec, name string) bool {
-	return copiesLabel(spec.GetTask(), name) == model.CopiesShared
+	return copiesLabel(spec.GetTask(), name) == volumespec.CopiesShared
 }
 
 func (o *oracle) isLabeledSeparate(name string) bool {
 	for service := range o.state.View().Services() {
-		if copiesLabel(service.GetSpec().GetTask(), name) == model.CopiesSeparate {
+		if copiesLabel(service.GetSpec().GetTask(), name) == volumespec.CopiesSeparate {
 			return true
 		}
 	}

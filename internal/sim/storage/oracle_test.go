@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -74,12 +75,12 @@ func (o *oracle) fail(format string, args ...any) {
 
 // stayLabel returns the label skep.stay of a spec.
 func stayLabel(spec *api.ServiceSpec) string {
-	return spec.GetAnnotations().GetLabels()[model.StayLabel]
+	return spec.GetAnnotations().GetLabels()[volumespec.StayLabel]
 }
 
 // protected applies the manual's rule to a service of a new swarm.
 func protected(spec *api.ServiceSpec) bool {
-	return stayLabel(spec) == "true" || model.HasSharedVolume(spec.GetTask()) || stayLabel(spec) == "" && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	return stayLabel(spec) == "true" || volumespec.HasSharedVolume(spec.GetTask()) || stayLabel(spec) == "" && slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 		return !m.GetReadonly() && (model.Replicas(spec) <= 1 || strings.Contains(m.GetSource(), "{{"))
 	})
 }

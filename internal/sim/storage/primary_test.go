@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -16,7 +17,7 @@ import (
 // node of that replica.
 func (u *user) leaveSlot2(source string) string {
 	u.Helper()
-	optOut := map[string]string{model.StayLabel: "false"}
+	optOut := map[string]string{volumespec.StayLabel: "false"}
 	u.deploy(serviceSpec("web", 2, optOut, source))
 	u.scaleDuringOutage(serviceSpec("web", 1, optOut, source))
 	u.deploy(serviceSpec("web", 1, nil, source))

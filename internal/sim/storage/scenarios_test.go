@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -134,7 +135,7 @@ func (u *user) moveTo(service, node string) error {
 	return u.transfer(t)
 }
 
-var optOut = map[string]string{model.StayLabel: "false"}
+var optOut = map[string]string{volumespec.StayLabel: "false"}
 
 func TestDefault(t *testing.T) {
 	scenario(t, "a service waits for its node", func(u *user) {
@@ -324,7 +325,7 @@ func (u *user) wantWarning(old, spec *api.ServiceSpec, texts ...string) {
 func TestAdoption(t *testing.T) {
 	scenario(t, "a protected task does not just follow one that has started empty", func(u *user) {
 		u.change("n3", byHand("logs"))
-		u.deploy(pinned(serviceSpec("cache", 1, map[string]string{model.StayLabel: "false"}, "logs"), "n2"))
+		u.deploy(pinned(serviceSpec("cache", 1, map[string]string{volumespec.StayLabel: "false"}, "logs"), "n2"))
 		u.deploy(serviceSpec("app", 1, nil, "logs"))
 		u.wantOn("app")
 		u.wantStatus("volume logs has data on node n3 and on node n2")
@@ -372,7 +373,7 @@ func TestStateRestore(t *testing.T) {
 		u.wantStatus()
 	})
 	scenario(t, "a copy that may be outdated is not backed up", func(u *user) {
-		u.deploy(serviceSpec("db", 0, map[string]string{model.BackupLabel: hourly}, "data"))
+		u.deploy(serviceSpec("db", 0, map[string]string{volumespec.BackupLabel: hourly}, "data"))
 		saved := u.state.View()
 		u.change("n2", cut)
 		u.restoreTo(saved)
@@ -562,7 +563,7 @@ func TestLostNode(t *testing.T) {
 
 func TestBackupLacksVolume(t *testing.T) {
 	scenario(t, "no task has started on it", func(u *user) {
-		u.deploy(serviceSpec("db", 0, map[string]string{model.BackupLabel: hourly}, "data", "logs"))
+		u.deploy(serviceSpec("db", 0, map[string]string{volumespec.BackupLabel: hourly}, "data", "logs"))
 		u.wantStatus("volume logs of db.1 is not backed up until a task has started on it on node n1")
 	})
 }

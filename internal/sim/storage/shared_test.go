@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -36,7 +37,7 @@ func TestSharedVolume(t *testing.T) {
 		if problems := u.oracle.problems(); !strings.Contains(problems, "web.2 has its own copy of volume data") {
 			u.Fatalf("the problems are: %s", problems)
 		}
-		u.must(u.labelVolume("data", model.CopiesShared))
+		u.must(u.labelVolume("data", volumespec.CopiesShared))
 		u.settle()
 		u.wantOn("web", "n1", "n2") // the update stops nothing
 		u.wantStatus("the shared volume data has data on node n1 and on node n2")
@@ -48,8 +49,8 @@ func TestSharedVolume(t *testing.T) {
 		}
 	})
 	scenario(t, "an unused copy blocks a drain until it is deleted", func(u *user) {
-		u.deploy(serviceSpec("web", uint64(len(u.hosts)), map[string]string{model.MoveDataLabel: "true"}, "data"))
-		u.must(u.labelVolume("data", model.CopiesShared))
+		u.deploy(serviceSpec("web", uint64(len(u.hosts)), map[string]string{volumespec.MoveDataLabel: "true"}, "data"))
+		u.must(u.labelVolume("data", volumespec.CopiesShared))
 		u.settle()
 		u.assignTo("web", "n1")
 		blocker := func() string {
@@ -89,7 +90,7 @@ func TestSharedVolume(t *testing.T) {
 		u.wantStatus()
 	})
 	scenario(t, "one replica stands for all in backups", func(u *user) {
-		u.deploy(serviceSpec("web", 3, map[string]string{model.BackupLabel: hourly}, "logs:shared"))
+		u.deploy(serviceSpec("web", 3, map[string]string{volumespec.BackupLabel: hourly}, "logs:shared"))
 		if slots := backups.Slots(u.state.View(), u.service("web")); len(slots) != 1 {
 			u.Errorf("%d slots are backed up", len(slots))
 		}

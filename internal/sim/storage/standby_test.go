@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -27,7 +28,7 @@ type sealedCopy struct {
 }
 
 func withStandby(labels map[string]string) map[string]string {
-	all := map[string]string{model.StandbyIntervalLabel: "1m"}
+	all := map[string]string{volumespec.StandbyIntervalLabel: "1m"}
 	maps.Copy(all, labels)
 	return all
 }

@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // TestSuccessorOfProtectedWriter replaces db after an unprotected writer of its volume has started on an empty copy.
 func TestSuccessorOfProtectedWriter(t *testing.T) {
 	split := func(u *user) {
-		u.deploy(serviceSpec("web", 1, map[string]string{model.StayLabel: "false"}, "data"))
+		u.deploy(serviceSpec("web", 1, map[string]string{volumespec.StayLabel: "false"}, "data"))
 		u.change("n1", cut)
 		u.change("n1", reconnect)
 		u.wantOn("db", "n1")

@@ -9,6 +9,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -97,9 +100,9 @@ func (s *swarm) edits(r *rand.Rand) map[string]edit {
 	port.PublishMode = pick(r, api.PortConfig_HOST, api.PortConfig_HOST, api.PortConfig_INGRESS)
 	n, image := pick[uint64](r, 0, 1, 2, 5, 9, 20), pick(r, "busybox:2", "slow:1", "crashes:1", "lingers:1", "shop-web:1", "shop/db")
 	node, action := pick(r, "n1", "n2", "nowhere"), pick(r, api.UpdateConfig_ROLLBACK, api.UpdateConfig_PAUSE)
-	label := pick(r, [2]string{model.ApartLabel, victim}, [2]string{model.WithLabel, victim}, [2]string{model.RunLabel, victim},
-		[2]string{stackname.Label, "shop"}, [2]string{model.CanaryLabel, "all"}, [2]string{"skep.privileged", "true"},
-		[2]string{model.FenceLabel, "true"}, [2]string{"skep.api.stacks", "shop"})
+	label := pick(r, [2]string{workload.ApartLabel, victim}, [2]string{workload.WithLabel, victim}, [2]string{workload.RunLabel, victim},
+		[2]string{stackname.Label, "shop"}, [2]string{workload.CanaryLabel, "all"}, [2]string{"skep.privileged", "true"},
+		[2]string{volumespec.FenceLabel, "true"}, [2]string{"skep.api.stacks", "shop"})
 	return map[string]edit{
 		fmt.Sprint("port ", port):                    fixture.WithPorts(port),
 		fmt.Sprint("the port ", port):                fixture.WithPorts(port),
@@ -145,7 +148,7 @@ func (s *swarm) hostile(r *rand.Rand) command {
 		command{kind: "remove", run: func() error { return s.remove(blog, name) }},
 		command{kind: "rotate", run: func() error { return s.rotate(blog, secret, "blog") }},
 		command{kind: "create a secret", run: func() error {
-			return s.createSecret(blog, "blog_own", "blog", pick(r, nil, map[string]string{model.FormerSecretLabel: "shop_key"}))
+			return s.createSecret(blog, "blog_own", "blog", pick(r, nil, map[string]string{secretspec.FormerSecretLabel: "shop_key"}))
 		}},
 		command{kind: "create a network", run: func() error { return s.createNetwork(blog, network, subnet, nil, options) }},
 	)

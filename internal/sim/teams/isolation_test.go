@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -136,7 +137,7 @@ func (s *swarm) seenByShop() string {
 	secrets, err := s.ops.ListSecrets(shop, new(api.ListSecretsRequest))
 	s.must(err)
 	for _, secret := range secrets.GetSecrets() {
-		if model.FormerValueOf(secret) == "" { // how long former ones are kept depends on the timing of tasks
+		if secretspec.FormerValueOf(secret) == "" { // how long former ones are kept depends on the timing of tasks
 			lines = append(lines, fmt.Sprintf("secret %s is %s", model.NameOf(secret), state.Secret(secret.GetId()).GetSpec().GetData()))
 		}
 	}

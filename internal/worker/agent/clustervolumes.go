@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/csidriver"
 	"github.com/skep-dev/skep/internal/worker/csinode"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -109,7 +110,7 @@ func (m *managed) createWithVolumes(ctx context.Context, task *api.Task, stale *
 		return nil, err
 	}
 	for i, wanted := range task.GetSpec().GetContainer().GetMounts() {
-		if !model.IsClusterMount(wanted) {
+		if !volumespec.IsClusterMount(wanted) {
 			continue
 		}
 		mounted, err := m.mountVolume(ctx, task, wanted)

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -439,7 +440,7 @@ func mounts(in []*api.Mount) ([]mount.Mount, error) {
 			return nil, model.Errorf(model.Invalid, "invalid mount target, must be an absolute path: %s", m.GetTarget())
 		}
 		c := mount.Mount{Source: m.GetSource(), Target: m.GetTarget(), ReadOnly: m.GetReadonly()}
-		if model.MountedImage(m) != "" {
+		if imagespec.MountedImage(m) != "" {
 			c.Type, c.ImageOptions = mount.TypeImage, &mount.ImageOptions{Subpath: m.GetVolumeOptions().GetSubpath()}
 			out = append(out, c)
 			continue

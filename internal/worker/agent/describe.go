@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -56,8 +57,8 @@ func Describe(
 				&api.PluginDescription{Type: "Network", Name: "null"},
 				&api.PluginDescription{Type: "Network", Name: model.SkepOverlay},
 				&api.PluginDescription{Type: "Volume", Name: "local"},
-				&api.PluginDescription{Type: "Volume", Name: model.ImageVolumes},
-				&api.PluginDescription{Type: "Volume", Name: model.PluginRuntime},
+				&api.PluginDescription{Type: "Volume", Name: imagespec.ImageVolumes},
+				&api.PluginDescription{Type: "Volume", Name: imagespec.PluginRuntime},
 			),
 		},
 		TlsInfo: tls,

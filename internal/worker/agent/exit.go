@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -143,7 +144,7 @@ func (w *worker) secretValues(task *api.Task) (values []string, known bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, ref := range task.GetSpec().GetContainer().GetSecrets() {
-		secret := cmp.Or(w.secrets[model.TaskSecretID(ref.GetSecretId(), task.GetId())], w.secrets[ref.GetSecretId()])
+		secret := cmp.Or(w.secrets[secretspec.TaskSecretID(ref.GetSecretId(), task.GetId())], w.secrets[ref.GetSecretId()])
 		if secret == nil {
 			return nil, false
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -36,7 +37,7 @@ func (m *managed) checkFormerMounts(ctx context.Context, task *api.Task, id stri
 			continue
 		}
 		source, where := m.formerMounts[former].Source, "no longer mounted"
-		if target := model.MountTarget(task.GetSpec(), source); target != "" {
+		if target := volumespec.MountTarget(task.GetSpec(), source); target != "" {
 			where = "now mounted at " + target
 			if used, err := files.FindWrite(ctx, id, target, m.formerMounts[former].Since); err != nil {
 				continue

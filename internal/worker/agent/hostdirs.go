@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/hostfs"
@@ -35,7 +36,7 @@ func (m *managed) awaitDirectories(ctx context.Context, task *api.Task, within m
 	}
 }
 
-// provideDirectories creates the directories in a task's model.HostDirsLabel if the leader allows it. It returns a
+// provideDirectories creates the directories in a task's volumespec.HostDirsLabel if the leader allows it. It returns a
 // temporary error while the task must wait for one. within is the result of confined.
 func (w *worker) provideDirectories(ctx context.Context, task *api.Task, within map[string]string) error {
 	dirs := hostdirs.Labeled(task.GetServiceAnnotations(), task.GetSpec())
@@ -70,7 +71,7 @@ func (w *worker) provideDirectories(ctx context.Context, task *api.Task, within 
 
 // requiredSources returns the sources of a task's bind mounts that must exist, each with its entry in within.
 func requiredSources(task *api.Task, within map[string]string) map[string]string {
-	sources, labeled := map[string]string{}, model.HostDirs(task.GetServiceAnnotations().GetLabels())
+	sources, labeled := map[string]string{}, volumespec.HostDirs(task.GetServiceAnnotations().GetLabels())
 	for _, m := range task.GetSpec().GetContainer().GetMounts() {
 		source := path.Clean(m.GetSource())
 		optional := m.GetBindOptions().GetCreatemountpoint() && !slices.Contains(labeled, source)

@@ -7,14 +7,14 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 // A node pulls the images that its task mounts, and does not send one registry's password to another.
 func TestImageMounts(t *testing.T) {
 	of := func(image string) *api.Mount {
 		return &api.Mount{Type: api.Mount_VOLUME, Source: image, Target: "/" + image, VolumeOptions: &api.Mount_VolumeOptions{
-			Subpath: "sub", DriverConfig: &api.Driver{Name: model.ImageVolumes},
+			Subpath: "sub", DriverConfig: &api.Driver{Name: imagespec.ImageVolumes},
 		}}
 	}
 	login := &api.ContainerSpec_PullOptions{RegistryAuth: "secret"}

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Leases stops containers whose lease has expired, even while no daemon runs. See *keeper.Keeper, which implements it.
@@ -60,7 +61,7 @@ func newFence(cfg *Config, w *worker) *fence {
 	}
 }
 
-func fenced(t *api.Task) bool { return model.FencedTask(t) }
+func fenced(t *api.Task) bool { return volumespec.FencedTask(t) }
 
 // containers returns the containers of fenced tasks that run or may be started.
 func (f *fence) containers() []string {

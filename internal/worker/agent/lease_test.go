@@ -15,7 +15,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 const testLease = 40 * time.Second
@@ -71,7 +72,7 @@ func (l *leases) count() (held, renewed int) {
 
 func fencedTask(id string, desired api.TaskState) *api.Task {
 	t := task(id, desired)
-	t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{model.FenceLabel: "true"}}
+	t.ServiceAnnotations = &api.Annotations{Name: "db", Labels: map[string]string{volumespec.FenceLabel: "true"}}
 	return t
 }
 
@@ -98,7 +99,7 @@ func TestFencedTasksHaveLeases(t *testing.T) {
 			t.Errorf("%d renewals in %v", after-before, testLease)
 		}
 		d, err := r.agent.describe(t.Context())
-		if err != nil || d.GetEngine().GetLabels()[model.LeaseLabel] != "true" {
+		if err != nil || d.GetEngine().GetLabels()[nodespec.LeaseLabel] != "true" {
 			t.Errorf("the node describes itself as %v, %v", d, err)
 		}
 		r.assign(fencedTask("t1", api.TaskState_SHUTDOWN), task("t2", api.TaskState_RUNNING))

@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/logs"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/platform/logflow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -165,7 +165,7 @@ func TestLogsOfTaskThatIsNotReadyYet(t *testing.T) {
 		ended := make(chan error)
 		go func() { ended <- reader.merger.Run(ctx, reader.tell) }()
 
-		unready := hooked("t1", api.TaskState_RUNNING, map[string]string{model.ReadyLabel: `["exit 1"]`})
+		unready := hooked("t1", api.TaskState_RUNNING, map[string]string{workload.ReadyLabel: `["exit 1"]`})
 		unready.Spec.GetContainer().Command = []string{"print recovering"}
 		r.assign(unready)
 		if err := <-ended; strings.TrimSpace(string(got)) != "recovering" {

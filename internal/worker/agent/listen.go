@@ -12,7 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -68,7 +68,7 @@ func (m *managed) listening(
 // check or a probe decides that instead.
 func (m *managed) announce(task *api.Task, c *container.InspectResponse) {
 	now := m.status()
-	isChecked := c.State.Health != nil || task.GetServiceAnnotations().GetLabels()[model.ReadyLabel] != ""
+	isChecked := c.State.Health != nil || task.GetServiceAnnotations().GetLabels()[workload.ReadyLabel] != ""
 	started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt) // without one, it has started long ago
 	isDue := time.Since(started).Abs() >= announceAfter
 	if isChecked || !isDue || reason.OfStatus(now).Has(reason.NotListening) {

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -24,7 +25,7 @@ import (
 const pluginCheck = 2 * time.Second
 
 // doPlugin is do for the task of a plugin service.
-func (m *managed) doPlugin(ctx context.Context, task *api.Task, p *model.Plugin, action lifecycle.Action) (*api.TaskStatus, error) {
+func (m *managed) doPlugin(ctx context.Context, task *api.Task, p *imagespec.Plugin, action lifecycle.Action) (*api.TaskStatus, error) {
 	plugins := m.w.cfg.Plugins
 	name, err := p.LocalName()
 	next := api.TaskState_SHUTDOWN
@@ -64,7 +65,7 @@ func (w *worker) wantsPlugin(name string) bool {
 	defer w.mu.Unlock()
 	for _, m := range w.tasks {
 		task, _ := m.current()
-		if p := model.PluginOf(task.GetSpec()); p != nil {
+		if p := imagespec.PluginOf(task.GetSpec()); p != nil {
 			if wanted, _ := p.LocalName(); wanted == name { // an invalid name was never installed
 				return true
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -90,7 +91,7 @@ func (p *pulls) pull(
 func imageSpecs(c *api.ContainerSpec) []*api.ContainerSpec {
 	out := []*api.ContainerSpec{c}
 	for _, m := range c.GetMounts() {
-		image := model.MountedImage(m)
+		image := imagespec.MountedImage(m)
 		if image == "" {
 			continue
 		}

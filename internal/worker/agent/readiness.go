@@ -11,7 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -28,7 +28,7 @@ type readiness struct {
 // startProbes probes a task's container until stop is called. The verdict continues from the task's status, which
 // outlives the daemon.
 func (m *managed) startProbes(ctx context.Context, task *api.Task, c *container.InspectResponse) (r *readiness, stop func()) {
-	r = &readiness{m: m, verdict: lifecycle.Readiness{Ready: model.Ready(task)}, nextReport: time.Now().Add(firstProgress)}
+	r = &readiness{m: m, verdict: lifecycle.Readiness{Ready: workload.Ready(task)}, nextReport: time.Now().Add(firstProgress)}
 	probe := optionsOf(task).Ready
 	if probe == nil {
 		return r, func() {}
@@ -85,7 +85,7 @@ func (r *readiness) observe(task *api.Task, failure error) (started bool) {
 func (r *readiness) describe(task *api.Task, failure error) string {
 	secrets, known := r.m.w.secretValues(task)
 	if !known {
-		return model.NotReady + ": the probe fails"
+		return workload.NotReady + ": the probe fails"
 	}
-	return model.NotReady + ": " + lifecycle.Quote(failure.Error(), secrets)
+	return workload.NotReady + ": " + lifecycle.Quote(failure.Error(), secrets)
 }

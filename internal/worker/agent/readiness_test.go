@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // probedNetworks is a fake Networks whose containers respond to the host shop.test with a status.
@@ -54,7 +54,7 @@ func TestReadinessProbe(t *testing.T) {
 			}
 		}
 		const unready = "not ready: GET /ready returns status 503"
-		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{model.ReadyLabel: "http://:80/ready?token=x", "skep.ready.host": "shop.test"}))
+		r.assign(hooked("t1", api.TaskState_RUNNING, map[string]string{workload.ReadyLabel: "http://:80/ready?token=x", "skep.ready.host": "shop.test"}))
 		after(0, time.Hour, api.TaskState_STARTING, "")
 		after(302, 3*time.Second, api.TaskState_RUNNING, "")
 		after(503, time.Hour, api.TaskState_RUNNING, unready)
@@ -73,7 +73,7 @@ func TestReadinessProbe(t *testing.T) {
 func TestReadinessCommand(t *testing.T) {
 	withHooks(t, func(r *rig, w *recordingEngine) {
 		probed := func(id, script string) *api.Task {
-			return hooked(id, api.TaskState_RUNNING, map[string]string{model.ReadyLabel: fmt.Sprintf("[%q]", script)})
+			return hooked(id, api.TaskState_RUNNING, map[string]string{workload.ReadyLabel: fmt.Sprintf("[%q]", script)})
 		}
 		r.assign(probed("hangs", "exit 0 after 1h"))
 		time.Sleep(time.Minute)

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -73,9 +74,9 @@ func (r *routeWait) ports(c *container.InspectResponse) []uint32 {
 func (r *routeWait) report(c *container.InspectResponse, closed string) {
 	now, text, blocked := r.m.status(), "", ""
 	if closed != "" {
-		text = ": " + model.NotReady + ": the task does not listen at " + closed + routeAdvice
+		text = ": " + workload.NotReady + ": the task does not listen at " + closed + routeAdvice
 		checking := c.State.Health != nil && c.State.Health.Status == container.Starting
-		if model.StartsBeside(r.task) != "" && model.Moves(r.task) == "" && !checking {
+		if workload.StartsBeside(r.task) != "" && workload.Moves(r.task) == "" && !checking {
 			blocked = "the new task does not listen at " + closed + routeAdvice
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -73,7 +73,7 @@ func TestTaskFailsWithoutItsRoutePort(t *testing.T) {
 func TestCorrectedRouteUnblocksUpdate(t *testing.T) {
 	withListeningNetworks(t, func(r *rig, e *listeningNetworks) {
 		one := site("web.test=8000")
-		one.Annotations = &api.Annotations{Labels: map[string]string{model.StartsBesideLabel: "t0"}}
+		one.Annotations = &api.Annotations{Labels: map[string]string{workload.StartsBesideLabel: "t0"}}
 		e.on.Store(true)
 		e.route(8000)
 		r.assign(one)

@@ -17,6 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -94,7 +96,7 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 		d.Engine.Labels = map[string]string{}
 	}
 	d.Engine.Labels[containeropt.OptionsLabel] = containeropt.OptionsNewest
-	d.Engine.Labels[model.ImagesLabel] = "true"
+	d.Engine.Labels[imagespec.ImagesLabel] = "true"
 	d.Engine.Labels[model.NoRootLabel] = "true"
 	d.Engine.Labels[apigrant.NodeLabel] = "true"
 	if git := a.cfg.GitImage; git != nil && git.Label() != "" {
@@ -103,7 +105,7 @@ func (a *Agent) describe(ctx context.Context) (*api.NodeDescription, error) {
 	a.worker.csi.FollowPlugins(ctx, d.GetEngine().GetPlugins())
 	a.worker.csi.Describe(d)
 	if a.fence.keeps() {
-		d.Engine.Labels[model.LeaseLabel] = "true"
+		d.Engine.Labels[nodespec.LeaseLabel] = "true"
 	}
 	return d, nil
 }

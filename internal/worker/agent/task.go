@@ -16,6 +16,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/trust"
@@ -63,8 +65,8 @@ type managed struct {
 	discarded bool
 	// driver is nil unless the task is a CSI driver that is starting or running.
 	driver *driverTask
-	// formerMounts holds those of model.FormerMounts that are still checked.
-	formerMounts map[string]model.FormerMount
+	// formerMounts holds those of volumespec.FormerMounts that are still checked.
+	formerMounts map[string]volumespec.FormerMount
 
 	mu      sync.Mutex
 	task    *api.Task // immutable; replaced on each change
@@ -145,7 +147,7 @@ func shallowTask(t *api.Task) *api.Task {
 func (m *managed) run(ctx context.Context) {
 	defer m.closeSocket()
 	first, _ := m.current()
-	m.formerMounts = model.FormerMounts(first)
+	m.formerMounts = volumespec.FormerMounts(first)
 	for ctx.Err() == nil {
 		task, removed := m.current()
 		if removed {
@@ -281,7 +283,7 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	if task.GetSpec().GetAttachment() != nil {
 		return m.doAttachment(ctx, task, action)
 	}
-	if p := model.PluginOf(task.GetSpec()); p != nil {
+	if p := imagespec.PluginOf(task.GetSpec()); p != nil {
 		return m.doPlugin(ctx, task, p, action)
 	}
 	if err := m.openSocket(ctx, task); err != nil {
@@ -359,7 +361,7 @@ func (m *managed) pullAndCreate(ctx context.Context, task *api.Task) (string, er
 	if err := m.awaitDirectories(ctx, task, opts.Within); err != nil {
 		return "", err
 	}
-	if model.HasClusterMount(task.GetSpec()) {
+	if volumespec.HasClusterMount(task.GetSpec()) {
 		return "", nil
 	}
 	return m.create(ctx, task, opts)
@@ -407,7 +409,7 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	if err != nil {
 		return nil, err
 	}
-	if model.HasClusterMount(task.GetSpec()) && (c == nil || c.State.Status == container.StateCreated && !m.mounted) {
+	if volumespec.HasClusterMount(task.GetSpec()) && (c == nil || c.State.Status == container.StateCreated && !m.mounted) {
 		return m.createWithVolumes(ctx, task, c)
 	}
 	switch {
@@ -660,7 +662,7 @@ func (m *managed) dispose(ctx context.Context) bool {
 		m.w.finished(m.id)
 		return true
 	}
-	if model.PluginOf(task.GetSpec()) != nil {
+	if imagespec.PluginOf(task.GetSpec()) != nil {
 		m.w.finished(m.id)
 		m.w.wakePruner()
 		return true

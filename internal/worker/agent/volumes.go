@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -21,7 +22,7 @@ const volumesRetry = 2 * time.Second
 
 // identify returns a task's local volumes with their IDs on this node. The ID of a missing volume is empty.
 func (w *worker) identify(ctx context.Context, task *api.Task) ([]*skepv1.LocalVolume, error) {
-	if !model.HasNodeVolume(task.GetSpec()) {
+	if !volumespec.HasNodeVolume(task.GetSpec()) {
 		return nil, nil
 	}
 	list := volumes.Mounted(task, w.templateNode())
@@ -38,8 +39,8 @@ func (w *worker) identify(ctx context.Context, task *api.Task) ([]*skepv1.LocalV
 // claimVolumes asks the leader to check and record the volumes that a task is about to use. It retries for as long as
 // the leader is unreachable or responds with a reason to wait.
 func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
-	globalReader := task.GetSlot() == 0 && task.GetJobIteration() == nil && !model.HasLocalVolume(task.GetSpec())
-	if (!model.HasNodeVolume(task.GetSpec()) || globalReader) && !model.Stays(task.GetServiceAnnotations()) {
+	globalReader := task.GetSlot() == 0 && task.GetJobIteration() == nil && !volumespec.HasLocalVolume(task.GetSpec())
+	if (!volumespec.HasNodeVolume(task.GetSpec()) || globalReader) && !volumespec.Stays(task.GetServiceAnnotations()) {
 		return nil
 	}
 	for {
@@ -67,11 +68,11 @@ func (m *managed) claimVolumes(ctx context.Context, task *api.Task) error {
 // guardVolumes protects the writable volumes of a task from careless removal, if its labels protect its data.
 func (m *managed) guardVolumes(ctx context.Context, task *api.Task, list []*skepv1.LocalVolume) error {
 	service := task.GetServiceAnnotations()
-	for i := 0; (model.Stays(service) || model.GuardsData(service)) && i < len(list); i++ {
-		if model.MountTarget(task.GetSpec(), list[i].GetSource()) == "" {
+	for i := 0; (volumespec.Stays(service) || volumespec.GuardsData(service)) && i < len(list); i++ {
+		if volumespec.MountTarget(task.GetSpec(), list[i].GetSource()) == "" {
 			continue
 		}
-		if err := m.w.cfg.Engine.GuardVolume(ctx, list[i].GetName(), service.GetName(), model.GuardsData(service)); err != nil {
+		if err := m.w.cfg.Engine.GuardVolume(ctx, list[i].GetName(), service.GetName(), volumespec.GuardsData(service)); err != nil {
 			m.log.Warn("volume not protected from removal", slog.String("volume", list[i].GetName()), slog.Any("error", err))
 		}
 	}

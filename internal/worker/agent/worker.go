@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/csinode"
 )
@@ -338,7 +339,7 @@ func (w *worker) gather(task *api.Task, spec *api.ContainerSpec) ([]payload, err
 	var all []payload
 	for _, ref := range spec.GetSecrets() {
 		// A secret driver may have given this task a value of its own.
-		s := w.secrets[model.TaskSecretID(ref.GetSecretId(), task.GetId())]
+		s := w.secrets[secretspec.TaskSecretID(ref.GetSecretId(), task.GetId())]
 		if s == nil {
 			s = w.secrets[ref.GetSecretId()]
 		}
@@ -346,7 +347,7 @@ func (w *worker) gather(task *api.Task, spec *api.ContainerSpec) ([]payload, err
 			return nil, w.missing("secret", ref.GetSecretName())
 		}
 		all = append(all, payload{
-			"secret", ref.GetSecretName(), ref.GetSecretId(), s.GetSpec().GetData(), s.GetSpec().GetTemplating(), model.MaxSecret,
+			"secret", ref.GetSecretName(), ref.GetSecretId(), s.GetSpec().GetData(), s.GetSpec().GetTemplating(), secretspec.MaxSecret,
 		})
 	}
 	for _, ref := range spec.GetConfigs() {
@@ -355,7 +356,7 @@ func (w *worker) gather(task *api.Task, spec *api.ContainerSpec) ([]payload, err
 			return nil, w.missing("config", ref.GetConfigName())
 		}
 		all = append(all, payload{
-			"config", ref.GetConfigName(), ref.GetConfigId(), c.GetSpec().GetData(), c.GetSpec().GetTemplating(), model.MaxConfig,
+			"config", ref.GetConfigName(), ref.GetConfigId(), c.GetSpec().GetData(), c.GetSpec().GetTemplating(), secretspec.MaxConfig,
 		})
 	}
 	return all, nil

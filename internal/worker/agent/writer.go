@@ -9,6 +9,8 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -28,7 +30,7 @@ func slotPrefix(task *api.Task) string {
 // exclusively waits until no conflicting container is running, then calls start. No other task of the slot can start
 // in between.
 func (m *managed) exclusively(ctx context.Context, task *api.Task, start func() error) error {
-	if !model.HasWritableMount(task.GetSpec()) && !fenced(task) {
+	if !volumespec.HasWritableMount(task.GetSpec()) && !fenced(task) {
 		return start()
 	}
 	for {
@@ -89,12 +91,12 @@ func startsBeside(task, old *api.Task) bool {
 	switch {
 	case old == nil || fenced(task):
 		return false
-	case (model.IsCanary(task) || model.IsCanary(old)) && old.GetServiceId() == task.GetServiceId():
+	case (workload.IsCanary(task) || workload.IsCanary(old)) && old.GetServiceId() == task.GetServiceId():
 		return true // the old revision's task may restart or move while the canary runs
-	case model.Replaces(task) != "":
+	case workload.Replaces(task) != "":
 		return false
-	case model.StartsBeside(task) != "":
-		return model.StartsBeside(task) == old.GetId()
+	case workload.StartsBeside(task) != "":
+		return workload.StartsBeside(task) == old.GetId()
 	}
 	// Docker's managers and older versions set no labels. They stop the old task only once the new one runs.
 	return old.GetServiceId() == task.GetServiceId() && old.GetDesiredState() == api.TaskState_RUNNING &&

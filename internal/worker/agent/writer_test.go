@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -28,15 +29,15 @@ func TestOneWriterInASlot(t *testing.T) {
 		waits  bool
 	}{
 		{"a failover", nil, true},
-		{"a failover during an update", func(t *api.Task) { newer(t); model.SetTaskLabel(t, model.ReplacesLabel, "t1") }, true},
+		{"a failover during an update", func(t *api.Task) { newer(t); model.SetTaskLabel(t, workload.ReplacesLabel, "t1") }, true},
 		{"a service that was created again", func(t *api.Task) { newer(t); t.ServiceId = "again" }, true},
-		{"a start-first update of another task", func(t *api.Task) { newer(t); model.SetTaskLabel(t, model.StartsBesideLabel, "t0") }, true},
-		{"a start-first update", func(t *api.Task) { newer(t); model.SetTaskLabel(t, model.StartsBesideLabel, "t1") }, false},
+		{"a start-first update of another task", func(t *api.Task) { newer(t); model.SetTaskLabel(t, workload.StartsBesideLabel, "t0") }, true},
+		{"a start-first update", func(t *api.Task) { newer(t); model.SetTaskLabel(t, workload.StartsBesideLabel, "t1") }, false},
 		{"a start-first update of an older leader", newer, false},
 		{"a canary of a task that has restarted", func(t *api.Task) {
 			newer(t)
-			model.SetTaskLabel(t, model.CanaryTaskLabel, "true")
-			model.SetTaskLabel(t, model.StartsBesideLabel, "t0")
+			model.SetTaskLabel(t, workload.CanaryTaskLabel, "true")
+			model.SetTaskLabel(t, workload.StartsBesideLabel, "t0")
 		}, false},
 		{"another slot", func(t *api.Task) { t.Slot = 11 }, false},
 		{"another service", func(t *api.Task) { t.ServiceId, t.ServiceAnnotations = "other", &api.Annotations{Name: "web2"} }, false},

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/csidriver"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
@@ -114,7 +115,7 @@ func (n *Node) Describe(description *api.NodeDescription) {
 	slices.SortStableFunc(drivers, func(a, b *driver) int { return strings.Compare(a.Name, b.Name) })
 	// A managed plugin is listed from its start, but the leader must not choose it before it is ready.
 	description.Engine.Plugins = slices.DeleteFunc(description.GetEngine().GetPlugins(), func(p *api.PluginDescription) bool {
-		return p.GetType() == model.CSIControllerPlugin
+		return p.GetType() == volumespec.CSIControllerPlugin
 	})
 	var node, controller string // the last name of each kind; a driver has two tasks during a start-first update
 	for _, d := range drivers {
@@ -125,7 +126,8 @@ func (n *Node) Describe(description *api.NodeDescription) {
 		}
 		if d.Controller && d.Name != controller {
 			controller = d.Name
-			description.Engine.Plugins = append(description.Engine.Plugins, &api.PluginDescription{Type: model.CSIControllerPlugin, Name: d.Name})
+			description.Engine.Plugins = append(description.Engine.Plugins,
+				&api.PluginDescription{Type: volumespec.CSIControllerPlugin, Name: d.Name})
 		}
 	}
 }

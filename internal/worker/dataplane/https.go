@@ -8,7 +8,7 @@ import (
 
 	"github.com/vishvananda/netns"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -46,7 +46,7 @@ func (d *Dataplane) AttachRouter(ctx context.Context, links []runtime.OverlayReq
 	attach := func(links []runtime.OverlayRequest) error {
 		now, cancel := context.WithCancel(ctx)
 		cancel() // Attach uses the context only to wait for networks
-		_, err := d.Attach(now, runtime.SandboxRequest{ContainerID: routerSandbox, Service: model.RouterService, Overlays: links})
+		_, err := d.Attach(now, runtime.SandboxRequest{ContainerID: routerSandbox, Service: routespec.RouterService, Overlays: links})
 		return err
 	}
 	if len(kept) < len(had) {

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/platform/detached"
 	"github.com/skep-dev/skep/internal/platform/programs"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
@@ -91,7 +91,7 @@ func (r *Router) Labels() []string {
 	if _, err := r.cfg.Programs.Find(programs.Router); err != nil {
 		return nil
 	}
-	return []string{model.RouterLabel + "=true"}
+	return []string{routespec.RouterLabel + "=true"}
 }
 
 // Apply implements agent.Router. It fails only if ctx is done, because a process that does not take an update is killed.

@@ -50,7 +50,7 @@ type Info struct {
 	KernelVersion     string
 	OperatingSystem   string
 	Warnings          []string
-	// Protections are the security features, from model.Protections, that confine containers by default.
+	// Protections are the security features, from nodespec.Protections, that confine containers by default.
 	Protections []string
 	// SeccompProfile is the file of the default seccomp profile, "unconfined", or empty for the built-in one.
 	SeccompProfile string

@@ -14,7 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -93,7 +93,7 @@ func newCall(tb testing.TB, files int) (*Call, *engine) {
 func backUp(tb testing.TB, c *Call) *skepv1.VolumeReply {
 	tb.Helper()
 	reply, err := c.Backup(tb.Context(), &skepv1.BackupOrder{
-		Volumes: []*skepv1.TransferredVolume{{Name: "data"}}, Labels: map[string]string{model.BackupLabel: "@daily"}, Swarm: "own",
+		Volumes: []*skepv1.TransferredVolume{{Name: "data"}}, Labels: map[string]string{volumespec.BackupLabel: "@daily"}, Swarm: "own",
 	}, nil)
 	must(tb, err)
 	return reply

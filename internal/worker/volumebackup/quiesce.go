@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
@@ -66,13 +67,13 @@ func (b *backup) withHooks(ctx context.Context, f func(context.Context) error) (
 		}
 		return err
 	}
-	if err = run(ctx, model.BackupBeforeLabel, b.config.Before); err == nil {
+	if err = run(ctx, volumespec.BackupBeforeLabel, b.config.Before); err == nil {
 		err = f(ctx)
 	}
 	if now, _ := b.ownContainer(ctx); err == nil && now != id { // after an error, that counts as a change
 		err = errors.New("the task was replaced during the backup")
 	}
-	return errors.Join(err, run(context.WithoutCancel(ctx), model.BackupAfterLabel, b.config.After))
+	return errors.Join(err, run(context.WithoutCancel(ctx), volumespec.BackupAfterLabel, b.config.After))
 }
 
 func (b *backup) whileStopped(ctx context.Context) error {

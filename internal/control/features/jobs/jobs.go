@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -37,7 +38,7 @@ func New(all replica.State, random io.Reader) *Server {
 
 func notScheduled(service *api.Service) error {
 	return model.Errorf(model.Precondition, "service %s is not a job with the label %s: to run a command with its settings, "+
-		"use `skep run %[1]s -- COMMAND`", model.NameOf(service), model.ScheduleLabel)
+		"use `skep run %[1]s -- COMMAND`", model.NameOf(service), workload.ScheduleLabel)
 }
 
 // ListRuns returns the recent runs of a scheduled job or a one-off command.
@@ -46,7 +47,7 @@ func (o *Server) ListRuns(ctx context.Context, req *skepv1.ListRunsRequest) (*sk
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	if !model.HasRuns(service.GetSpec()) {
+	if !workload.HasRuns(service.GetSpec()) {
 		return nil, wire.ToStatus(notScheduled(service))
 	}
 	r := runs.Find(s, service.GetId())
@@ -74,7 +75,7 @@ func (o *Server) ListRuns(ctx context.Context, req *skepv1.ListRunsRequest) (*sk
 // StartRun requests a run of a scheduled job.
 func (o *Server) StartRun(ctx context.Context, req *skepv1.StartRunRequest) (*skepv1.StartRunResponse, error) {
 	resp := &skepv1.StartRunResponse{ServiceId: req.GetServiceId()}
-	err := o.edit(ctx, req.GetServiceId(), model.Scheduled, func(service *api.Service, r *skepv1.JobRecord) (err error) {
+	err := o.edit(ctx, req.GetServiceId(), workload.Scheduled, func(service *api.Service, r *skepv1.JobRecord) (err error) {
 		resp.ServiceName = model.NameOf(service)
 		resp.Number, err = runs.Request(service, r, wire.PrincipalOf(ctx).GetWho())
 		return err
@@ -88,7 +89,7 @@ func (o *Server) StartRun(ctx context.Context, req *skepv1.StartRunRequest) (*sk
 // CancelRun stops the run in progress of a scheduled job or a one-off command.
 func (o *Server) CancelRun(ctx context.Context, req *skepv1.CancelRunRequest) (*skepv1.CancelRunResponse, error) {
 	resp := &skepv1.CancelRunResponse{ServiceId: req.GetServiceId()}
-	err := o.edit(ctx, req.GetServiceId(), model.HasRuns, func(service *api.Service, r *skepv1.JobRecord) (err error) {
+	err := o.edit(ctx, req.GetServiceId(), workload.HasRuns, func(service *api.Service, r *skepv1.JobRecord) (err error) {
 		resp.ServiceName = model.NameOf(service)
 		resp.Number, err = runs.Cancel(service, r)
 		return err
@@ -101,7 +102,7 @@ func (o *Server) CancelRun(ctx context.Context, req *skepv1.CancelRunRequest) (*
 
 // SetPaused pauses or resumes the schedule of a job.
 func (o *Server) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
-	err := o.edit(ctx, req.GetServiceId(), model.Scheduled, func(_ *api.Service, r *skepv1.JobRecord) error {
+	err := o.edit(ctx, req.GetServiceId(), workload.Scheduled, func(_ *api.Service, r *skepv1.JobRecord) error {
 		runs.SetPaused(r, req.GetPaused())
 		return nil
 	})

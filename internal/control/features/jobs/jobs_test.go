@@ -15,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -38,7 +40,7 @@ func wantError(t *testing.T, err error, text string) {
 
 func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 	db := fixture.Service("db", "shop_db", fixture.WithPorts(fixture.Port(api.PortConfig_INGRESS, 80, 80)),
-		fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(netspec.EgressLabel, "none"), fixture.WithLabel(model.ScaleLabel, "1..1"),
+		fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(netspec.EgressLabel, "none"), fixture.WithLabel(workload.ScaleLabel, "1..1"),
 		fixture.WithLabel("traefik.enable", "true"), fixture.WithLabel("com.docker.stack.namespace", "shop"),
 		fixture.WithContainer(func(c *api.ContainerSpec) {
 			c.Command, c.Args, c.Hostname = []string{"entry"}, []string{"serve"}, "db"
@@ -68,7 +70,7 @@ func TestCommandHasTheSettingsOfItsService(t *testing.T) {
 }
 
 func TestCommandOfFencedService(t *testing.T) {
-	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("db", "db", fixture.WithLabel(model.FenceLabel, "true")),
+	state := fixture.NewState(t, fixture.Cluster(), fixture.Service("db", "db", fixture.WithLabel(volumespec.FenceLabel, "true")),
 		fixture.Task("t1", "db", 1, api.TaskState_SHUTDOWN, api.TaskState_RUNNING))
 	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
 	run := func() error {
@@ -88,7 +90,7 @@ func TestCommandOfFencedService(t *testing.T) {
 func TestUpdateDuringRun(t *testing.T) {
 	control, state := fixture.NewOps(t, nil, fixture.Cluster())
 	fixture.RaiseLevel(t, state, feature.LevelWorkloads)
-	spec := fixture.Spec("report", fixture.WithLabel(model.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
+	spec := fixture.Spec("report", fixture.WithLabel(workload.ScheduleLabel, "@daily"), func(s *api.ServiceSpec) {
 		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: new(api.ReplicatedJob)}
 	})
 	created, err := control.CreateService(t.Context(), &api.CreateServiceRequest{Spec: spec})

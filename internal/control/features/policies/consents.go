@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
@@ -130,7 +131,7 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 	users := map[containeropt.Consent][]string{}
 	for service := range s.Services() {
 		a := service.GetSpec().GetAnnotations()
-		if model.PluginOf(service.GetSpec().GetTask()) != nil {
+		if imagespec.PluginOf(service.GetSpec().GetTask()) != nil {
 			users[containeropt.ConsentPlugins] = append(users[containeropt.ConsentPlugins], a.GetName())
 		}
 		if o, err := containeropt.ReadOptions(a.GetLabels()); err == nil {

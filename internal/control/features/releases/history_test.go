@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -111,9 +112,9 @@ func TestStackHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	create("cn=bob", "shop_new", "new:1")
-	command := fixture.Service("run", model.OneOffPrefix("shop_web")+"x", func(s *api.ServiceSpec) { // not part of any revision
+	command := fixture.Service("run", workload.OneOffPrefix("shop_web")+"x", func(s *api.ServiceSpec) { // not part of any revision
 		s.Annotations.Labels = fixture.OfShop("").GetLabels()
-		s.Annotations.Labels[model.RunLabel] = "shop_web"
+		s.Annotations.Labels[workload.RunLabel] = "shop_web"
 	})
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return tx.Create(command) }); err != nil {
 		t.Fatal(err)

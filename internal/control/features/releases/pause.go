@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -17,7 +18,7 @@ import (
 
 // SetPaused implements skepv1.HistoryServer.
 func (h *History) SetPaused(ctx context.Context, req *skepv1.SetPausedRequest) (*skepv1.SetPausedResponse, error) {
-	if all := h.ops.State().Unscoped(); model.Scheduled(all.View().Service(req.GetServiceId()).GetSpec()) && !req.GetForce() {
+	if all := h.ops.State().Unscoped(); workload.Scheduled(all.View().Service(req.GetServiceId()).GetSpec()) && !req.GetForce() {
 		return jobs.New(all, rand.Reader).SetPaused(ctx, req)
 	}
 	resp := new(skepv1.SetPausedResponse)

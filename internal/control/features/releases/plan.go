@@ -30,6 +30,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -288,7 +290,7 @@ func (t *stackTrial) asks(name string) bool {
 func (t *stackTrial) others(action string) {
 	for s := range t.before.ServicesOfStack(t.stack) {
 		a := s.GetSpec().GetAnnotations()
-		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) || model.OneOffOf(a) != "" {
+		if stackname.FromLabel(a) != t.stack || t.asks(a.GetName()) || workload.OneOffOf(a) != "" {
 			continue
 		}
 		if slices.Contains(t.inactive, a.GetName()) {
@@ -369,8 +371,8 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 
 // newImages returns the images of a spec that the old one does not have.
 func newImages(old, spec *api.ServiceSpec) []string {
-	had := model.ImagesOf(old.GetTask().GetContainer())
-	return slices.DeleteFunc(model.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
+	had := imagespec.ImagesOf(old.GetTask().GetContainer())
+	return slices.DeleteFunc(imagespec.ImagesOf(spec.GetTask().GetContainer()), func(image string) bool { return slices.Contains(had, image) })
 }
 
 // resolve fills in the IDs of the objects that a service refers to by name.
@@ -402,7 +404,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 	if step.Changes = settingChanges(t.State().Unscoped().View(), old.GetSpec(), updated.GetSpec()); len(step.GetChanges()) > 0 {
 		step.Action = specdiff.PlanUpdate
 	}
-	if model.HasRuns(updated.GetSpec()) {
+	if workload.HasRuns(updated.GetSpec()) {
 		return // the change applies from the next run
 	}
 	if model.IsJob(updated.GetSpec()) {
@@ -417,7 +419,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 		replaced = min(replaced, now)
 	}
 	step.Replaced = replaced - min(replaced, step.GetRemoved())
-	if canary, ok := model.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
+	if canary, ok := workload.CanaryOf(updated.GetSpec().GetAnnotations()); ok && !t.rollback &&
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
 		step.Canaries = uint32(canary.Of(int(want)))
 		if most := limits.MaxTasks(t.before, updated); most != nil && *most < uint64(want+step.GetCanaries()) {
@@ -489,7 +491,7 @@ func present(s *store.Snapshot, serviceID string) iter.Seq[*api.Task] {
 	return func(yield func(*api.Task) bool) {
 		for t := range s.TasksByService(serviceID) {
 			if t.GetDesiredState() <= api.TaskState_RUNNING && !model.Terminal(t.GetStatus().GetState()) &&
-				!orch.Prepared(s.Task(model.Replaces(t)), t) && !yield(t) {
+				!orch.Prepared(s.Task(workload.Replaces(t)), t) && !yield(t) {
 				return
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -197,7 +198,7 @@ func TestPlanOfCompletedService(t *testing.T) {
 func TestPlanWarnsOfLostData(t *testing.T) {
 	database := func(volume, stay string, replicas uint64) *api.ServiceSpec {
 		spec := fixture.ShopService("shop_db", "db:1", replicas)
-		spec.Task.Networks, spec.Annotations.Labels[model.StayLabel] = nil, stay
+		spec.Task.Networks, spec.Annotations.Labels[volumespec.StayLabel] = nil, stay
 		spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: volume, Target: "/data"}}
 		return spec
 	}

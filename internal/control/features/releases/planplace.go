@@ -8,7 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/preview"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
 )
@@ -27,7 +27,7 @@ func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
 	}
 	// A node that runs the service usually still suits it, and unless it has a cluster volume, that depends only on the
 	// tasks there.
-	if !slices.ContainsFunc(task.GetSpec().GetContainer().GetMounts(), model.IsClusterMount) {
+	if !slices.ContainsFunc(task.GetSpec().GetContainer().GetMounts(), volumespec.IsClusterMount) {
 		for running := range present(t.before, s.GetId()) {
 			if _, suitable := explain(t.before.Whole().TasksByNode(running.GetNodeId())); slices.Contains(suitable, running.GetNodeId()) {
 				return

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -18,7 +19,7 @@ func (h *History) Promote(ctx context.Context, req *skepv1.PromoteRequest) (*ske
 			return model.Errorf(model.Precondition, "the update of service %s is paused: run `skep resume %[1]s` first", name)
 		case !rollout.HasCanaries(r):
 			return model.Errorf(model.Precondition, "service %s has no canaries to promote: they start when a service with the label %s is updated",
-				name, model.CanaryLabel)
+				name, workload.CanaryLabel)
 		}
 		step := "wait"
 		if r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_CANARY_QUOTA {

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -15,7 +16,7 @@ import (
 // That is an error if they run the same program, and otherwise a warning. It also gives the
 // warnings that the same change of the mounts would get in an update.
 func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
-	if t.stack == "" || !model.HasWritableMount(spec.GetTask()) {
+	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil, nil
 	}
 	now, err := t.State().Read(t.ctx)
@@ -28,7 +29,7 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 			continue
 		}
 		if slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-			return model.IsLocalVolume(m) && model.MountTarget(spec.GetTask(), m.GetSource()) != ""
+			return volumespec.IsLocalVolume(m) && volumespec.MountTarget(spec.GetTask(), m.GetSource()) != ""
 		}) {
 			warnings = append(warnings, admission.DataWarnings(old, spec)...)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -282,9 +283,9 @@ func TestWritesDuringRollbackAreChecked(t *testing.T) {
 	r := newDeployments(t)
 	r.play("ok v2 paused docker")
 	s := model.Clone(r.service())
-	s.GetSpec().GetAnnotations().Labels[model.StayLabel] = "perhaps"
+	s.GetSpec().GetAnnotations().Labels[volumespec.StayLabel] = "perhaps"
 	_, err := r.ops.UpdateService(t.Context(), &api.UpdateServiceRequest{ServiceId: r.id, ServiceVersion: s.GetMeta().GetVersion(), Spec: s.GetSpec()})
-	if err == nil || !strings.Contains(err.Error(), model.StayLabel) {
+	if err == nil || !strings.Contains(err.Error(), volumespec.StayLabel) {
 		t.Errorf("an invalid label during a rollback: %v", err)
 	}
 }

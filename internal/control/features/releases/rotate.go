@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -122,7 +123,7 @@ func rotatable(s *store.Snapshot, id string) (*api.Secret, error) {
 			"secret %s gets its value from the driver %s: change it there, and run `skep restart SERVICE` for each service that uses it",
 			a.GetName(), d.GetName())
 	}
-	if of := a.GetLabels()[model.FormerSecretLabel]; of != "" {
+	if of := a.GetLabels()[secretspec.FormerSecretLabel]; of != "" {
 		return nil, model.Errorf(model.Precondition, "secret %s is a former value of %s: use the name of the current one", a.GetName(), of)
 	}
 	return secret, nil
@@ -184,7 +185,7 @@ func markSkipped(tx *store.Tx, service *api.Service, secretID string, skip bool)
 		return false, err
 	}
 	for _, old := range slices.Collect(tx.Snapshot().TasksByService(service.GetId())) {
-		ids := model.ListOf(old.GetAnnotations().GetLabels()[model.SkippedLabel])
+		ids := secretspec.ListOf(old.GetAnnotations().GetLabels()[secretspec.SkippedLabel])
 		replaced := old.GetDesiredState() > api.TaskState_RUNNING && old.GetStatus().GetState() != api.TaskState_COMPLETE
 		if replaced || slices.Contains(ids, secretID) == skip {
 			continue
@@ -195,12 +196,12 @@ func markSkipped(tx *store.Tx, service *api.Service, secretID string, skip bool)
 		}
 		task := model.Clone(old)
 		task.Annotations = cmp.Or(task.GetAnnotations(), new(api.Annotations))
-		versions.SetLabel(task.GetAnnotations(), model.SkippedLabel, strings.Join(ids, ","))
+		versions.SetLabel(task.GetAnnotations(), secretspec.SkippedLabel, strings.Join(ids, ","))
 		if err := tx.Update(task); err != nil {
 			return false, err
 		}
 	}
 	return skip || slices.ContainsFunc(service.GetSpec().GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
-		return r.GetSecretId() == secretID && model.Spared(service.GetSpec(), nil, r)
+		return r.GetSecretId() == secretID && secretspec.Spared(service.GetSpec(), nil, r)
 	}), nil
 }

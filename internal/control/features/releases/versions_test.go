@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -174,8 +175,8 @@ func TestDeploymentNeverUndoesRotation(t *testing.T) {
 
 func TestSecretRotatedByOlderVersion(t *testing.T) {
 	current, former := inStack("s_pw"), inStack("s_pw.2")
-	current.Labels[model.SecretVersionLabel] = "3"
-	former.Labels[model.SecretVersionLabel], former.Labels[model.FormerSecretLabel] = "2", "s_pw"
+	current.Labels[secretspec.SecretVersionLabel] = "3"
+	former.Labels[secretspec.SecretVersionLabel], former.Labels[secretspec.FormerSecretLabel] = "2", "s_pw"
 	s := newFileStack(t, feature.LevelHosts, &api.Secret{Id: "pw", Spec: &api.SecretSpec{Annotations: current, Data: []byte("three")}},
 		&api.Secret{Id: "old", Spec: &api.SecretSpec{Annotations: former, Data: []byte("two")}})
 	if err := s.deploySecret("one"); err == nil || !strings.Contains(err.Error(), "rotated before Skep 0.7.0") {
@@ -230,7 +231,7 @@ func TestRotationSparesService(t *testing.T) {
 	s.rotate("three")
 	want("not skipped", true)
 	label := func(value string) error {
-		return s.update(func(spec *api.ServiceSpec) { spec.Annotations.Labels[model.NoRestartLabel] = value })
+		return s.update(func(spec *api.ServiceSpec) { spec.Annotations.Labels[secretspec.NoRestartLabel] = value })
 	}
 	if err := label("pw"); err == nil || !strings.Contains(err.Error(), "not one of its secrets") {
 		t.Errorf("a misspelt secret: %v", err)

@@ -13,7 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/slotvolumes"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -23,7 +23,7 @@ func TestScopedUserDecidesOnBindMounts(t *testing.T) {
 	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	for name, want := range map[string]codes.Code{"shop_db": codes.OK, "blog_db": codes.NotFound} {
 		dir := "/srv/" + name
-		service := fixture.Service(name, name, fixture.WithLabel(model.StayLabel, "true"), fixture.WithLabel(model.HostDirsLabel, dir),
+		service := fixture.Service(name, name, fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(volumespec.HostDirsLabel, dir),
 			fixture.WithContainer(func(c *api.ContainerSpec) {
 				c.Mounts = []*api.Mount{{Type: api.Mount_BIND, Source: dir, Target: "/data"}}
 			}))

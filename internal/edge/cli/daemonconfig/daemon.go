@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/conffile"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/platform/unlock"
@@ -373,7 +373,7 @@ func (d *Daemon) check() error {
 
 // GenericResources returns Generic in the swarm's format.
 func (d *Daemon) GenericResources() ([]*api.GenericResource, error) {
-	list, bad, err := model.ReadGenericResources(d.Generic)
+	list, bad, err := nodespec.ReadGenericResources(d.Generic)
 	if err != nil {
 		return nil, settingError("node-generic-resource", bad, "--node-generic-resource %q %w", bad, err)
 	}

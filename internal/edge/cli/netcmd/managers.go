@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -62,7 +62,7 @@ longer distance also means a longer failover. The change takes effect at once.`,
 			if err != nil {
 				return err
 			}
-			tick := model.TickFor(distance)
+			tick := nodespec.TickFor(distance)
 			if a.JSON {
 				return a.PrintJSON(map[string]string{"distance": distance.String(), "heartbeat": tick.String()})
 			}
@@ -80,16 +80,16 @@ func swarmDistance(ctx context.Context, d *client.Client, given []string) (time.
 	}
 	spec := s.Swarm.Spec
 	if len(given) == 0 {
-		return model.ParseDistance(cmp.Or(spec.Labels[model.DistanceLabel], "0"))
+		return nodespec.ParseDistance(cmp.Or(spec.Labels[nodespec.DistanceLabel], "0"))
 	}
-	distance, err := model.ParseDistance(given[0])
+	distance, err := nodespec.ParseDistance(given[0])
 	if err != nil {
 		return 0, err
 	}
 	spec.Labels = map[string]string{}
 	maps.Copy(spec.Labels, s.Swarm.Spec.Labels)
-	if spec.Labels[model.DistanceLabel] = distance.String(); distance == 0 {
-		delete(spec.Labels, model.DistanceLabel)
+	if spec.Labels[nodespec.DistanceLabel] = distance.String(); distance == 0 {
+		delete(spec.Labels, nodespec.DistanceLabel)
 	}
 	_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})
 	return distance, err

@@ -7,7 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -18,7 +18,7 @@ func join(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptions, ma
 	// like any other node behind a closed firewall: with a warning that names the remaining command.
 	headers := map[string]string{}
 	if !o.firewallDecided() && portsClosed(ctx, a, o.daemon.DataRoot) {
-		headers[model.StayUnreachableHeader] = "true"
+		headers[nodespec.StayUnreachableHeader] = "true"
 	}
 	joiner, err := client.New(client.WithHost(c.DaemonHost()), client.WithHTTPHeaders(headers), client.WithUserAgent("skep"))
 	if err != nil {

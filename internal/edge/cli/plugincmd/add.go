@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -123,7 +123,7 @@ variables of the plugin.`,
   skep plugin add rclone/docker-volume-rclone:amd64 --alias rclone args=--allow-other --constraint node.role==worker`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
-			name, err := model.PluginName(cmp.Or(alias, given[0]))
+			name, err := imagespec.PluginName(cmp.Or(alias, given[0]))
 			if err != nil {
 				return err
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -38,13 +38,13 @@ func nameOf(s swarm.Service) string {
 	if p == nil { // an older manager
 		return s.Spec.Name
 	}
-	name, _ := model.PluginName(cmp.Or(p.Name, p.Remote)) // it is invalid only if it is redacted
+	name, _ := imagespec.PluginName(cmp.Or(p.Name, p.Remote)) // it is invalid only if it is redacted
 	return cmp.Or(name, s.Spec.Name)
 }
 
 // find returns the service of a plugin.
 func find(ctx context.Context, d *client.Client, plugin string) (swarm.Service, error) {
-	name, err := model.PluginName(plugin)
+	name, err := imagespec.PluginName(plugin)
 	if err != nil {
 		return swarm.Service{}, err
 	}

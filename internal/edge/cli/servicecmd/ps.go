@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -199,9 +199,9 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 			state = t.Status.Message
 		}
 		switch {
-		case t.Labels[model.CanaryTaskLabel] != "":
+		case t.Labels[workload.CanaryTaskLabel] != "":
 			state += " (canary)"
-		case t.Labels[model.StandbyLabel] != "" && !finished(t.Status.State):
+		case t.Labels[workload.StandbyLabel] != "" && !finished(t.Status.State):
 			state += " (standby)"
 		}
 		rows = append(rows, []string{

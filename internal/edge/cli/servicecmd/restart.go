@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -74,7 +74,7 @@ func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach
 		if err != nil {
 			return fmt.Errorf("restart %s: %w", name, err)
 		}
-		if found.Service.Spec.Labels[model.ScheduleLabel] != "" {
+		if found.Service.Spec.Labels[workload.ScheduleLabel] != "" {
 			return fmt.Errorf("%s is a scheduled job, which has no tasks to restart: `skep run %[1]s` runs it now", name)
 		}
 		ids = append(ids, found.Service.ID)

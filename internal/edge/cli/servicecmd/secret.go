@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -65,7 +65,7 @@ the next rotation, so that skep secret rollback can restore it.`,
 
 // readSecret reads the value of a secret from standard input.
 func readSecret(a *cmdutil.App, c *cobra.Command, name string) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(a.In, model.MaxSecret+2))
+	data, err := io.ReadAll(io.LimitReader(a.In, secretspec.MaxSecret+2))
 	if err != nil {
 		return nil, fmt.Errorf("read the value: %w", err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -90,13 +90,13 @@ func (d *drain) run(ctx context.Context) (err error) {
 	case d.planOnly:
 		return nil
 	}
-	if err := d.set(ctx, model.DrainPaced); err != nil || d.detach {
+	if err := d.set(ctx, nodespec.DrainPaced); err != nil || d.detach {
 		return err
 	}
 	left, err := d.wait(ctx, d.timeout)
 	if err == nil && len(left) > 0 && d.force {
 		d.app.Infof("stopping the remaining tasks")
-		if d.stuck, err = nil, d.set(ctx, model.DrainForced); err == nil {
+		if d.stuck, err = nil, d.set(ctx, nodespec.DrainForced); err == nil {
 			left, err = d.wait(ctx, max(d.timeout, defaultDrainTimeout))
 		}
 	}
@@ -186,7 +186,7 @@ func (d *drain) plan(ctx context.Context) (blockers []string, err error) {
 	return blockers, err
 }
 
-// set drains the node in a mode of model.DrainLabel.
+// set drains the node in a mode of nodespec.DrainLabel.
 func (d *drain) set(ctx context.Context, mode string) error {
 	if err := deploy.Drain(ctx, d.docker, d.nodeID, mode); err != nil {
 		return fmt.Errorf("drain node %s: %w", d.name, err)

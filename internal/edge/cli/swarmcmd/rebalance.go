@@ -12,7 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -100,7 +100,7 @@ func rebalance(ctx context.Context, a *cmdutil.App, req *skepv1.RebalanceRequest
 func awaitAny(ctx context.Context, d *client.Client, moves []*skepv1.TaskMove, end time.Time) error {
 	ended := func(m *skepv1.TaskMove) bool {
 		t, err := d.TaskInspect(ctx, m.GetTaskId(), client.TaskInspectOptions{})
-		return err != nil || t.Task.DesiredState != swarm.TaskStateRunning || t.Task.Labels[model.MoveToLabel] == ""
+		return err != nil || t.Task.DesiredState != swarm.TaskStateRunning || t.Task.Labels[workload.MoveToLabel] == ""
 	}
 	for {
 		select {

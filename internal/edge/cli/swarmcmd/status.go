@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -374,10 +375,10 @@ func printProtections(a *cmdutil.App, nodes []*skepv1.NodeOverview) {
 	if !reported {
 		return
 	}
-	why := map[string]string{model.ProtectionAppArmor: " (see skep check there)", model.ProtectionCgroupNS: " (it needs cgroup v2)"}
-	optional := []string{model.ProtectionNoNewPrivileges, model.ProtectionUserNS, model.ProtectionSELinux} // off by default
+	why := map[string]string{nodespec.ProtectionAppArmor: " (see skep check there)", nodespec.ProtectionCgroupNS: " (it needs cgroup v2)"}
+	optional := []string{nodespec.ProtectionNoNewPrivileges, nodespec.ProtectionUserNS, nodespec.ProtectionSELinux} // off by default
 	var by, missing []string
-	for _, name := range model.Protections() {
+	for _, name := range nodespec.Protections() {
 		switch {
 		case len(without[name]) == 0:
 			by = append(by, name)

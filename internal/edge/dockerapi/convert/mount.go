@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 func storeMount(m mount.Mount) (*api.Mount, error) {
@@ -56,7 +57,7 @@ func storeMount(m mount.Mount) (*api.Mount, error) {
 	return out, nil
 }
 
-// storeImageMount stores the mount of an image as model.ImageVolumes says.
+// storeImageMount stores the mount of an image as imagespec.ImageVolumes says.
 func storeImageMount(m mount.Mount) (*api.Mount, error) {
 	if m.BindOptions != nil || m.VolumeOptions != nil || m.TmpfsOptions != nil || m.ClusterOptions != nil {
 		return nil, model.Errorf(model.Invalid, "invalid mount config for type %q: only ImageOptions are allowed", m.Type)
@@ -66,7 +67,7 @@ func storeImageMount(m mount.Mount) (*api.Mount, error) {
 	}
 	out := &api.Mount{
 		Type: api.Mount_VOLUME, Source: m.Source, Target: m.Target, Readonly: m.ReadOnly,
-		VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: model.ImageVolumes}},
+		VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: imagespec.ImageVolumes}},
 	}
 	if o := m.ImageOptions; o != nil {
 		out.VolumeOptions.Subpath = o.Subpath
@@ -75,7 +76,7 @@ func storeImageMount(m mount.Mount) (*api.Mount, error) {
 }
 
 func dockerMount(m *api.Mount) mount.Mount {
-	if image := model.MountedImage(m); image != "" {
+	if image := imagespec.MountedImage(m); image != "" {
 		out := mount.Mount{Type: mount.TypeImage, Source: image, Target: m.GetTarget(), ReadOnly: m.GetReadonly()}
 		if path := m.GetVolumeOptions().GetSubpath(); path != "" {
 			out.ImageOptions = &mount.ImageOptions{Subpath: path}

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // StoreNodeSpec converts a node spec to its stored form.
@@ -39,7 +39,7 @@ func StoreAvailability(a swarm.NodeAvailability) (api.NodeSpec_Availability, err
 func ListedNode(n *api.Node) swarm.Node {
 	out := DockerNode(n)
 	added := []string{"lacks"}
-	for _, l := range model.Lacks(n.GetDescription()) {
+	for _, l := range nodespec.Lacks(n.GetDescription()) {
 		if l.OfTasks() {
 			added = append(added, l.Name)
 		}
@@ -72,7 +72,7 @@ func DockerNode(n *api.Node) swarm.Node {
 	}
 	if out.Status.Message == "" && n.GetStatus().GetState() == api.NodeStatus_READY {
 		var lacks []string
-		for _, l := range model.Lacks(n.GetDescription()) {
+		for _, l := range nodespec.Lacks(n.GetDescription()) {
 			lacks = append(lacks, l.Text)
 		}
 		out.Status.Message = strings.Join(lacks, "; ")

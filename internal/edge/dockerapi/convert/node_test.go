@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // TestNodeThatLacks: `docker node ls` shows which nodes cannot have every task.
@@ -12,14 +12,14 @@ func TestNodeThatLacks(t *testing.T) {
 	for _, c := range []struct{ version, lacks, want string }{
 		{"1.2.3", "", "1.2.3"},
 		{"1.2.3", "space", "1.2.3"}, // no task is refused for that
-		{"1.2.3", model.LacksMemory, "1.2.3+lacks.memory"},
-		{"1.2.3+dirty", model.LacksVXLAN, "1.2.3+dirty.lacks.vxlan"},
+		{"1.2.3", nodespec.LacksMemory, "1.2.3+lacks.memory"},
+		{"1.2.3+dirty", nodespec.LacksVXLAN, "1.2.3+dirty.lacks.vxlan"},
 	} {
 		engine := &api.EngineDescription{EngineVersion: c.version, Labels: map[string]string{}}
 		message := ""
 		if c.lacks != "" {
 			message = "run `reboot`"
-			engine.Labels[model.LacksLabel+c.lacks] = message
+			engine.Labels[nodespec.LacksLabel+c.lacks] = message
 		}
 		n := &api.Node{Description: &api.NodeDescription{Engine: engine}, Status: &api.NodeStatus{State: api.NodeStatus_READY}}
 		if got := ListedNode(n); got.Description.Engine.EngineVersion != c.want || got.Status.Message != message {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
@@ -21,7 +22,7 @@ func RolloutProgress(s swarm.Service, current, former []swarm.Task) *skepv1.Roll
 		ServiceName: s.Spec.Name, Rollout: rollout.FromStatus(nil), Monitor: durationpb.New(model.DefaultUpdateMonitor),
 		Job: s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil,
 	}
-	p.Scheduled = p.GetJob() && s.Spec.Labels[model.ScheduleLabel] != ""
+	p.Scheduled = p.GetJob() && s.Spec.Labels[workload.ScheduleLabel] != ""
 	if u := s.UpdateStatus; u != nil {
 		state, _ := enum[api.UpdateStatus_UpdateState](api.UpdateStatus_UpdateState_value, string(u.State), "") // zero if unknown
 		p.Rollout = rollout.FromStatus(&api.UpdateStatus{State: state, Message: u.Message})
@@ -30,7 +31,7 @@ func RolloutProgress(s swarm.Service, current, former []swarm.Task) *skepv1.Roll
 		p.Monitor = durationpb.New(cmp.Or(u.Monitor, model.DefaultUpdateMonitor))
 		p.IgnoresFailures = u.FailureAction == swarm.UpdateFailureActionContinue
 	}
-	canary, _ := model.CanaryOf(&api.Annotations{Labels: s.Spec.Labels})
+	canary, _ := workload.CanaryOf(&api.Annotations{Labels: s.Spec.Labels})
 	p.PromoteAfter = durationpb.New(canary.Promote)
 	for _, t := range former {
 		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 )
 
 func storeTaskSpec(t swarm.TaskSpec) (*api.TaskSpec, error) {
@@ -215,7 +215,7 @@ func dockerTaskSpec(t *api.TaskSpec) swarm.TaskSpec {
 	}
 	switch r := t.GetRuntime().(type) {
 	case *api.TaskSpec_Container:
-		if p := model.PluginOf(t); p != nil {
+		if p := imagespec.PluginOf(t); p != nil {
 			out.PluginSpec, out.Runtime = dockerPlugin(p), swarm.RuntimePlugin
 		} else {
 			out.ContainerSpec = dockerContainer(r.Container)

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
 )
 
@@ -74,7 +74,8 @@ func asService(name string, req *createRequest) *api.ServiceSpec {
 			c.Mounts = append(c.Mounts, &api.Mount{Type: api.Mount_BIND, Source: m.Source, Readonly: m.ReadOnly})
 		case m.Type == mount.TypeImage:
 			c.Mounts = append(c.Mounts, &api.Mount{
-				Type: api.Mount_VOLUME, Source: m.Source, VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: model.ImageVolumes}},
+				Type: api.Mount_VOLUME, Source: m.Source,
+				VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: imagespec.ImageVolumes}},
 			})
 		case m.Type == mount.TypeVolume && m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil:
 			d := m.VolumeOptions.DriverConfig

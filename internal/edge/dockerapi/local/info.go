@@ -18,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -81,7 +82,7 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 	info.InitBinary = "skep-init"
 	info.ContainerdCommit.ID, info.RuncCommit.ID = facts.ContainerdVersion, facts.RuntimeVersion
 	for _, name := range facts.Protections {
-		if name == model.ProtectionSeccomp {
+		if name == nodespec.ProtectionSeccomp {
 			name += ",profile=" + cmp.Or(facts.SeccompProfile, "builtin")
 		}
 		info.SecurityOptions = append(info.SecurityOptions, "name="+name)

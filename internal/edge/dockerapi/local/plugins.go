@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/registry"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -113,7 +114,7 @@ func (a *API) installPlugin(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	name, err := model.PluginName(cmp.Or(from.Name, from.Remote))
+	name, err := imagespec.PluginName(cmp.Or(from.Name, from.Remote))
 	if err != nil {
 		return err
 	}

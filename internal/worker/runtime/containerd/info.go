@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -52,7 +52,7 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 	err = e.checkUserNS()
 	out.UserNamespaces = err == nil
 	if e.settings.Load().UserNSRemap != "" {
-		out.Protections = append(out.Protections, model.ProtectionUserNS)
+		out.Protections = append(out.Protections, nodespec.ProtectionUserNS)
 		if err != nil {
 			out.Warnings = append(out.Warnings, "WARNING: userns-remap is set, but containers cannot run in user namespaces: "+err.Error())
 		}

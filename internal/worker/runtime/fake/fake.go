@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -193,7 +194,7 @@ func (e *Engine) Info(context.Context) (runtime.Info, error) {
 		RuntimeVersion:    "fake",
 		StorageDriver:     "overlayfs",
 		CgroupVersion:     "2",
-		Protections:       []string{model.ProtectionSeccomp, model.ProtectionCgroupNS},
+		Protections:       []string{nodespec.ProtectionSeccomp, nodespec.ProtectionCgroupNS},
 		CgroupDriver:      "cgroupfs",
 		NCPU:              e.cfg.NCPU,
 		MemTotal:          e.cfg.MemTotal,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -31,7 +32,7 @@ func (s *Store) KeepReferencedImages(referenced runtime.NeededImages) {
 // builtByDeployment reports whether a deployment has built an image, and no user has given it another tag. Images that
 // are built from it inherit the label, but have other tags.
 func (n *namedImage) builtByDeployment() bool {
-	tags := strings.Fields(n.Config.Config.Labels[model.BuiltAsLabel])
+	tags := strings.Fields(n.Config.Config.Labels[imagespec.BuiltAsLabel])
 	return len(tags) > 0 && !slices.ContainsFunc(n.tags, func(tag string) bool { return !slices.Contains(tags, tag) })
 }
 

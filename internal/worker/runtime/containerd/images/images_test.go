@@ -41,6 +41,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/records"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/registries"
@@ -387,7 +388,7 @@ func TestBuiltImagesExpire(t *testing.T) {
 	n.cfg.RemoveUnused = 0
 	built := func(tag, label string) string {
 		img, _ := newImage(t)
-		img, err := mutate.Config(img, v1.Config{Labels: map[string]string{model.BuiltAsLabel: label}})
+		img, err := mutate.Config(img, v1.Config{Labels: map[string]string{imagespec.BuiltAsLabel: label}})
 		if err != nil {
 			t.Fatal(err)
 		}

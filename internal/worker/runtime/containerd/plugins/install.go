@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
@@ -122,7 +123,7 @@ func (m *Manager) replace(old *record, d *draft) (*record, error) {
 
 // Install implements runtime.Plugins.
 func (m *Manager) Install(ctx context.Context, from runtime.PluginSource, progress func(runtime.Progress)) error {
-	name, err := model.PluginName(cmp.Or(from.Name, from.Remote))
+	name, err := imagespec.PluginName(cmp.Or(from.Name, from.Remote))
 	if err != nil {
 		return err
 	}
@@ -169,7 +170,7 @@ func (m *Manager) Upgrade(ctx context.Context, ref string, from runtime.PluginSo
 
 // Create implements runtime.Plugins.
 func (m *Manager) Create(ctx context.Context, name string, tar io.Reader) error {
-	name, err := model.PluginName(name)
+	name, err := imagespec.PluginName(name)
 	if err != nil {
 		return err
 	}

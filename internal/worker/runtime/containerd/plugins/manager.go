@@ -20,6 +20,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/plugin"
@@ -191,7 +192,7 @@ func notFound(ref string) error { return model.Errorf(model.NotFound, "plugin %q
 
 // named returns the plugin with a name or a whole id.
 func (m *Manager) named(ref string) (entry, error) {
-	name, _ := model.PluginName(ref) // an id is no valid name
+	name, _ := imagespec.PluginName(ref) // an id is no valid name
 	for _, e := range m.entries() {
 		if e.record.Name == name || e.record.ID == ref {
 			return e, nil

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
@@ -45,7 +46,7 @@ func (s *Store) CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pa
 	err = s.capture(ctx, senders, pause)
 	if errors.Is(err, quiesce.ErrLimit) {
 		err = model.Errorf(model.Precondition, "the volumes are too large or busy to be read within the pause limit%s: raise %s, or %s",
-			busyFiles(senders), model.StandbyPauseLabel, model.ReplicationAdvice)
+			busyFiles(senders), volumespec.StandbyPauseLabel, volumespec.ReplicationAdvice)
 	}
 	return true, err
 }

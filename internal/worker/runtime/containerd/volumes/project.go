@@ -17,7 +17,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sys/unix"
 
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
@@ -30,13 +30,15 @@ import (
 // it, the volume is never filled again, even if it is empty.
 const unwrittenFile = "unwritten"
 
-func ofProject(labels map[string]string) bool { return labels[model.FilesLabel] == model.FilesCopy }
+func ofProject(labels map[string]string) bool {
+	return labels[volumespec.FilesLabel] == volumespec.FilesCopy
+}
 
 // TakeSeeds separates the seeds of volumes, by their names, from the files that a container sees.
 func TakeSeeds(files []runtime.File) (seeds map[string][]byte, rest []runtime.File) {
 	var parts []runtime.File
 	for _, f := range files {
-		if strings.HasPrefix(f.Path, model.SeedDir+"/") {
+		if strings.HasPrefix(f.Path, volumespec.SeedDir+"/") {
 			parts = append(parts, f)
 		} else {
 			rest = append(rest, f)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 func seedOf(t *testing.T, headers ...tar.Header) []byte {
@@ -41,7 +42,7 @@ func projectRequest(t *testing.T, uid uint32, readOnly bool, seed []byte) Reques
 		User: func() (specs.User, error) { return specs.User{UID: uid}, nil },
 		Host: &container.HostConfig{Mounts: []mount.Mount{{
 			Type: mount.TypeVolume, Source: "data", Target: "/data", ReadOnly: readOnly,
-			VolumeOptions: &mount.VolumeOptions{Labels: map[string]string{model.FilesLabel: model.FilesCopy}},
+			VolumeOptions: &mount.VolumeOptions{Labels: map[string]string{volumespec.FilesLabel: volumespec.FilesCopy}},
 		}}},
 	}
 }

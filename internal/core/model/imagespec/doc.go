@@ -1,0 +1,2 @@
+// Package imagespec reads which images and plugins a spec needs, and which nodes can provide them.
+package imagespec

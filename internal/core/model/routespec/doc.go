@@ -1,0 +1,2 @@
+// Package routespec has the labels of the HTTPS router that packages below core/routes need.
+package routespec

@@ -1,0 +1,36 @@
+package routespec
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// The labels that decide whether a route needs a sign-in. Package routes reads their values.
+const (
+	RouteLabel            = "skep.https"
+	RouteUsersLabel       = RouteLabel + ".users"
+	RouteAuthLabel        = RouteLabel + ".auth"
+	RouteAuthHeadersLabel = RouteAuthLabel + ".headers"
+	RouteAuthPathsLabel   = RouteAuthLabel + ".paths"
+)
+
+// LosesAuth reports whether a change of a service's spec leaves a route open that had forward authentication.
+func LosesAuth(old, spec *api.ServiceSpec) bool {
+	labels := spec.GetAnnotations().GetLabels()
+	isOpen := labels[RouteLabel] != "" && labels[RouteAuthLabel] == "" && labels[RouteUsersLabel] == ""
+	return isOpen && old.GetAnnotations().GetLabels()[RouteAuthLabel] != ""
+}
+
+// KeepAuth returns the spec for an automatic rollback from current to previous, which never opens a protected route.
+func KeepAuth(current, previous *api.ServiceSpec) *api.ServiceSpec {
+	if !LosesAuth(current, previous) {
+		return previous
+	}
+	kept := model.Clone(previous)
+	for _, key := range []string{RouteAuthLabel, RouteAuthHeadersLabel, RouteAuthPathsLabel} {
+		if value, set := current.GetAnnotations().GetLabels()[key]; set {
+			kept.Annotations.Labels[key] = value
+		}
+	}
+	return kept
+}

@@ -1,0 +1,53 @@
+package volumespec
+
+import (
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
+)
+
+// The service labels of LevelStorage. Each may have settings in labels below it, such as skep.backup.to.
+const (
+	// MoveDataLabel, if "true", makes a drain move the volumes of a service that waits for its data.
+	MoveDataLabel = "skep.move"
+	// BackupLabel is the schedule of the backups of a service's volumes.
+	BackupLabel = "skep.backup"
+	// BackupDumpLabel and the next three are the commands of backups, as ReadHooks reads them.
+	BackupDumpLabel   = BackupLabel + ".dump"
+	BackupBeforeLabel = BackupLabel + ".before"
+	BackupAfterLabel  = BackupLabel + ".after"
+	BackupTestLabel   = BackupLabel + ".test"
+	// CSILabel declares that a service is a CSI driver.
+	CSILabel = "skep.csi"
+)
+
+const (
+	// StandbyIntervalLabel is the interval at which a service's volumes are copied to another node.
+	// On a task, the same key is workload.StandbyLabel.
+	StandbyIntervalLabel = "skep.standby"
+	// StandbyPauseLabel limits for how long that may pause its tasks.
+	StandbyPauseLabel = StandbyIntervalLabel + ".pause"
+	// ReplicationAdvice is the next step for volumes that are too large or busy for a standby.
+	ReplicationAdvice = "let the database replicate itself, as PostgreSQL does in examples/postgres-ha"
+)
+
+// HasStandby reports whether a service's annotations have StandbyIntervalLabel.
+func HasStandby(service *api.Annotations) bool {
+	return service.GetLabels()[StandbyIntervalLabel] != ""
+}
+
+// MovesData reports whether a service's annotations have MoveDataLabel, and do not opt out of StayLabel.
+func MovesData(service *api.Annotations) bool {
+	return !OptsOutOfStay(service) && service.GetLabels()[MoveDataLabel] == "true"
+}
+
+// GuardsData reports whether a service's labels ask for moves, backups or a standby, so that only a user may give up its
+// data.
+func GuardsData(service *api.Annotations) bool {
+	return MovesData(service) || HasStandby(service) || service.GetLabels()[BackupLabel] != ""
+}
+
+// KeepsUntilMoved reports whether a node is drained, but still runs a service's tasks until their data has moved.
+func KeepsUntilMoved(n *api.Node, service *api.Annotations) bool {
+	return MovesData(service) && n.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && nodespec.DrainOf(n) != nodespec.DrainForced &&
+		n.GetStatus().GetState() != api.NodeStatus_DOWN
+}
