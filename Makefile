@@ -101,8 +101,8 @@ fmt: $(BIN)/golangci-lint ## format the source
 fmt-check: $(BIN)/golangci-lint
 	@$(BIN)/golangci-lint fmt --diff || { echo "run make fmt"; exit 1; }
 
-.PHONY: lint lint-go lint-shell lint-js
-lint: deps-lint fmt-check tidy lint-go lint-shell lint-js ## check formatting and go.mod, and lint Go, shell and JavaScript
+.PHONY: lint lint-go lint-shell lint-js lint-workflows
+lint: deps-lint fmt-check tidy lint-go lint-shell lint-js lint-workflows ## check formatting and go.mod, and lint Go, shell, JavaScript and workflows
 
 lint-go: $(BIN)/golangci-lint
 	$(BIN)/golangci-lint run ./...
@@ -111,6 +111,9 @@ lint-go: $(BIN)/golangci-lint
 
 lint-shell: deps-lint
 	git grep --untracked -InE '^#!.*sh$$' | sed -n 's/:1:#!.*//p' | xargs shellcheck
+
+lint-workflows: $(BIN)/actionlint
+	$(BIN)/actionlint .github/workflows/*.yaml
 
 # The leading dot hides node_modules from the go command.
 lint-js: deps-eslint
@@ -168,6 +171,10 @@ FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 f
 full: export SKEP_SEED := $(shell date +%s)
 full: deps-full ## run test, lint, e2e, vuln, interop, interop-29, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
+
+.PHONY: list-full
+list-full: # prints fresh and the targets of full as JSON, for the workflow
+	@printf '["fresh"'; printf ',"%s"' $(FULL); echo ']'
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/upgrade
@@ -356,6 +363,10 @@ $(BIN)/golangci-lint: tools/golangci-lint/go.mod
 $(BIN)/govulncheck: tools/govulncheck/go.mod
 	@mkdir -p $(BIN)
 	cd tools/govulncheck && $(GOBUILD) -o ../../$(BIN)/govulncheck golang.org/x/vuln/cmd/govulncheck
+
+$(BIN)/actionlint: tools/actionlint/go.mod
+	@mkdir -p $(BIN)
+	cd tools/actionlint && $(GOBUILD) -o ../../$(BIN)/actionlint github.com/rhysd/actionlint/cmd/actionlint
 
 $(BIN)/pebble: tools/pebble/go.mod
 	@mkdir -p $(BIN)
