@@ -141,7 +141,11 @@ func (q *query) take(r *record, m mount, c *nodeCopy) choice {
 	u := consumerOf(r, q.slot)
 	isBound := u.GetNodeId() == c.GetNodeId()
 	taken := choice{mount: m, copy: c, own: isBound && (keepsCopy(u) || !written(r, c) || q.isExtra(m))}
-	hasProtectedPeer := anyOn(r, c, func(o *consumer) bool { return writes(o) && o.GetProtected() && !q.isSibling(o) })
+	peersCopy := c
+	if c.GetLost() && u.GetUnconfirmed() { // it may have moved since the state was saved
+		peersCopy = cmp.Or(homeOf(r), c)
+	}
+	hasProtectedPeer := anyOn(r, peersCopy, func(o *consumer) bool { return writes(o) && o.GetProtected() && !q.isSibling(o) })
 	waitsWithPeer := hasProtectedPeer && !q.optsOut && !q.isExtra(m)
 	taken.required = q.protected || waitsWithPeer || q.isCommand()
 	if !isBound {

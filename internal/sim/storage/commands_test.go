@@ -51,6 +51,8 @@ func TestRandomVolumes(t *testing.T) {
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so keep the
 // set that they had.
 func TestFoundSequences(t *testing.T) {
+	// A service that waited for a choice of copy after a state restore was scaled, and started empty.
+	playWith(t, 20270112, 1819, map[string]int{}, standbySet)
 	// A restored state held a task that had started, and an update replaced its successor again and again.
 	playSequence(t, 202612350001, 5, map[string]int{})
 	// In a restored state, a reader that had become a writer kept a copy that had been moved since.
