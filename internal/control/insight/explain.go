@@ -122,8 +122,8 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 			if l.Name == backups.LacksRestic && !backups.Labeled(service) {
 				continue
 			}
-			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() || meshed &&
-				(l.Name == nodespec.LacksFirewall || l.Name == nodespec.LacksPorts) {
+			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() ||
+				meshed && (l.Name == nodespec.LacksFirewall || l.Name == nodespec.LacksPorts) {
 				lacks.Add(l.Text, model.NodeName(n), time.Time{})
 			}
 		}

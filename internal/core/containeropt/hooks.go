@@ -34,8 +34,7 @@ const (
 func HoldsHooks(label string) bool {
 	return label == OptionLabel(postStart) || label == OptionLabel(preStop) || label == OptionLabel(readyOption) ||
 		slices.Contains([]string{
-			volumespec.BackupDumpLabel, volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel,
-			volumespec.BackupTestLabel,
+			volumespec.BackupDumpLabel, volumespec.BackupBeforeLabel, volumespec.BackupAfterLabel, volumespec.BackupTestLabel,
 		}, label)
 }
 

@@ -31,8 +31,7 @@ func LabelLevel(key string) Level {
 		return LevelStorage
 	case slices.ContainsFunc([]string{
 		workload.ScheduleLabel, workload.ReadyLabel, workload.MinReadyLabel, workload.RebalanceLabel, workload.ScaleLabel, workload.NotifyLabel,
-		workload.CanaryLabel, workload.RollbackLabel, workload.FollowLabel,
-		workload.WithLabel, workload.ApartLabel,
+		workload.CanaryLabel, workload.RollbackLabel, workload.FollowLabel, workload.WithLabel, workload.ApartLabel,
 	}, matches):
 		return LevelWorkloads
 	default:
