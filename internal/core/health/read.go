@@ -35,9 +35,9 @@ func (e *evaluation) read(records []*api.Service) {
 	checker, table := new(labels.Checker), claims.Of(e.State)
 	for _, record := range records {
 		v := e.service(record)
-		v.facts = e.factsOf(record, checker, table)
+		v.facts = e.factsOf(v.record, checker, table)
 		e.services, e.judged[record] = append(e.services, v), v
-		for key := range record.GetSpec().GetAnnotations().GetLabels() {
+		for key := range v.record.GetSpec().GetAnnotations().GetLabels() {
 			if strings.HasPrefix(key, "skep.") {
 				e.labeled[key] = append(e.labeled[key], v)
 			}

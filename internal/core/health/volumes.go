@@ -41,7 +41,7 @@ func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
 			continue
 		}
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
-			code, text := waitsForData(e.State, e.volumes, v.record, t)
+			code, text := waitsForData(e.State, e.volumes, e.State.Service(v.GetId()), t)
 			if text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
 				p := &skepv1.Problem{
 					Code: code, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)), Text: text,
