@@ -1,4 +1,5 @@
 // Package parallel runs independent calls at the same time, such as requests that would each wait for a round trip.
+// It has no state, and leaves errors and cancellation to the calls.
 package parallel
 
 import "sync"
