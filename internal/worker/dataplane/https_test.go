@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -52,6 +53,14 @@ func TestRouterLinks(t *testing.T) {
 	attach("", []string{"n1"}, "n1=10.0.1.9")
 	if name, _, err := whoOver(open); err != nil || name != "web.1" {
 		t.Errorf("a connection did not survive changes of other links and a restart: %q, %v", name, err)
+	}
+	in, err := kernel.OpenAt(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	flows, err := kernel.EndFlows(in.NS, kernel.GoneAddrs{netip.MustParseAddr("10.0.1.3"): true})
+	if in.Close(); err != nil || len(flows) == 0 {
+		t.Errorf("the connection is not tracked, so the removal of its task would not reset it: %v", err)
 	}
 	if _, err := dialIn(path, "tcp", "172.30.0.1:80"); err == nil || !strings.Contains(err.Error(), "unreachable") {
 		t.Errorf("a connection to the host: %v", err)

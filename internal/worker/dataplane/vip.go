@@ -44,6 +44,10 @@ func vipRules(f nftables.TableFamily, balances []netplan.Balance, answers keeper
 		// Ranging over a map has no order; rules are compared in order.
 		slices.SortFunc(output.Rules, func(a, b nft.Rule) int { return slices.Compare(a.Tag(), b.Tag()) })
 	}
+	if answers.UDP == 0 { // as in the router's sandbox
+		// The kernel tracks connections only while a rule needs that, and those to a removed task are found by it.
+		output.Rules = append(output.Rules, nft.Rule{Exprs: nft.NewFlow()})
+	}
 	balance := nft.Rule{Exprs: []expr.Any{
 		nft.Destination(f), &expr.Lookup{SourceRegister: nft.Reg0, SetName: "services", IsDestRegSet: true, DestRegister: unix.NFT_REG_VERDICT},
 	}}
