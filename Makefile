@@ -298,7 +298,7 @@ screenshots: deps-e2e e2e-programs ## write pictures of all views of the web UI 
 		cp $${pair%:*}.png "$(CURDIR)/docs/use/browser/$${pair#*:}.png"; done
 
 .PHONY: bench
-bench: deps-bench build buildkit ## print the benchmark table and write bench/results, in 25 minutes (root)
+bench: deps-bench build buildkit ## print the benchmark table and write bench/results, in 35 minutes (root)
 	@./tools/docker-engine-29.sh $(BIN)/docker-engine-29 # takes minutes the first time
 	$(GO) run ./bench -bin $(BIN)
 	-SKEP_BENCH=1 $(GO) test -count=1 -v -run '^TestBrowser(Budget|Lines)$$' ./e2e/ui # the web UI's CPU time and memory
@@ -312,7 +312,7 @@ bench-workloads: deps-shop build ## measure the reaction times of autoscaling an
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench(LoadStep|Wake|Leader)$$' ./e2e/workloads
 
 .PHONY: bench-growth
-bench-growth: deps-swarm build ## measure releases and lists among 100, 1,000 and 10,000 services, in 20 minutes (root)
+bench-growth: deps-swarm build ## measure releases and lists among 100, 1,000 and 10,000 services, in 15 minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 45m -v -run '^TestBench(Growth|ManyReleases|Verdict)$$' ./e2e/workloads
 
 .PHONY: bench-storage
