@@ -68,7 +68,7 @@ func (c Cache) Expand(to io.Writer, reduced io.Reader, key string) error {
 		return err
 	})
 	if err == nil {
-		_, err = io.Copy(io.Discard, archive) // up to its checksum
+		_, err = io.Copy(io.Discard, io.LimitReader(archive, blockSize)) // up to its checksum
 	}
 	if err != nil {
 		return err

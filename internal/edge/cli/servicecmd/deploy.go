@@ -230,7 +230,7 @@ func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *c
 		var stored map[string]map[string]string
 		parallel.Do(2, check, func() { stored, err = deploy.StoredVariables(ctx, skepclient.New(d), name) })
 		if unreachable != nil {
-			return map[string]string{}, nil //nolint:nilerr // loadStack returns it
+			return map[string]string{}, nil // loadStack returns the reason
 		}
 		return stored[name], err
 	}
