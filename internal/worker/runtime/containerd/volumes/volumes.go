@@ -190,14 +190,17 @@ func (s *Store) create(req volume.CreateRequest, ofTask bool) (_ *record, warnin
 		}
 		return have, warning, nil
 	}
-	s.all[req.Name] = v
-	s.mu.Unlock()
 	dir := s.data(v.Name)
 	if mountable(v.Options) {
 		dir = s.dir(v.Name)
 	}
-	err = os.MkdirAll(dir, 0o755)
-	if project := ofTask && ofProject(v.Labels) && !v.external(); err == nil && project {
+	if err := os.MkdirAll(dir, 0o755); err != nil { // before others find the volume, and take its data for missing
+		s.mu.Unlock()
+		return nil, "", fmt.Errorf("create volume %s: %w", v.Name, err)
+	}
+	s.all[req.Name] = v
+	s.mu.Unlock()
+	if ofTask && ofProject(v.Labels) && !v.external() {
 		err = s.markUnwritten(v.Name)
 	}
 	if err == nil {
