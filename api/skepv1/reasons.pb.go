@@ -158,7 +158,9 @@ type StatusReason struct {
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The CRC-32 of the error of a task, or of the message of a node. Earlier versions preserve a reason when they change
 	// those texts, and it then no longer applies.
-	Checksum      uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Checksum uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	// The part of a task's error, or else of its message, that quotes the output of its container.
+	Output        string `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -214,15 +216,23 @@ func (x *StatusReason) GetChecksum() uint32 {
 	return 0
 }
 
+func (x *StatusReason) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
 var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xb2\x05\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xcf\x05\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xb9\x04\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
+	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\xb9\x04\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +

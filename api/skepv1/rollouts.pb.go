@@ -780,8 +780,10 @@ type RolloutCause struct {
 	TaskId string `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
 	Error  string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	// Completes the sentence "it failed because …", for codes that need it.
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	At            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	Detail string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	At     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
+	// The part of error, and of detail, that quotes the output of the task's container.
+	Output        string `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -849,6 +851,13 @@ func (x *RolloutCause) GetAt() *timestamppb.Timestamp {
 		return x.At
 	}
 	return nil
+}
+
+func (x *RolloutCause) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
 }
 
 // RolloutWait says what a rollout waits for.
@@ -1423,13 +1432,14 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x10STOP_FIRST_QUOTA\x10\x02\">\n" +
 	"\vRolloutSlot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xda\x02\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xf7\x02\n" +
 	"\fRolloutCause\x12.\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x1a.skep.v1.RolloutCause.CodeR\x04code\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x19\n" +
 	"\x05error\x18\x03 \x01(\tB\x03\x80\x01\x01R\x05error\x12\x1b\n" +
 	"\x06detail\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06detail\x12*\n" +
-	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\x9c\x01\n" +
+	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x1b\n" +
+	"\x06output\x18\x06 \x01(\tB\x03\x80\x01\x01R\x06output\"\x9c\x01\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CODE_TASK_FAILED\x10\x01\x12\x12\n" +

@@ -543,7 +543,9 @@ type BackupResult struct {
 	// For a backup of files: the names of its volumes. Empty if a version before 0.19.0 made it.
 	Volumes []string `protobuf:"bytes,12,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	// For how long the backup paused containers.
-	PausedMillis  uint64 `protobuf:"varint,13,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	PausedMillis uint64 `protobuf:"varint,13,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	// The part of error that quotes the output of a command.
+	Output        string `protobuf:"bytes,14,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +669,13 @@ func (x *BackupResult) GetPausedMillis() uint64 {
 		return x.PausedMillis
 	}
 	return 0
+}
+
+func (x *BackupResult) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
 }
 
 // VolumeBackup is one snapshot in a repository.
@@ -1453,7 +1462,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\amissing\x18\x0f \x01(\v2\x15.skep.v1.BackupResultR\amissing\x12\x18\n" +
 	"\asuspect\x18\x10 \x01(\bR\asuspect\x12?\n" +
 	"\rtesting_since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\ftestingSince\x12\x18\n" +
-	"\awaiting\x18\x12 \x01(\tR\awaiting\"\x9f\x03\n" +
+	"\awaiting\x18\x12 \x01(\tR\awaiting\"\xbc\x03\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1469,7 +1478,8 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	" \x01(\bR\x04dump\x12\x18\n" +
 	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
 	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
-	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\"\xa9\x03\n" +
+	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\x12\x1b\n" +
+	"\x06output\x18\x0e \x01(\tB\x03\x80\x01\x01R\x06output\"\xa9\x03\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +

@@ -503,7 +503,9 @@ type VolumeReply struct {
 	// For DESCRIBE_STANDBY; absent if there is no complete copy.
 	Seal *StandbySeal `protobuf:"bytes,16,opt,name=seal,proto3" json:"seal,omitempty"`
 	// For CAPTURE: true if there were changes, which the next round of each call sends. paused_millis is set too.
-	Captured      bool `protobuf:"varint,17,opt,name=captured,proto3" json:"captured,omitempty"`
+	Captured bool `protobuf:"varint,17,opt,name=captured,proto3" json:"captured,omitempty"`
+	// If the order has report_output: the call fails next, and this part of its error quotes the output of a command.
+	Output        string `protobuf:"bytes,18,opt,name=output,proto3" json:"output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,13 @@ func (x *VolumeReply) GetCaptured() bool {
 	return false
 }
 
+func (x *VolumeReply) GetOutput() string {
+	if x != nil {
+		return x.Output
+	}
+	return ""
+}
+
 // BackupRepository is what a node needs to open a restic repository.
 type BackupRepository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -763,7 +772,9 @@ type BackupOrder struct {
 	// True if the data in the repository must be checked before the backup reuses any.
 	Repair bool `protobuf:"varint,8,opt,name=repair,proto3" json:"repair,omitempty"`
 	// The primary slot of the service, or 0.
-	PrimarySlot   uint64 `protobuf:"varint,9,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
+	PrimarySlot uint64 `protobuf:"varint,9,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
+	// True if the leader understands VolumeReply.output.
+	ReportOutput  bool `protobuf:"varint,10,opt,name=report_output,json=reportOutput,proto3" json:"report_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +870,13 @@ func (x *BackupOrder) GetPrimarySlot() uint64 {
 		return x.PrimarySlot
 	}
 	return 0
+}
+
+func (x *BackupOrder) GetReportOutput() bool {
+	if x != nil {
+		return x.ReportOutput
+	}
+	return false
 }
 
 // TreeMessage is a message of the protocol that copies a directory tree. The receiver first sends what it has, as
@@ -1193,7 +1211,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06REMOVE\x10\x15\x12\x14\n" +
 	"\x10DESCRIBE_STANDBY\x10\x16\x12\v\n" +
 	"\aCAPTURE\x10\x17\x12\b\n" +
-	"\x04SEAL\x10\x18\"\xab\x04\n" +
+	"\x04SEAL\x10\x18\"\xc8\x04\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1214,14 +1232,15 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"roundEnded\x12\x14\n" +
 	"\x05paths\x18\x0f \x03(\tR\x05paths\x12(\n" +
 	"\x04seal\x18\x10 \x01(\v2\x14.skep.v1.StandbySealR\x04seal\x12\x1a\n" +
-	"\bcaptured\x18\x11 \x01(\bR\bcaptured\"\xcc\x01\n" +
+	"\bcaptured\x18\x11 \x01(\bR\bcaptured\x12\x1b\n" +
+	"\x06output\x18\x12 \x01(\tB\x03\x80\x01\x01R\x06output\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
 	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
 	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
-	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\xf9\x02\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\x9e\x03\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
@@ -1232,7 +1251,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05swarm\x18\x06 \x01(\tR\x05swarm\x12\x12\n" +
 	"\x04last\x18\a \x01(\tR\x04last\x12\x16\n" +
 	"\x06repair\x18\b \x01(\bR\x06repair\x12!\n" +
-	"\fprimary_slot\x18\t \x01(\x04R\vprimarySlot\x1a9\n" +
+	"\fprimary_slot\x18\t \x01(\x04R\vprimarySlot\x12#\n" +
+	"\rreport_output\x18\n" +
+	" \x01(\bR\freportOutput\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +

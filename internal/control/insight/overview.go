@@ -31,11 +31,13 @@ func Overview(ctx context.Context, s *store.Snapshot, membership ops.Membership,
 	return resp
 }
 
-// Problems returns the problems in a snapshot, with the names of all affected objects.
+// Problems returns the problems in a snapshot for notifications: with the names of all affected objects, and without
+// the output of containers.
 func (i *Server) Problems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
 	observed := i.observations()
 	return health.Evaluate(health.Input{
-		State: s, Members: i.members.Members(), Voters: i.members.Voters(), Observed: observed, Extra: adminProblems(ctx, s), AllNames: true,
+		State: s, Members: i.members.Members(), Voters: i.members.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
+		AllNames: true, OmitOutput: true,
 	}, nowOf(observed)).GetDetails()
 }
 

@@ -13,10 +13,10 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -79,9 +79,10 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	log := c.cfg.Log.With(slog.String("slot", volumes.SlotName(slot.Record)), slog.String("work", work.Noun()))
 	if result.EndedAt = timestamppb.New(c.cfg.Clock()); err != nil {
 		result.Error = "node " + slot.Record.GetCurrent().GetHostname() + ": " + err.Error()
+		result.Output = reason.OfError(err).Output
 	}
 	if result.GetError() != "" {
-		log.Warn("backup or restore test failed", slog.String("reason", lifecycle.WithoutOutput(result.GetError())))
+		log.Warn("backup or restore test failed", slog.String("reason", reason.WithoutOutput(result.GetError(), result.GetOutput())))
 	} else {
 		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
 	}
@@ -111,7 +112,7 @@ func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action
 		Slot: volumes.SlotOf(slot.Record), Labels: backups.Labels(slot.Service.GetSpec().GetAnnotations().GetLabels()),
 		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
 		Swarm: s.Cluster().GetId(), Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
-		PrimarySlot: volumes.Primary(s, slot.Record.GetService()),
+		PrimarySlot: volumes.Primary(s, slot.Record.GetService()), ReportOutput: true,
 	}
 	for _, v := range backups.Volumes(slot) {
 		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
@@ -138,7 +139,7 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 	defer func() { _ = conn.Close() }() // the last reply has been read
 	for {
 		reply := new(skepv1.VolumeReply)
-		switch err = conn.Receive(reply); {
+		switch err = conn.ReceiveReply(reply); {
 		case err != nil:
 		case reply.GetStop() && slot.Config.Mode == backups.Stop:
 			if _, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Hold(tx, c.cfg.Random, slot.Record) }); err == nil {

@@ -226,6 +226,7 @@ func (s Slot) UntestedSince(clock time.Time) time.Time {
 func Follow(previous, r *skepv1.BackupResult) *skepv1.BackupResult {
 	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
 	r.Number, r.Error, r.Warning, r.Snapshot = previous.GetNumber()+1, cut(r.GetError()), cut(r.GetWarning()), cut(r.GetSnapshot())
+	r.Output = cut(r.GetOutput())
 	if r.GetError() != "" {
 		r.Failures = previous.GetFailures() + 1
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/cron"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 const day = 24 * time.Hour
@@ -230,7 +230,7 @@ func TestSwarmCopyDue(t *testing.T) {
 
 func TestErrorsAreBoundedAndLoseTheOutput(t *testing.T) {
 	text := backups.Follow(nil, &skepv1.BackupResult{Error: "the dump command exited with status 2: " + strings.Repeat("é", 5000)}).GetError()
-	if got := lifecycle.WithoutOutput(text); len(text) > 1000 || got != "the dump command exited with status 2" {
+	if got := reason.WithoutOutput(text, ""); len(text) > 1000 || got != "the dump command exited with status 2" {
 		t.Errorf("%d bytes became %q", len(text), got)
 	}
 }

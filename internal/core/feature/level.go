@@ -167,7 +167,7 @@ func Levels() []LevelSpec {
 func ReportedFields() []protoreflect.FullName {
 	return []protoreflect.FullName{
 		"docker.swarmkit.v1.TaskStatus.reason", "docker.swarmkit.v1.NodeStatus.reason",
-		"skep.v1.StatusReason.codes", "skep.v1.StatusReason.subject", "skep.v1.StatusReason.checksum",
+		"skep.v1.StatusReason.codes", "skep.v1.StatusReason.subject", "skep.v1.StatusReason.checksum", "skep.v1.StatusReason.output",
 	}
 }
 

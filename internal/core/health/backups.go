@@ -9,9 +9,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -87,7 +87,7 @@ func slotProblem(slot backups.Slot, code string, since time.Time, command, text 
 // failure returns the error of a result. The output of a command may be private, so it says where that is shown
 // instead.
 func failure(slot backups.Slot, r *skepv1.BackupResult) string {
-	text := lifecycle.WithoutOutput(r.GetError())
+	text := reason.WithoutOutput(r.GetError(), r.GetOutput())
 	if text != r.GetError() {
 		text += "; `skep volume ls " + slot.Record.GetService() + "` shows its output"
 	}

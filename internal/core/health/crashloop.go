@@ -20,6 +20,7 @@ const (
 // crashLoop is a series of crashes in one slot.
 type crashLoop struct {
 	crashes []*api.Task // newest first
+	end     string      // how the newest ended
 }
 
 // crashLoop returns the loop that a slot is in, or nil.
@@ -50,6 +51,7 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 	if len(loop.crashes) < loopCrashes || s.state == serving && e.lasted(model.StatusTime(s.task), max(loopRecovery, 2*longest)) {
 		return nil
 	}
+	loop.end = e.endOf(loop.crashes[0])
 	return &loop
 }
 
@@ -58,5 +60,5 @@ func (l *crashLoop) since() time.Time { return model.StatusTime(l.crashes[len(l.
 // String counts the crashes that the task history still has.
 func (l *crashLoop) String() string {
 	span := model.StatusTime(l.crashes[0]).Sub(l.since()).Round(time.Second)
-	return fmt.Sprintf("crash loop, %d exits in %s: %s", len(l.crashes), span, model.EndOf(l.crashes[0]))
+	return fmt.Sprintf("crash loop, %d exits in %s: %s", len(l.crashes), span, l.end)
 }

@@ -21,8 +21,11 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 	}
 	return failed.Problems(Type{"deployment-failed", Impaired, OfSwarm}, func(stack string, _ []string) *skepv1.Problem {
 		d := deployments.Of(e.State, stack)
-		cause, _, _ := strings.Cut(d.Error, "\n")
-		text := fmt.Sprintf("the deployment of stack %s failed: %s", stack, cause)
+		text := "the deployment of stack " + stack + " failed"
+		if !e.OmitOutput { // the error may quote any task
+			cause, _, _ := strings.Cut(d.Error, "\n")
+			text += ": " + cause
+		}
 		if len(d.Remaining) > 0 {
 			text += "; not deployed: " + FewOf(d.Remaining)
 		}

@@ -22,6 +22,9 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
 		case status.GetError() != "":
 			p.Code, p.Text = "git-commit-failed", "stack "+stack+": "+gitsource.Failure(status)
+			if e.OmitOutput { // the error may quote a build or any task
+				p.Text = "stack " + stack + ": commit " + gitsource.ShortID(status.GetAttempted()) + " failed"
+			}
 			if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
 				p.Text += ". The stack runs " + running
 			}

@@ -47,6 +47,8 @@ type Input struct {
 	Extra []*skepv1.Problem
 	// AllNames lists every affected object in a problem, instead of MaxNamed.
 	AllNames bool
+	// OmitOutput keeps the output of containers and builds out of the problems.
+	OmitOutput bool
 }
 
 // source finds the problems of some types.

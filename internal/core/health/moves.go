@@ -63,7 +63,7 @@ func (e *evaluation) blockedMove(v *api.Service, s *slot) (why string, since tim
 		since = model.Earlier(since, created(t))
 		switch status := t.GetStatus(); {
 		case status.GetErr() != "":
-			why = status.GetErr()
+			why = e.errorOf(t)
 		case status.GetState() == api.TaskState_READY && t.GetDesiredState() == api.TaskState_READY:
 			why = "the label " + workload.MinReadyLabel + " keeps it running"
 		case status.GetState() == api.TaskState_RUNNING:

@@ -75,6 +75,9 @@ func (e *evaluation) judgeService(record *api.Service) *service {
 		Id: record.GetId(), Name: record.GetSpec().GetAnnotations().GetName(), Mode: modeOf(record.GetSpec()),
 	}}
 	v.rollout = rollout.CurrentOf(e.State, record)
+	if e.OmitOutput {
+		v.rollout = rollout.WithoutOutput(v.rollout)
+	}
 	e.selectSlots(v)
 	v.oneAddress = v.oneAddressTask()
 	var asleep uint64

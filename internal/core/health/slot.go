@@ -162,7 +162,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 		return
 	}
 	if t := s.last(e.runs); t != nil {
-		s.state, s.task, s.reason = failing, t, t.GetStatus().GetErr()
+		s.state, s.task, s.reason = failing, t, e.errorOf(t)
 		s.since = timeOf(cmp.Or(e.Observed.GetTaskStopped()[t.GetId()], t.GetMeta().GetUpdatedAt()))
 		return
 	}
@@ -177,22 +177,22 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
 	case volumespec.UsedFormerMount(newest) && e.current(v, newest):
-		s.state, s.reason = gaveUp, model.EndOf(newest)
+		s.state, s.reason = gaveUp, e.endOf(newest)
 	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
-		s.state, s.reason = gaveUp, model.EndOf(newest)+"; the restart policy allows no further attempt"
+		s.state, s.reason = gaveUp, e.endOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())
 		s.reason = "node " + model.NodeName(s.down) + " is down"
-		if err := next.GetStatus().GetErr(); err != "" {
+		if err := e.errorOf(next); err != "" {
 			s.reason += "; " + err
 		}
-	case next.GetStatus().GetErr() != "":
-		s.reason = next.GetStatus().GetErr()
+	case e.errorOf(next) != "":
+		s.reason = e.errorOf(next)
 	case previous != nil && succeeded(previous) && policy.GetDelay().AsDuration() >= model.PeriodicDelay:
 		s.state = sleeping
 	case previous != nil && (hasFailed(previous) || succeeded(previous) && !model.Finished(previous)) &&
 		e.current(v, previous):
-		s.reason, s.exited = model.EndOf(previous), true
+		s.reason, s.exited = e.endOf(previous), true
 	case next == nil:
 		s.state, s.reason = starting, beingCreated
 	default:
@@ -207,7 +207,7 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 func (e *evaluation) progress(s *slot, next *api.Task) string {
 	old := s.last(stopping)
 	if next.GetDesiredState() != api.TaskState_READY || old == nil {
-		return cmp.Or(next.GetStatus().GetMessage(), model.StateName(next.GetStatus().GetState()))
+		return cmp.Or(e.messageOf(next), model.StateName(next.GetStatus().GetState()))
 	}
 	if n := e.delaysStop(old); n != nil {
 		return "waiting for the previous task to stop, because node " + model.NodeName(n) + " may still route to it and does not respond"
@@ -242,7 +242,7 @@ func (e *evaluation) stuck(t *api.Task) string {
 		return ""
 	}
 	text := fmt.Sprintf("a task has been in the state %s for more than %s", model.StateName(state), limit)
-	if _, probe, ok := strings.Cut(t.GetStatus().GetMessage(), workload.NotReady); ok {
+	if _, probe, ok := strings.Cut(e.messageOf(t), workload.NotReady); ok {
 		text += ": " + workload.NotReady + probe
 	}
 	return text

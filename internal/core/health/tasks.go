@@ -68,6 +68,9 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 		switch kind := f.GetKind(); {
 		case kind == skepv1.TaskFault_KIND_HEALTH_CHECK && e.lasted(since, Grace):
 			unhealthy.Add(name, name, since)
+			if e.OmitOutput {
+				f = &skepv1.TaskFault{Kind: kind}
+			}
 			details[name] = faultText(f)
 		case kind == skepv1.TaskFault_KIND_OUT_OF_MEMORY && !e.lasted(since, oomNotice):
 			killed.Add(faultText(f), name, since)

@@ -43,7 +43,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 	cause := v.cause()
 	u.failure, u.since = cause.GetError(), timeOf(cause.GetAt())
 	if t := e.State.Task(cause.GetTaskId()); t != nil && u.failure == "" && ended(t) { // older leaders stored no error
-		u.failure, u.since = model.EndOf(t), model.StatusTime(t)
+		u.failure, u.since = e.endOf(t), model.StatusTime(t)
 	}
 	switch {
 	case r.GetPaused():
@@ -100,7 +100,7 @@ func (e *evaluation) blocked(v *service) (why string, since time.Time, task *api
 		if reason.OfTask(next).Has(reason.NoFreeAddress) && e.freesAddress(v, reason.OfTask(next).Subject) {
 			continue
 		}
-		if err := next.GetStatus().GetErr(); err != "" && e.lasted(model.StatusTime(next), Grace) {
+		if err := e.errorOf(next); err != "" && e.lasted(model.StatusTime(next), Grace) {
 			return err, model.StatusTime(next), next
 		}
 		if stuck := e.stuck(next); stuck != "" {

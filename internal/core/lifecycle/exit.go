@@ -35,8 +35,6 @@ const (
 	minSecret  = 4
 	logMark    = "; last log lines: "
 	healthMark = ": last health check: "
-	// commandMark is followed by the status, a colon and the output.
-	commandMark = " exited with status "
 )
 
 // Exit is what a node knows about a container that has ended.
@@ -62,35 +60,39 @@ type Exit struct {
 // Status returns the state and the error of the task. The error starts with Docker's text, which scripts match,
 // and continues with the cause.
 func (x Exit) Status() (api.TaskState, string) {
-	state, text := Ended(x.Code, x.Unhealthy)
+	state, text, output := x.describe()
+	return state, text + output
+}
+
+// describe returns the state of the task, and its error in two parts: Skep's words, and the container's output.
+func (x Exit) describe() (state api.TaskState, text, output string) {
+	state, text = Ended(x.Code, x.Unhealthy)
 	switch {
 	case x.Error == NodeShutDown:
-		return api.TaskState_FAILED, "task: " + NodeShutDown
+		return api.TaskState_FAILED, "task: " + NodeShutDown, ""
 	case state == api.TaskState_COMPLETE:
-		return state, ""
+		return state, "", ""
 	case x.Error == NodeRestarted || x.Error == ContainerLost || x.Error == LeaseExpired:
-		return state, text + ": " + x.Error
+		return state, text + ": " + x.Error, ""
 	case x.Error != "" && !x.Unhealthy:
-		return state, "starting container failed: " + x.Error
+		return state, "starting container failed: " + x.Error, ""
 	}
 	if x.NeverHealthyIn > 0 {
 		text += neverHealthy(x.NeverHealthyIn)
 	}
-	if x.Unhealthy {
-		if output := Quote(x.HealthOutput, x.Secrets); output != "" {
-			text += healthMark + output
-		}
-	}
 	switch {
 	case x.OOMKilled && x.Code == Killed && !x.Unhealthy:
-		return state, text + ": " + OutOfMemory(x.MemoryLimit)
+		return state, text + ": " + OutOfMemory(x.MemoryLimit), ""
 	case x.OOMKilled:
 		text += "; a process was killed: " + OutOfMemory(x.MemoryLimit)
 	}
-	if lines := quoteLog(x.Log, x.Secrets); lines != "" {
-		text += logMark + lines
+	if probe := Quote(x.HealthOutput, x.Secrets); x.Unhealthy && probe != "" {
+		output = healthMark + probe
 	}
-	return state, text
+	if lines := quoteLog(x.Log, x.Secrets); lines != "" {
+		output += logMark + lines
+	}
+	return state, text, output
 }
 
 // neverHealthy advises a start period that is well above the time that a container had. Docker Compose stops no
@@ -102,7 +104,9 @@ func neverHealthy(allowed time.Duration) string {
 
 // Reason returns the reason for the Status of the task.
 func (x Exit) Reason() (r reason.Reason) {
-	switch state, _ := x.Status(); {
+	state, _, output := x.describe()
+	r.Output = output
+	switch {
 	case state == api.TaskState_COMPLETE:
 	case slices.Contains([]string{NodeRestarted, ContainerLost, NodeShutDown, LeaseExpired}, x.Error):
 		r = r.With(reason.NodeFault)
@@ -122,20 +126,10 @@ func OutOfMemory(limit int64) string {
 	return fmt.Sprintf("out of memory (limit %.6g MiB)", float64(limit)/(1<<20))
 }
 
-// WithoutLog returns a task's error without the log lines, which differ between failures that have one cause.
+// WithoutLog shortens a text for display, by the log lines that it quotes. To keep a container's output private, use
+// [reason.WithoutOutput].
 func WithoutLog(err string) string {
 	cause, _, _ := strings.Cut(err, logMark)
-	return cause
-}
-
-// WithoutOutput returns a text up to the first quotation of a container's log, or of the output of a health check, a hook
-// or another command.
-func WithoutOutput(text string) string {
-	cause, _, _ := strings.Cut(WithoutLog(text), healthMark)
-	if before, after, found := strings.Cut(cause, commandMark); found {
-		code, _, _ := strings.Cut(after, ":")
-		return before + commandMark + code
-	}
 	return cause
 }
 

@@ -188,7 +188,7 @@ func resolve(r *skepv1.NotifyRecord, due, present map[string]bool) []*skepv1.Not
 		if left := len(keys) - maxKeys; left > 0 {
 			keys, subjects = keys[:maxKeys], append(subjects[:maxKeys], fmt.Sprintf("%d more", left))
 		}
-		text := withoutOutput(strings.Join(slices.Compact(subjects), ", ") + " (" + code + ")")
+		text := truncate(strings.Join(slices.Compact(subjects), ", ")+" ("+code+")", maxText)
 		items = append(items, &skepv1.NotificationItem{Status: Resolved, Code: code, Text: text, Keys: keys})
 	}
 	return items

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -50,7 +49,7 @@ type Finding struct {
 var digits = regexp.MustCompile(`\d+`)
 
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
-// stacks, both must be limited to these.
+// stacks, both must be limited to these. The problems must not quote the output of containers.
 func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1.Problem) []Finding {
 	if len(target.GetStacks()) > 0 {
 		var own []*skepv1.Problem
@@ -65,7 +64,7 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 			continue // it would arrive when it is no longer true
 		}
 		f := Finding{
-			Subjects: map[string]string{}, Code: p.GetCode(), Text: withoutOutput(p.GetText()), Command: p.GetCommand(),
+			Subjects: map[string]string{}, Code: p.GetCode(), Text: truncate(p.GetText(), maxText), Command: p.GetCommand(),
 			Severity: strings.ToLower(strings.TrimPrefix(p.GetSeverity().String(), "SEVERITY_")), Urgent: p.GetCode() == runs.CodeFailed,
 		}
 		for _, name := range p.GetNames() {
@@ -97,17 +96,6 @@ func family(code string) string {
 		return "standby-stale"
 	}
 	return code
-}
-
-// withoutOutput cuts a text before the first quotation of a container's output, and bounds its length.
-func withoutOutput(text string) string {
-	text = lifecycle.WithoutOutput(text)
-	for _, mark := range []string{"the health check is failing", workload.NotReady} {
-		if before, _, found := strings.Cut(text, mark+": "); found {
-			text = before + mark
-		}
-	}
-	return truncate(text, maxText)
 }
 
 // overtakenWithin is how soon after a rollback another change may hide it from the next evaluation. Such a rollback
@@ -165,7 +153,7 @@ func event(service *api.Service, r *skepv1.Rollout, code, command string) Findin
 	name := model.NameOf(service)
 	return Finding{
 		Code: code, Command: command + " " + name, Subjects: eventKey(code, service, startOf(r)),
-		Text: withoutOutput("service " + name + ": " + rollout.Message(r)), Event: true, Urgent: true,
+		Text: truncate("service "+name+": "+rollout.Message(rollout.WithoutOutput(r)), maxText), Event: true, Urgent: true,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -139,7 +140,7 @@ func (w *work) countFailures(s *slot) (n int) {
 func (w *work) cause(code skepv1.RolloutCause_Code, i *item, detail string) *skepv1.RolloutCause {
 	c := &skepv1.RolloutCause{Code: code, Detail: detail, At: timestamppb.New(w.Clock)}
 	if i != nil {
-		c.TaskId, c.Error = i.GetId(), i.GetStatus().GetErr()
+		c.TaskId, c.Error, c.Output = i.GetId(), i.GetStatus().GetErr(), reason.OfTask(i.Task).Output
 		if i.stopped() {
 			c.Error = model.EndOf(i.Task)
 		}

@@ -6,7 +6,8 @@ import (
 	"github.com/skep-dev/skep/api"
 )
 
-// This file reads the texts that Docker Engines and Skep before 0.18.0 write. No other code derives a reason from a text.
+// This file reads the texts that Docker Engines and earlier versions of Skep write. No other code derives a reason from
+// a text.
 
 func ofLegacyTask(s *api.TaskStatus) (r Reason) {
 	if strings.HasSuffix(s.GetMessage(), ", as root") {
@@ -56,4 +57,19 @@ func ofLegacyNode(message string) (r Reason) {
 		r = r.With(LeasesExpired)
 	}
 	return r
+}
+
+// withoutLegacyOutput finds the output of a container by the words before it. Skep up to 0.31.0 has no field for it.
+func withoutLegacyOutput(text string) string {
+	text, _, _ = strings.Cut(text, "; last log lines: ")
+	text, _, _ = strings.Cut(text, ": last health check: ")
+	if before, _, found := strings.Cut(text, "not ready: "); found {
+		text = before + "not ready"
+	}
+	const exited = " exited with status "
+	if before, after, found := strings.Cut(text, exited); found {
+		code, _, _ := strings.Cut(after, ":")
+		return before + exited + code
+	}
+	return text
 }

@@ -51,6 +51,8 @@ type Reason struct {
 	Codes []Code
 	// Subject is the name of the network, for NoFreeAddress; the address and port, for OneAddress.
 	Subject string
+	// Output is the part of the text that quotes the output of a container, with the words that introduce it.
+	Output string
 }
 
 // New returns a reason with some codes.
@@ -102,17 +104,17 @@ func SetMessage(s *api.NodeStatus, text string, r Reason) {
 
 // encode also stores a reason without codes, so that a text that quotes a container's output is never parsed.
 func encode(r Reason, text string) *skepv1.StatusReason {
-	if len(r.Codes) == 0 && text == "" {
+	if len(r.Codes) == 0 && text == "" && r.Output == "" {
 		return nil
 	}
-	return &skepv1.StatusReason{Codes: r.Codes, Subject: r.Subject, Checksum: crc32.ChecksumIEEE([]byte(text))}
+	return &skepv1.StatusReason{Codes: r.Codes, Subject: r.Subject, Output: r.Output, Checksum: crc32.ChecksumIEEE([]byte(text))}
 }
 
 func decode(stored *skepv1.StatusReason, text string) (r Reason, ok bool) {
 	if stored == nil || stored.GetChecksum() != crc32.ChecksumIEEE([]byte(text)) {
 		return r, false
 	}
-	return Reason{stored.GetCodes(), stored.GetSubject()}, true
+	return Reason{stored.GetCodes(), stored.GetSubject(), stored.GetOutput()}, true
 }
 
 // reasonError is an error with the reason for the status that it causes.

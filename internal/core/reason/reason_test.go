@@ -18,7 +18,7 @@ func TestLegacyTexts(t *testing.T) {
 		"no suitable node (waiting for the move of volume db to node n2)":              New(NoSuitableNode, VolumesHeld),
 		"no suitable node (stopped for the backup of db.1)":                            New(NoSuitableNode, VolumesHeld),
 		"no suitable node (its data is on node a, which has a minute to return)":       New(NoSuitableNode, VolumeNodeAway),
-		"network front has no free address left in 10.0.0.0/29 (5 in use)":             {[]Code{NoFreeAddress}, "front"},
+		"network front has no free address left in 10.0.0.0/29 (5 in use)":             {Codes: []Code{NoFreeAddress}, Subject: "front"},
 		"task: non-zero exit (255): the node restarted":                                New(NodeFault),
 		"task: non-zero exit (1); last log lines: the node restarted":                  {},
 		"task: non-zero exit (137): dockerexec: unhealthy container":                   New(Unhealthy),

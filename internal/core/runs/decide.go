@@ -12,11 +12,11 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -256,7 +256,7 @@ func (d *decision) judge(run *skepv1.JobRun) {
 			why = "the node of its task is down"
 		}
 		run.ExitCode = status.GetContainer().GetExitCode()
-		d.conclude(run, Failed, cmp.Or(lifecycle.WithoutOutput(status.GetErr()), why))
+		d.conclude(run, Failed, cmp.Or(reason.ErrorWithoutOutput(status), why))
 	case o.Completed == 0:
 		d.conclude(run, Failed, "no available node matches its placement")
 	default:
@@ -264,8 +264,8 @@ func (d *decision) judge(run *skepv1.JobRun) {
 	}
 }
 
-func (d *decision) conclude(run *skepv1.JobRun, state skepv1.JobRun_State, reason string) {
-	run.State, run.Reason, d.Record.Spec = state, reason, nil
+func (d *decision) conclude(run *skepv1.JobRun, state skepv1.JobRun_State, why string) {
+	run.State, run.Reason, d.Record.Spec = state, why, nil
 }
 
 // schedule advances the mark, and queues the newest run that is due.

@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
@@ -99,7 +99,7 @@ func (d *deriver) backup(old, status *skepv1.BackupStatus) {
 	}
 	what := cmp.Or(volumes.Names(current), slot.GetService())
 	if last.GetError() != "" {
-		d.add(about, "backup-failed", Error, "Backup of %s failed: %s", what, lifecycle.WithoutOutput(last.GetError()))
+		d.add(about, "backup-failed", Error, "Backup of %s failed: %s", what, reason.WithoutOutput(last.GetError(), last.GetOutput()))
 	} else {
 		d.add(about, "backup-completed", Info, "Backup of %s finished, %s", what, units.HumanSizeWithPrecision(float64(last.GetBytes()), 3))
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -120,6 +119,6 @@ func (d *deriver) rollout(v *api.Service, before, after *rollout.Record) {
 	case r.GetCause().GetCode() == skepv1.RolloutCause_CODE_TASK_FAILED: // its event is just before this one
 		d.add(about(), "update-paused", Error, "%s of %s paused because a task failed", what, name)
 	default:
-		d.add(about(), "update-paused", Error, "%s of %s paused %s", what, name, lifecycle.WithoutOutput(rollout.Reason(r.GetCause())))
+		d.add(about(), "update-paused", Error, "%s of %s paused %s", what, name, rollout.Reason(rollout.WithoutOutput(r).GetCause()))
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -61,7 +60,7 @@ func (d *deriver) movable(t *api.Task) bool {
 
 // whyFailed describes the failure of a task without the output of its container, so that repeats have the same text.
 func whyFailed(status *api.TaskStatus) string {
-	text := lifecycle.WithoutOutput(status.GetErr())
+	text := reason.ErrorWithoutOutput(status)
 	rest, exited := strings.CutPrefix(text, "task: non-zero exit (")
 	code, rest, _ := strings.Cut(rest, ")")
 	switch {

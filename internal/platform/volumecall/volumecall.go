@@ -15,6 +15,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // Handler is the name of the tunnel handler that serves volume calls.
@@ -77,6 +78,16 @@ func (c *Conn) Receive(m proto.Message) error {
 	return ended(protodelim.UnmarshalFrom(c.in, m))
 }
 
+// ReceiveReply reads a reply. If the call fails, its error has the output that the node has reported, as a
+// [reason.Reason].
+func (c *Conn) ReceiveReply(reply *skepv1.VolumeReply) error {
+	if err := c.Receive(reply); err != nil || reply.GetOutput() == "" {
+		return err
+	}
+	why := reason.Reason{Output: reply.GetOutput()}
+	return reason.Wrap(cmp.Or(c.Receive(reply), model.Errorf(model.Internal, "unexpected reply")), why)
+}
+
 // ReceiveData reads the data that follows a message.
 func (c *Conn) ReceiveData(p []byte) error {
 	_, err := io.ReadFull(c.in, p)
@@ -116,7 +127,7 @@ func (dial Dialer) Call(ctx context.Context, nodeID string, call *skepv1.VolumeC
 	}
 	defer func() { _ = c.Close() }() // the reply has been read
 	reply := new(skepv1.VolumeReply)
-	return reply, c.Receive(reply)
+	return reply, c.ReceiveReply(reply)
 }
 
 // DataSize returns the number of bytes that follow a message, or an error if its extents are invalid.

@@ -14,7 +14,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -63,27 +65,27 @@ func (m *managed) postStart(ctx context.Context, task *api.Task, id string) erro
 }
 
 // end runs the pre_stop hooks and then signals the task's container, all within the grace period. A hook failure is
-// returned as a message in said; the container is stopped regardless.
-func (m *managed) end(ctx context.Context, task *api.Task, id string) (said string, err error) {
+// returned as a warning; the container is stopped regardless.
+func (m *managed) end(ctx context.Context, task *api.Task, id string) (warning, err error) {
 	var left *time.Duration // nil is the whole grace period
 	if hooks := preStop(task); len(hooks) > 0 {
 		if m.stopBy.IsZero() { // else they have run
-			said = m.beforeStop(ctx, task, id, hooks)
+			warning = m.beforeStop(ctx, task, id, hooks)
 		}
 		if ctx.Err() != nil {
-			return "", ctx.Err()
+			return nil, ctx.Err()
 		}
 		rest := max(0, time.Until(m.stopBy))
 		left = &rest
 	}
 	if err := m.w.cfg.Engine.Stop(ctx, id, "", left); err != nil && !errors.Is(err, runtime.ErrNotModified) {
-		return said, err
+		return warning, err
 	}
-	return said, nil
+	return warning, nil
 }
 
-// beforeStop starts the grace period and runs the hooks. It returns the message of a hook failure, or "".
-func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []containeropt.Hook) string {
+// beforeStop starts the grace period and runs the hooks. It returns the failure of a hook.
+func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hooks []containeropt.Hook) error {
 	grace := model.DefaultStopGrace
 	if g := task.GetSpec().GetContainer().GetStopGracePeriod(); g != nil {
 		grace = g.AsDuration()
@@ -97,10 +99,10 @@ func (m *managed) beforeStop(ctx context.Context, task *api.Task, id string, hoo
 		failed = fmt.Errorf("pre_stop hook took longer than four fifths of the grace period, %s", grace)
 	}
 	if kind := model.KindOf(failed); failed == nil || kind == model.Conflict || kind == model.NotFound { // the container ended by itself
-		return ""
+		return nil
 	}
 	m.log.Warn("pre_stop hook failed", slog.Any("error", failed))
-	return failed.Error()
+	return failed
 }
 
 // runHooks runs hooks one after the other until one fails.
@@ -135,7 +137,7 @@ func (w *worker) runCommand(ctx context.Context, what, id string, h containeropt
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	if code := ended.ExitCode; code != nil && *code != 0 {
-		return exitError(what, *code, out)
+		return exitError(what, *code, w.quoteOutput(ctx, id, out.String()))
 	}
 	if ended.ExitCode == nil && whole { // its output may be incomplete
 		return errors.New(what + " has not reported an exit status")
@@ -143,12 +145,28 @@ func (w *worker) runCommand(ctx context.Context, what, id string, h containeropt
 	return nil
 }
 
-func exitError(what string, code int, out *tail) error {
-	return errors.New(strings.TrimSuffix(fmt.Sprintf("%s exited with status %d: %s", what, code, out), ": "))
+// quoteOutput quotes the output of a command in a task's container without the task's secrets. It returns "" if these
+// are unknown.
+func (w *worker) quoteOutput(ctx context.Context, id, output string) string {
+	c, err := w.cfg.Engine.Inspect(ctx, id)
+	if err != nil || c.Config == nil {
+		return ""
+	}
+	task := w.task(c.Config.Labels[model.TaskIDLabel])
+	secrets, known := w.secretValues(task)
+	if task == nil || !known {
+		return ""
+	}
+	return lifecycle.Quote(output, secrets)
 }
 
-// maxTail is the maximum number of bytes of hook output in a task's error.
-const maxTail = 400
+func exitError(what string, code int, output string) error {
+	return reason.WithOutput(fmt.Sprintf("%s exited with status %d", what, code), output)
+}
+
+// maxTail bounds the output of a command that is kept, in bytes. It is far more than an error quotes, so that a secret
+// in the quotation is whole when it is redacted.
+const maxTail = 16 << 10
 
 // tail keeps the last bytes written to it. It may be written to from several goroutines.
 type tail struct {

@@ -155,3 +155,18 @@ func TestPreStopFails(t *testing.T) {
 		}
 	})
 }
+
+func TestHookOutputIsRedacted(t *testing.T) {
+	withHooks(t, func(r *rig, _ *recordingEngine) {
+		one := hooked("t1", api.TaskState_RUNNING, map[string]string{"skep.post-start": script("error cannot log in with hunter2; exit 3")})
+		one.GetSpec().GetContainer().Secrets = []*api.SecretReference{{
+			SecretId: "secret", SecretName: "key",
+			Target: &api.SecretReference_File{File: &api.FileTarget{Name: "key", Uid: "0", Gid: "0", Mode: 0o400}},
+		}}
+		r.assign(one, &api.Secret{Id: "secret", Spec: &api.SecretSpec{Data: []byte("hunter2\n")}})
+		r.want("t1", api.TaskState_FAILED, 0, 1)
+		if got, want := r.m.err("t1"), "post_start hook exited with status 3: cannot log in with [secret]"; got != want {
+			t.Errorf("the task says %q, want %q", got, want)
+		}
+	})
+}

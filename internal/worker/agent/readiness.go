@@ -56,24 +56,24 @@ func (r *readiness) observe(task *api.Task, failure error) (started bool) {
 		if failure == nil {
 			return true
 		}
-		if text := r.describe(task, failure); now.After(r.nextReport) && status.GetMessage() != lifecycle.Message(status.GetState())+": "+text {
-			r.nextReport = now.Add(nextProgress)
-			r.m.reportProgress(text)
-		}
+		r.reportStarting(status, r.describe(task, failure), now)
 		return false
 	}
 	was := r.verdict.Ready
 	r.verdict = r.verdict.Next(failure == nil, now)
 	stillFails := !was && failure != nil
-	hasNewReason := stillFails && now.After(r.nextReport) && r.describe(task, failure) != status.GetErr()
+	hasNewReason := stillFails && now.After(r.nextReport) && r.describe(task, failure).Error() != status.GetErr()
 	if r.verdict.Ready == was && !hasNewReason {
 		return false
 	}
 	r.nextReport = now.Add(nextProgress)
 	status = proto.CloneOf(status) // keep the timestamp: the state has not changed
 	text, why := "", reason.OfStatus(status).Without(reason.NotReady)
+	why.Output = ""
 	if failure != nil {
-		text, why = r.describe(task, failure), why.With(reason.NotReady)
+		described := r.describe(task, failure)
+		text, why = described.Error(), why.With(reason.NotReady)
+		why.Output = reason.OfError(described).Output
 	}
 	reason.SetError(status, text, why)
 	r.m.log.Info("task readiness changed", slog.Bool("ready", r.verdict.Ready), slog.String("reason", status.GetErr()))
@@ -81,11 +81,26 @@ func (r *readiness) observe(task *api.Task, failure error) (started bool) {
 	return false
 }
 
-// describe returns the text of a failed probe for a task's status, without the task's secrets.
-func (r *readiness) describe(task *api.Task, failure error) string {
+// reportStarting shows in the message of a starting task why it is not ready.
+func (r *readiness) reportStarting(status *api.TaskStatus, failure error, now time.Time) {
+	message := lifecycle.Message(status.GetState()) + ": " + failure.Error()
+	if !now.After(r.nextReport) || status.GetMessage() == message {
+		return
+	}
+	r.nextReport = now.Add(nextProgress)
+	status = proto.CloneOf(status) // keep the timestamp: the state has not changed
+	why := reason.OfStatus(status)
+	status.Message, why.Output = message, reason.OfError(failure).Output
+	reason.SetError(status, status.GetErr(), why)
+	r.m.record(status)
+}
+
+// describe returns a failed probe for a task's status, without the task's secrets. All of the failure counts as the
+// container's output, because that of an HTTP probe can quote the response.
+func (r *readiness) describe(task *api.Task, failure error) error {
 	secrets, known := r.m.w.secretValues(task)
 	if !known {
-		return workload.NotReady + ": the probe fails"
+		return reason.WithOutput(workload.NotReady, "the probe fails")
 	}
-	return workload.NotReady + ": " + lifecycle.Quote(failure.Error(), secrets)
+	return reason.WithOutput(workload.NotReady, lifecycle.Quote(failure.Error(), secrets))
 }

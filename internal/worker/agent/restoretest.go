@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -169,6 +170,6 @@ func runOnce(ctx context.Context, engine Engine, opts *runtime.CreateOptions) (e
 			_, err := out.Write(line.Data)
 			return err
 		})
-		return errors.Join(exitError("the test command", result.ExitCode, out), err)
+		return errors.Join(exitError("the test command", result.ExitCode, lifecycle.Quote(out.String(), nil)), err)
 	}
 }

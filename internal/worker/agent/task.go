@@ -640,7 +640,9 @@ func (m *managed) stop(ctx context.Context, task *api.Task) (*api.TaskStatus, er
 		if err != nil {
 			return nil, model.Wrap(model.Unavailable, err, "stop container")
 		}
-		reason.SetError(s, warning, reason.Reason{})
+		if warning != nil {
+			reason.SetError(s, warning.Error(), reason.OfError(warning))
+		}
 		if c, err = m.w.cfg.Engine.Inspect(ctx, c.ID); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/tunnel"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
@@ -73,6 +74,9 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		reply, err = a.serveStandby(ctx, call)
 	default:
 		reply, err = a.serveBackup(ctx, conn, call)
+		if output := reason.OfError(err).Output; output != "" && call.GetBackup().GetReportOutput() {
+			_ = conn.Send(&skepv1.VolumeReply{Output: output}) // if the leader is gone, err does not reach it either
+		}
 	}
 	if err != nil {
 		return err
