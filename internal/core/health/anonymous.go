@@ -35,9 +35,5 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 			})
 		}
 	}
-	if left := len(notes) - maxGroups; left > 1 {
-		more := fmt.Sprintf("%d more anonymous volumes have files", left)
-		return append(notes[:maxGroups], Type{Code: "anonymous-volume", Kind: OfServices}.Plain(more)...)
-	}
 	return notes
 }

@@ -20,7 +20,7 @@ import (
 func endedBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, ended := range backups.EndedSchedules(e.State) {
 		noted := slices.ContainsFunc(notes, func(p *skepv1.Problem) bool { return p.GetNames()[0] == ended.Service })
-		if noted || len(notes) == maxGroups {
+		if noted {
 			continue
 		}
 		last := "it has no backup"

@@ -33,10 +33,6 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 			e.lasted(e.now, time.Minute) // time alone makes backups late
 		}
 	}
-	if more := len(list) - maxGroups; more > 0 {
-		list = append(list[:maxGroups], Type{"backup-failed", Soon, OfServices}.Plain(
-			fmt.Sprintf("%d more problems with backups: `skep volume ls` shows the last backup of each volume", more))...)
-	}
 	for _, target := range backups.Targets(e.State) {
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
 			list = append(list, withCommand("skep volume target ls", Type{"backup-failed", Soon, OfSwarm}.Plain(
@@ -50,7 +46,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		for _, slot := range backups.Slots(e.State, v.record) {
-			if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) && len(notes) < maxGroups {
+			if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) {
 				notes = append(notes, slotProblem(slot, "backup-waiting", since, "ls", text)...)
 			}
 		}
@@ -162,7 +158,7 @@ func backupRemarks(e *evaluation) []*skepv1.Problem {
 	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		list = append(list, serviceBackupRemarks(e.State, v.record)...)
 	}
-	return list[:min(len(list), maxGroups)]
+	return list
 }
 
 func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Problem {

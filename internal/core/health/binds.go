@@ -34,7 +34,7 @@ func bindProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Severity, list = Impaired, append(list, p)
 		}
 	}
-	return firstBindProblems(list)
+	return list
 }
 
 // bindNotes notes the directories that services do not share, in a way that may be intended.
@@ -44,15 +44,7 @@ func bindNotes(e *evaluation) (list []*skepv1.Problem) {
 			list = append(list, e.bindProblem(f))
 		}
 	}
-	return firstBindProblems(list)
-}
-
-func firstBindProblems(list []*skepv1.Problem) []*skepv1.Problem {
-	if len(list) <= maxGroups+1 {
-		return list
-	}
-	more := fmt.Sprintf("%d more services are apart from the data of a bind mount: `skep explain SERVICE` shows them", len(list)-maxGroups)
-	return append(list[:maxGroups:maxGroups], Type{list[maxGroups].GetCode(), list[maxGroups].GetSeverity(), OfServices}.Plain(more)...)
+	return list
 }
 
 // serviceBindNotes describes the findings about the bind mounts of one service.

@@ -28,5 +28,5 @@ func inputNotes(e *evaluation) (notes []*skepv1.Problem) {
 			})
 		}
 	}
-	return notes[:min(len(notes), maxGroups)]
+	return notes
 }

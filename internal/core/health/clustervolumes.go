@@ -24,10 +24,6 @@ func clusterVolumeProblems(e *evaluation) []*skepv1.Problem {
 		list = append(list, Type{"cluster-volume", Impaired, OfSwarm}.Plain(failures[0])...)
 		list[len(list)-1].Command = "docker volume inspect " + model.NameOf(v)
 	}
-	if more := len(list) - maxGroups; more > 0 {
-		list = append(list[:maxGroups], Type{"cluster-volume", Impaired, OfSwarm}.Plain(
-			fmt.Sprintf("%d more cluster volumes have problems: `docker volume ls --cluster` lists them", more))...)
-	}
 	return list
 }
 

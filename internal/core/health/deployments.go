@@ -44,7 +44,7 @@ func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
 			continue
 		}
 		stack := stackname.FromLabel(v.record.GetSpec().GetAnnotations())
-		if seen[stack] || len(list) == maxGroups {
+		if seen[stack] {
 			continue
 		}
 		seen[stack] = true
@@ -63,7 +63,7 @@ func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
 // deploymentNotes names the deployments that the leader is running, which may have no client.
 func deploymentNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, d := range deployments.All(e.State) {
-		if d.Error != "" || len(d.Remaining) == 0 || len(notes) == maxGroups {
+		if d.Error != "" || len(d.Remaining) == 0 {
 			continue
 		}
 		text := fmt.Sprintf("stack %s is being deployed; not deployed yet: %s", d.Stack, FewOf(d.Remaining))

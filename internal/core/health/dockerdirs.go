@@ -26,5 +26,5 @@ func staleDirectoryProblems(e *evaluation) (list []*skepv1.Problem) {
 			})
 		}
 	}
-	return list[:min(len(list), maxGroups)]
+	return list
 }

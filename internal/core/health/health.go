@@ -139,15 +139,18 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 			r.LeaderId = m.GetNodeId()
 		}
 	}
-	r.Details, r.Notes = e.problems(), e.collect(noteSources())
+	r.Details, r.Notes = e.problems(), shorten(e.collect(noteSources()))
 	e.degrade(r.GetDetails())
-	r.Details = e.attachToNodes(r.GetDetails())
+	r.Details = e.attachToNodes(shorten(r.GetDetails()))
 	for _, p := range r.GetDetails() {
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 		if !in.AllNames {
 			p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
 		}
 		r.Problems = append(r.Problems, p.GetText())
+	}
+	for _, note := range r.GetNotes() {
+		note.Names = note.GetNames()[:min(len(note.GetNames()), MaxNamed)]
 	}
 	r.Services = e.overviews()
 	r.Health, r.Summary = summarize(r)

@@ -72,29 +72,63 @@ func (g *Groups) Add(key, name string, since time.Time) {
 	g.since[key] = model.Earlier(g.since[key], since)
 }
 
+// all yields the key and the sorted names of each group, the largest first.
+func (g *Groups) all(yield func(key string, names []string) bool) {
+	slices.SortStableFunc(g.order, func(a, b string) int { return cmp.Compare(len(g.names[b]), len(g.names[a])) })
+	for _, key := range g.order {
+		slices.Sort(g.names[key])
+		if !yield(key, slices.Compact(g.names[key])) {
+			return
+		}
+	}
+}
+
 // Each calls f for the maxGroups largest groups, and returns the number of groups omitted.
 func (g *Groups) Each(f func(key string, names []string)) (left int) {
-	slices.SortStableFunc(g.order, func(a, b string) int { return cmp.Compare(len(g.names[b]), len(g.names[a])) })
-	for i, key := range g.order {
-		if i == maxGroups {
-			return len(g.order) - i
+	shown := 0
+	for key, names := range g.all {
+		if shown == maxGroups {
+			break
 		}
-		slices.Sort(g.names[key])
-		f(key, slices.Compact(g.names[key]))
+		f(key, names)
+		shown++
 	}
-	return 0
+	return len(g.order) - shown
 }
 
 // Problems returns one problem for each group. The function describe sets its text and command.
 func (g *Groups) Problems(t Type, describe func(key string, names []string) *skepv1.Problem) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	left := g.Each(func(key string, names []string) {
+	for key, names := range g.all {
 		p := describe(key, names)
 		p.Code, p.Severity, p.Kind, p.Names, p.Since = t.Code, t.Severity, t.Kind, names, stamp(g.since[key])
 		list = append(list, p)
-	})
-	if left > 0 {
-		list = append(list, t.Plain(fmt.Sprintf("%d more problems of this kind", left))...)
+	}
+	return list
+}
+
+// shorten keeps the first maxGroups problems of each type, and replaces the others by one that names their objects.
+// Sources must not omit problems themselves, because the health of services and notifications depend on all of them.
+func shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
+	counts, summaries := map[Type]int{}, map[Type]*skepv1.Problem{}
+	for _, p := range all {
+		t := Type{p.GetCode(), p.GetSeverity(), p.GetKind()}
+		if counts[t]++; counts[t] <= maxGroups {
+			list = append(list, p)
+			continue
+		}
+		if summaries[t] == nil {
+			summaries[t] = &skepv1.Problem{Code: t.Code, Severity: t.Severity, Kind: t.Kind, Command: p.GetCommand()}
+			list = append(list, summaries[t])
+		}
+		summaries[t].Names = append(summaries[t].Names, p.GetNames()...)
+	}
+	for t, p := range summaries {
+		p.Text = fmt.Sprintf("%d more of the type %s", counts[t]-maxGroups, t.Code)
+		slices.Sort(p.GetNames())
+		if p.Names = slices.Compact(p.GetNames()); len(p.GetNames()) > 0 {
+			p.Text += ": " + FewOf(p.GetNames())
+		}
 	}
 	return list
 }

@@ -39,7 +39,7 @@ func networkLabelProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	slices.Sort(networks)
-	return Type{"invalid-label", Impaired, OfSwarm}.Plain(networks[:min(len(networks), maxGroups)]...)
+	return Type{"invalid-label", Impaired, OfSwarm}.Plain(networks...)
 }
 
 // portProblems reports services that an older version has stored with one of the swarm's own ports.

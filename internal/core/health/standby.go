@@ -29,7 +29,7 @@ func standbyProblems(e *evaluation) (list []*skepv1.Problem) {
 			})
 		}
 	}
-	return list[:min(len(list), maxGroups)]
+	return list
 }
 
 // standbyFault returns the problem of a group with its code, or "".

@@ -37,13 +37,7 @@ func volumeFindingNotes(e *evaluation) (list []*skepv1.Problem) {
 			list = append(list, findingProblem(e.State, f))
 		}
 	}
-	list = append(list, disposableNotes(e)...)
-	if more := len(list) - maxGroups; more > 0 {
-		list = append(list[:maxGroups], &skepv1.Problem{
-			Code: "volume-unused", Kind: OfServices, Text: fmt.Sprintf("%d more notes about volumes: `skep explain SERVICE` shows them", more),
-		})
-	}
-	return list
+	return append(list, disposableNotes(e)...)
 }
 
 // findingProblem describes a finding, without a severity.
@@ -102,7 +96,7 @@ func protectionNotes(e *evaluation) []*skepv1.Problem {
 	}
 	const command = "skep volume protect on"
 	return []*skepv1.Problem{{
-		Code: "volumes-unprotected", Kind: OfServices, Names: names[:min(len(names), MaxNamed)], Command: command,
+		Code: "volumes-unprotected", Kind: OfServices, Names: names, Command: command,
 		Text: subject("service", names) + " would start elsewhere on an empty volume after a minute's outage. " +
 			"To wait for the data by default, as new swarms do, run `" + command + "`; `skep volume protect off` keeps it as it is",
 	}}

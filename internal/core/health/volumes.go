@@ -26,12 +26,7 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	waits := e.waitingProblems()
-	list = slices.Concat(waits, list, findingProblems(e, waits))
-	if more := len(list) - maxGroups; more > 0 {
-		list = append(list[:maxGroups], Type{"volume-left-behind", Impaired, OfServices}.Plain(
-			fmt.Sprintf("%d more problems with volumes: `skep volume ls` lists them", more))...)
-	}
-	return list
+	return slices.Concat(waits, list, findingProblems(e, waits))
 }
 
 // waitingProblems reports the tasks that wait without a limit for their data.
