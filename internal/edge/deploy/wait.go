@@ -35,6 +35,9 @@ const (
 // scheduled is the desired state of a job with a schedule. A deployment does not wait for its runs.
 const scheduled = "scheduled"
 
+// ErrInterrupted is the error of a wait whose context was canceled.
+var ErrInterrupted = errors.New("stopped waiting; updates that have begun continue, and `skep status` shows them")
+
 // Progress receives the progress of a wait after each poll, as one line per service.
 type Progress func(lines []string)
 
@@ -128,7 +131,7 @@ func (p *Deployment) warnOfTasks() {
 // timeoutError reports what has not converged at the timeout.
 func timeoutError(ctx context.Context, watches []*watch) error {
 	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return fmt.Errorf("wait for services: %w", context.Cause(ctx))
+		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
 	}
 	var missing []string
 	for _, w := range watches {

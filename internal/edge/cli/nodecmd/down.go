@@ -22,8 +22,12 @@ import (
 	"github.com/skep-dev/skep/internal/platform/programs"
 )
 
-// stopGrace is how long a daemon may take to stop its tasks before it is killed.
-const stopGrace = 60 * time.Second
+const (
+	// stopGrace is how long a daemon may take to stop before it is killed, and downTimeout bounds the whole command. The
+	// longest grace period of the containers is added to both.
+	stopGrace   = time.Minute
+	downTimeout = 3 * time.Minute
+)
 
 func downCommand(a *cmdutil.App) *cobra.Command {
 	var dataRoot, execRoot string
@@ -32,7 +36,7 @@ func downCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "down",
 		Short: "Stop the node on this host and all its containers",
 		Long: `Stop the node that skep up started, with its tasks and its containerd, and remove its mounts,
-bridge and firewall rules, its systemd unit and its docker context. The data stay: after the next
+bridge and firewall rules, its systemd unit and its docker context. The data is kept: after the next
 skep up it is the same node of the same swarm, with its images, volumes and secrets.
 
 With --keep-data=false, the node first leaves its swarm. A manager is demoted first if other
@@ -53,18 +57,18 @@ daemon's --data-root and --exec-root to clean up what it left on the host.`,
 			if err := cmdutil.RequireRoot("stopping a node"); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), 3*time.Minute)
-			defer cancel()
-			return down(ctx, a, dataRoot, execRoot, keep)
+			return down(c.Context(), a, dataRoot, execRoot, keep)
 		},
 	}
-	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, as passed to skep up")
+	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, even if skep.yaml sets it")
 	c.Flags().StringVar(&execRoot, "exec-root", daemonconfig.DefaultExecRoot, "exec directory of a daemon that skep up did not start")
 	c.Flags().BoolVar(&keep, "keep-data", true, "keep images, volumes and the state of the swarm; if false, leave the swarm and delete them")
 	return c
 }
 
-func down(ctx context.Context, a *cmdutil.App, dataRoot, execRoot string, keep bool) error {
+func down(unlimited context.Context, a *cmdutil.App, dataRoot, execRoot string, keep bool) error {
+	ctx, cancel := context.WithTimeout(unlimited, downTimeout)
+	defer cancel()
 	if localfile.Exists(dataRoot) {
 		unlock, err := lockDataRoot(ctx, a, dataRoot)
 		if err != nil {
@@ -86,16 +90,22 @@ func down(ctx context.Context, a *cmdutil.App, dataRoot, execRoot string, keep b
 	if err != nil {
 		return err
 	}
+	grace := longestGrace(ctx, i)
+	ctx, cancel = context.WithTimeout(unlimited, downTimeout+grace)
+	defer cancel()
 	if !keep {
 		if err := leaveSwarm(ctx, a, i); err != nil {
 			return cmdutil.Hint(err, "the node still runs; if the swarm has no quorum any more, run `docker swarm leave --force` first")
 		}
 	}
 	a.Infof("stopping the node and its tasks")
+	if grace > stopGrace {
+		a.Infof("a container has a grace period of %s, so this can take that long", grace)
+	}
 	if i.Unit != "" {
 		err = stopUnit(ctx, i.Unit)
 	} else {
-		err = stopProcess(ctx, i)
+		err = stopProcess(ctx, i, stopGrace+grace)
 	}
 	if err != nil {
 		return err
@@ -202,8 +212,27 @@ func demote(ctx context.Context, c *client.Client, id string) error {
 	}
 }
 
-// stopProcess ends the background daemon with its tasks.
-func stopProcess(ctx context.Context, i installation) error {
+// longestGrace returns the longest grace period of the running containers, or zero if the daemon does not respond.
+func longestGrace(ctx context.Context, i installation) (longest time.Duration) {
+	c, err := i.client()
+	if err != nil {
+		return 0
+	}
+	defer c.Close() //nolint:errcheck // only idle connections
+	ctx, cancel := context.WithTimeout(ctx, stopGrace/2)
+	defer cancel()
+	running, _ := c.ContainerList(ctx, client.ContainerListOptions{})
+	for _, item := range running.Items {
+		found, _ := c.ContainerInspect(ctx, item.ID, client.ContainerInspectOptions{})
+		if config := found.Container.Config; config != nil && config.StopTimeout != nil {
+			longest = max(longest, time.Duration(*config.StopTimeout)*time.Second)
+		}
+	}
+	return longest
+}
+
+// stopProcess ends the background daemon with its tasks, and kills it after a timeout.
+func stopProcess(ctx context.Context, i installation, timeout time.Duration) error {
 	p, err := i.process()
 	if errors.Is(err, process.ErrNotRunning) {
 		return nil
@@ -214,7 +243,7 @@ func stopProcess(ctx context.Context, i installation) error {
 	if err := p.Signal(unix.SIGUSR1); err != nil && !errors.Is(err, process.ErrNotRunning) {
 		return err
 	}
-	soft, cancel := context.WithTimeout(ctx, stopGrace)
+	soft, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if p.Wait(soft) == nil {
 		return nil
