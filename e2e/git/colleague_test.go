@@ -40,6 +40,8 @@ func TestColleague(t *testing.T) {
 	f.want(t, ola+`printf '\xef\xbb\xbfGREETING="from swarm"\r\n' | skep env set shop --env-file -; skep deploy --name shop --plan; `+deploy+read,
 		"keeps the value that the swarm has", "other values for GREETING", "from swarm s3cret")
 	f.want(t, ola+"GREETING=mine "+deploy+read+"; skep env ls --values", "mine s3cret", `"from swarm"`)
+	f.want(t, ola+`skep env set shop TAG=1; echo 'services: {a: {image: "a:${TAG:?}"}}' >tag.yaml
+		skep policy test --swarm --name shop tag.yaml; rm tag.yaml`, "no rule is broken")
 	const records = "skep env ls; skep --json env ls; skep --json audit ls --tail 1000"
 	if out := f.want(t, records, "POST /skep/v1/variables"); strings.Contains(out, "from swarm") {
 		t.Error("a value is shown")

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
@@ -63,7 +64,7 @@ A container's user is often set only in its image. In that case only the nodes c
 	}
 	c.Flags().StringArrayVar(&t.rules, "rule", nil, "rule to test, in the syntax of skep policy set (repeatable)")
 	c.Flags().StringVar(&t.file, "rules", "", "file with rules, as skep policy export prints them, with or without --all")
-	c.Flags().BoolVar(&t.swarm, "swarm", false, "use the swarm's rules")
+	c.Flags().BoolVar(&t.swarm, "swarm", false, "use the swarm's rules, and the variables of skep env")
 	c.Flags().StringVar(&t.compose.Name, "name", "",
 		"name of the stack (default: COMPOSE_PROJECT_NAME, the key name in the file, or the name of its directory)")
 	c.Flags().StringArrayVar(&t.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
@@ -77,6 +78,16 @@ func testPolicies(ctx context.Context, a *cmdutil.App, t policyTest) error {
 	set, err := rulesToTest(ctx, a, t)
 	if err != nil {
 		return err
+	}
+	if t.swarm {
+		d, err := a.Connect()
+		if err != nil {
+			return err
+		}
+		t.compose.Stored = func(name string) (map[string]string, error) {
+			stored, err := deploy.StoredVariables(ctx, skepclient.New(d), name)
+			return stored[name], err
+		}
 	}
 	stack, err := compose.Load(ctx, t.compose)
 	if err != nil {
