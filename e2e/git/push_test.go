@@ -29,7 +29,7 @@ func TestPushOverSSH(t *testing.T) {
 	first := f.push(t, "First release", "compose.yaml", shop, "Dockerfile", "FROM IMAGE\nCOPY release /release\n", "release", "1", "page.txt", "a")
 	f.wantFailure(t, "skep git add shop "+url, "the host key is not confirmed", "skep git trust --yes shop")
 	f.Replacer = strings.NewReplacer("git@github.com:acme/shop.git", url+" --yes --every 5s")
-	out := f.want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "trust, not a boundary", "Add this deploy key")
+	out := f.want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "not a security boundary", "Add this deploy key")
 	key := f.await(t, "m1", "shop", "refuses the deploy key").GetPublicKey()
 	if !strings.Contains(out, key) {
 		t.Errorf("the command did not print the key %q", key)

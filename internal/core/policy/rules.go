@@ -60,7 +60,7 @@ func Rules() []Rule {
 		},
 		{
 			Name: noBindMounts, Meaning: "bind mounts of host directories", find: bindMounts, read: readFolder,
-			Values: "FOLDER...", ValuesMean: "directories that may still be mounted, including their contents", Bare: true,
+			Values: "DIRECTORY...", ValuesMean: "directories that may still be mounted, including their contents", Bare: true,
 		},
 		{
 			Name: "no-added-capabilities", Meaning: "capabilities beyond the default ones", find: addedCapabilities, read: readCapability,

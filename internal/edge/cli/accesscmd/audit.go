@@ -24,8 +24,8 @@ func auditCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "audit",
 		Short: "Show and verify the audit log",
 		Long: `Show who changed what through a daemon, and verify that the record has not been tampered with. Each
-daemon writes its own audit log of the API calls that changed something or were refused. skep audit
-ls --all shows the logs of all managers.`,
+daemon writes its own audit log of the API calls that changed something, were refused, or need the role
+admin or auditor. skep audit ls --all shows the logs of all managers.`,
 		Example: `  skep audit ls --all --tail 20
   skep audit verify`,
 	}

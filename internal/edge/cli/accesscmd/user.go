@@ -30,7 +30,7 @@ gets a file for docker context import. As soon as a user exists, the managers se
 2376 with their own certificates; no other setup is needed.`,
 		Example: `  skep user add alice --role operator --stack shop
   skep user ls
-  skep user renew alice
+  skep user renew alice -o alice-new.dockercontext
   skep user rm alice`,
 	}
 	c.AddCommand(userAddCommand(a), userLsCommand(a), userSetCommand(a), userRenewCommand(a), userRmCommand(a), userCACommand(a))
@@ -324,7 +324,7 @@ certificate is valid for as long as the old one was.`,
   skep user renew
 
   # Her laptop was stolen
-  skep user renew alice --revoke`,
+  skep user renew alice --revoke -o alice-new.dockercontext`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			if len(given) == 0 {

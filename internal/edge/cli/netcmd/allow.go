@@ -21,6 +21,7 @@ The node adds rules to the chains that drop these packets. The rules accept:
 
   - what is forwarded from or to Skep's own two network links;
   - the ports of overlay networks, encryption and gossip, from the other nodes' addresses only;
+  - the ports of the HTTPS router and, in a swarm with --internet, of WireGuard, from any address;
   - on a manager, the port for cluster management, from any address.
 
 The node updates the rules when the swarm changes or the firewall is reloaded, until

@@ -38,7 +38,7 @@ func daemonCommand(a *cmdutil.App) *cobra.Command {
 does more of the setup. The node is ready when it logs "daemon is ready" and its API responds to
 /_ping.
 
-Every flag can also stand in the configuration file, ` + daemonconfig.DefaultConfig + ` or that of --config, under
+Every flag can also be set in the configuration file, ` + daemonconfig.DefaultConfig + ` or that of --config, under
 its own name. Flags take precedence. With --validate, the command only validates the file and the
 flags and prints the resulting settings. This does not require root. The exit code is 1 if they are
 invalid.

@@ -34,7 +34,7 @@ func restartCommand(a *cmdutil.App) *cobra.Command {
 			return restart(ctx, a, dataRoot)
 		},
 	}
-	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, as passed to skep up")
+	c.Flags().StringVar(&dataRoot, "data-root", daemonconfig.DefaultDataRoot, "data directory of the node, even if skep.yaml sets it")
 	c.Flags().DurationVar(&timeout, "timeout", 2*time.Minute,
 		"give up after this time; for services, the default is "+deploy.DefaultTimeout.String())
 	return c

@@ -80,11 +80,12 @@ daemon: containers keep running when it restarts. Elsewhere the node is a backgr
 log is skep.log in the data directory; at 32 MB it is moved to skep.log.1.
 
 The command takes every flag of skep daemon, and the daemon reads its configuration file. If the
-node runs already, the command changes nothing. To change the flags of a node that is in a swarm,
-run skep down and then skep up again.
+node is already running in a swarm, the command applies only --open-firewall and --internet. To change its
+other flags, run skep down and then skep up again.
 
 Without --advertise-addr, a new swarm uses this host's private network, or else the address of the
-default route. A node that joins uses the address from which it reaches the manager.
+default route; with --internet, it prefers the default route. A node that joins uses the address from which
+it reaches the manager.
 
 The command changes this host's firewall only with --open-firewall. A manager whose own firewall
 blocks TCP port 2377 joins as a worker, and becomes a manager after skep net allow.`,

@@ -15,13 +15,13 @@ import (
 )
 
 // buildTrust says what the consent to builds means.
-const buildTrust = `Allowing builds is trust, not a boundary. A build gets no host network, privileges or host files, but it
+const buildTrust = `Builds are not a security boundary. A build gets no host network, privileges or host files, but it
 runs on a manager without quotas or network policies, and shares the build cache and the images there with
 all other stacks.`
 
 func allowCommand(a *cmdutil.App) *cobra.Command {
 	c, set := grantCommand(a), cmdutil.Verb(grantCommand(a), "set", "Allow a feature, like skep allow", "  skep allow set devices --team ai")
-	set.Use, set.Args = "set CONSENT...", cmdutil.Args(1, -1)
+	set.Use, set.Args = "set FEATURE...", cmdutil.Args(1, -1)
 	c.AddCommand(set, cmdutil.Verb(disallowCommand(a), "rm", "Revoke a feature, like skep disallow", "  skep allow rm devices --team ai"),
 		&cobra.Command{
 			Use: "ls", Short: "List the allowed features", Long: "List the allowed features and the services that request them.",
@@ -36,7 +36,7 @@ func allowCommand(a *cmdutil.App) *cobra.Command {
 func grantCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.ChangeConsentsRequest)
 	c := &cobra.Command{
-		Use:   "allow [CONSENT...]",
+		Use:   "allow [FEATURE...]",
 		Short: "Allow privileged mode, devices, host namespaces, plugins or builds",
 		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
 allows none of them, because any user who can create such a service can take over the nodes it runs
@@ -48,7 +48,7 @@ on:
   plugins          install plugins and storage drivers on the node
 
 Services request these features with labels, such as skep.privileged=true, or with compose file
-keys. Only admins can set these labels and run this command. Without arguments, the command lists
+keys. Only admins can set these labels and allow features. Without arguments, the command lists
 the allowed features and the services that request them.
 
   builds           let the operators and the git job of a stack build its images
@@ -85,7 +85,7 @@ the allowed features and the services that request them.
 func disallowCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.ChangeConsentsRequest)
 	c := &cobra.Command{
-		Use:   "disallow CONSENT...",
+		Use:   "disallow FEATURE...",
 		Short: "Revoke privileges granted with skep allow",
 		Long: `Revoke permissions granted with skep allow. Running tasks are not affected. New tasks that need the
 permission stay pending, and skep ps shows why. To stop the running tasks as well, remove or
@@ -130,6 +130,6 @@ func showConsents(ctx context.Context, a *cmdutil.App, r cmdutil.Request[*skepv1
 			}
 			rows = append(rows, []string{info.GetName(), state, info.GetMeaning(), strings.Join(info.GetServices(), ",")})
 		}
-		return a.Table([]string{"CONSENT", "ALLOWED", "SERVICES CAN", "USED BY"}, rows)
+		return a.Table([]string{"FEATURE", "ALLOWED", "SERVICES CAN", "USED BY"}, rows)
 	})
 }

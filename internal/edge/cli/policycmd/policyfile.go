@@ -109,8 +109,8 @@ func policyApplyCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Apply a file written by skep policy export, in one transaction. "-" reads standard input.
 
 Each section of a YAML file replaces that part of the policy; sections that the file leaves out are
-unchanged. The command refuses a file that would leave no admin who can sign in. Running tasks are not
-stopped.
+unchanged. Entries that a section lacks are removed, including users. The command refuses a file that would
+leave no admin who can sign in. Running tasks are not stopped.
 
 A file with one rule per line replaces the swarm-wide admission rules. Permissions granted with skep
 allow are kept, unless the file contains the rule that forbids them.`,

@@ -85,8 +85,9 @@ func policyRmCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rm RULE...",
 		Short: "Remove rules",
-		Long: `Remove rules and their exceptions. For the rules on privileged containers, devices and host namespaces,
-this is the same as skep allow: services can then take over the nodes that they run on.`,
+		Long: `Remove rules and their exceptions. For no-privileged, no-devices, no-host-namespaces, no-plugins and
+no-builds, this is the same as skep allow. Without any one of the first four, services can take over their
+nodes.`,
 		Example:           `  skep policy rm no-floating-tags`,
 		Args:              cmdutil.Args(1, -1),
 		ValidArgsFunction: completeRules,

@@ -50,10 +50,11 @@ the key and changes nothing.
 A bind mount is a path of a node. With --copy-files, relative sources come from the project instead: files
 become read-only configs or secrets, and directories that a program may write to become volumes, which get
 their local files only once. An absolute directory that no node has is created on one node. If a source is
-missing and the flag is not given, a terminal asks, --wait fails, and any other deployment warns.
+missing and the flag is not given, the command prompts on a terminal, --wait fails, and any other deployment
+warns.
 
 A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
-the image to the nodes that need it.
+the image to the nodes that need it. Building needs the role admin, or skep allow builds --stack STACK.
 
 Services are created in depends_on order: each waits until its dependencies are running, healthy (if
 they have a health check) or complete (if they are jobs). If a dependency fails, a plain depends_on or
@@ -70,6 +71,8 @@ A service or job whose definition did not change is left alone, and the command 
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
 
+A service that is no longer in the files keeps running unless you pass --prune.
+
 The command first requests a plan from the swarm. If the swarm rejects any part, the command says why for
 each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
@@ -77,7 +80,10 @@ removed, and which tasks would restart. --as-planned deploys only if the plan is
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
 rolls back or is replaced by another, if three tasks of a service fail, if a dependency fails or has no
-node for 30 seconds, or after --timeout. A failure does not cancel updates that have begun.`,
+node for 30 seconds, or after --timeout. A failure does not cancel updates that have begun.
+
+For a service with skep.canary, --wait succeeds once the canaries are ready, unless their automatic
+promotion is due at least a minute before the timeout.`,
 		Example: `  # Deploy, and fail if a service does not come up
   skep deploy --wait compose.yaml
 

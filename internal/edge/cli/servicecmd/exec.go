@@ -28,7 +28,7 @@ func execCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Run a command in a container of a service, on any node",
 		Long: `Run a command in the container of a running task. Given a service, skep prefers a task on the connected
 node, and otherwise picks the lowest-numbered task. SERVICE.2 selects task number 2; a task id or name
-selects that task.
+selects that task. The command needs the role admin, or an operator whose stacks include this one.
 
 Without COMMAND, a shell starts: bash if the image has it, otherwise sh. If skep runs in a terminal, the
 command gets a TTY. The exit code is the command's. Options go before SERVICE; everything after it is the

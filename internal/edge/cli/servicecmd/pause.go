@@ -37,7 +37,7 @@ reset, and the slots that had failed must run before another task stops.
 An update also waits if stopping a task would leave too few, as skep.stay and skep.min-ready require.
 With --force, it no longer waits for slots that are down or have failed.
 
-For a scheduled job, resume the schedule. Runs that were due during the pause are not made up.`,
+For a scheduled job, resume the schedule. Runs that were due during the pause are skipped.`,
 		Example: `  skep resume shop_web`,
 		Args:    cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {

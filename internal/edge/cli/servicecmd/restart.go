@@ -22,7 +22,7 @@ func RestartCommand(a *cmdutil.App, daemon *cobra.Command) *cobra.Command {
 		Use:   "restart [SERVICE…]",
 		Short: "Restart the tasks of services, or this node's daemon",
 		Long: `Replace the tasks of services by new ones, as an update does: in the order and at the pace of their
-update_config, and with its reaction to failures. The command waits for the result. A job without a
+update_config, and with its failure_action. The command waits for the result. A job without a
 schedule runs again.
 
 Without a service, restart the daemon on this host with the flags from skep up. Containers keep running, and

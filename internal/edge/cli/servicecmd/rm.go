@@ -22,7 +22,9 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rm STACK…",
 		Short: "Remove stacks or services",
 		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are
-gone. Volumes stay, with their data, until skep volume rm deletes them.
+gone. Volumes stay, with their data, until skep volume rm deletes them. The stack's history is deleted, so
+skep rollback cannot undo this. Its variables and its git connection are kept: the next commit deploys it
+again, unless you run skep git rm.
 
 With --service, the arguments are services. The next deployment of a file that has one creates it again.`,
 		Example: `  skep rm shop

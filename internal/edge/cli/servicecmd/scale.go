@@ -23,7 +23,7 @@ func scaleCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Change the number of tasks of services",
 		Long: `Change the number of tasks of services, and wait until the new ones run and the removed ones have stopped.
 This is for replicated services and replicated jobs: a global service has one task on every node that
-it may use.`,
+it may use. For an autoscaled service, change the bounds in its label skep.scale instead.`,
 		Example: `  skep scale shop_web=5
   skep scale shop_web=5 shop_worker=0 --detach`,
 		Args: cmdutil.Args(1, -1),

@@ -23,9 +23,9 @@ func volumeLsCommand(a *cmdutil.App) *cobra.Command {
 the last backup and restore test of its data.
 
 The home is the copy at which new tasks start. A separate copy is used by some replicas in its place,
-and an unused one by none. A standby copy is hidden until skep volume failover. Replicas in parentheses
-used the copy last, and were removed or no longer mount it. Volumes with a driver follow;
-docker volume ls --cluster lists cluster volumes.`,
+and an unused one by none. A standby copy is listed with its age, and no task uses it until skep volume
+failover. Replicas in parentheses used the copy last, and were removed or no longer mount it. Volumes with a
+driver follow; docker volume ls --cluster lists cluster volumes.`,
 		Example: `  skep volume ls shop_db`,
 		Args:    cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {

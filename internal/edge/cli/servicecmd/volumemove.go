@@ -40,7 +40,7 @@ func volumeMoveCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Move a volume and its tasks to another node",
 		Long: `Move a volume to another node, with the tasks that use it and their other volumes. The data is copied
 while the tasks run. Then they stop, the last changes are copied and verified, and they start on the new
-node. If anything fails before that, they go on where they were.
+node. If anything fails before that, they continue on the original node.
 
 The old copy is hidden, and deleted a day later. Until then, skep volume revert returns to it. The move
 belongs to the swarm: it survives Ctrl-C, a leader change and a restart of either daemon.`,
@@ -95,7 +95,7 @@ func volumeCancelCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "cancel VOLUME",
 		Short: "Cancel a move, restore, revert, backup or restore test",
-		Long: `Cancel a move, restore or revert that has not completed. The tasks go on with the data that they had.
+		Long: `Cancel a move, restore or revert that has not completed. The tasks keep their current data.
 
 If there is none, cancel the backup or restore test that is in progress or was requested. It counts as
 failed, so it is tried again after five minutes or more.`,

@@ -32,7 +32,8 @@ beside the volume and verified. Only then do the tasks stop, and start on the re
 that it replaces is kept for a day, for skep volume revert.
 
 If the node with the volume is down and may still run the task, remove it first with skep nodes rm.
-On a new swarm, restore before you deploy, and name the service instead of the volume.
+On a new swarm, restore before you deploy, and name the service instead of the volume. If a lost volume has
+a newer standby copy, use skep volume failover; a restore then needs --backup.
 
 The command lists the secrets that have changed and the jobs that have run in the stack since the backup.`,
 		Example: `  skep volume restore shop_data

@@ -172,7 +172,7 @@ func volumeKeyCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Print the restic password of a replica's backups",
 		Long: `Print the restic password of a replica's backups, which is derived from the recovery key. No swarm is
 needed. The repository is LOCATION/volumes/SERVICE.SLOT, and that of the swarm's own backups is
-LOCATION/swarm.`,
+LOCATION/swarm. On a REST server, a replica's repository is LOCATION/volumes-SERVICE.SLOT.`,
 		Example: `  skep volume key shop_db --key recovery.key
   skep volume key --swarm --key recovery.key`,
 		Args: cmdutil.Args(0, 1),

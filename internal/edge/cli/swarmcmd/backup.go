@@ -115,6 +115,8 @@ on other hosts.
 The file backups/backup.key in a manager's data directory decrypts its pre-upgrade backups. If autolock
 was enabled, that file is locked too, and you must provide the unlock key.
 
+Users and certificates that you revoked after the backup are valid again, so revoke them again.
+
 Two swarms that were restored from one backup trust each other's certificates. Never run both, or
 replace the CA of one with docker swarm ca --rotate.`,
 		Example: `  skep backup restore -i backup.key swarm.backup

@@ -37,7 +37,8 @@ Running jobs may finish, and global services stop last.
 Nothing changes if a task has nowhere to go, or would leave its data behind without the label
 skep.stay=false. At the timeout, the command fails and names the tasks that are left; they keep running, and
 the drain goes on. With --force, the node is drained anyway, and the tasks that cannot move, or are left at
-the timeout, are stopped.
+the timeout, are stopped. Tasks with unprotected local volumes then start elsewhere with empty ones. To move
+volumes too, run skep volume move first, or give the service the label skep.move=true.
 
 --undo cancels a drain, or puts the node back into service, as docker node update --availability active does.`,
 		Example: `  skep drain w1 --plan

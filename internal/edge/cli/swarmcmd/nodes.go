@@ -17,7 +17,8 @@ func nodesCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "nodes",
 		Short: "List the nodes of the swarm",
 		Long: `List the nodes of the swarm with their role, state and address. A star marks the node that the
-command talks to. To change nodes, use docker node.`,
+command talks to. The subcommands add and remove nodes, and skep drain moves tasks off one. To change a
+node's role or labels, use docker node.`,
 		Example: `  skep nodes`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -26,7 +26,8 @@ func rebalanceCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Spread tasks evenly over the nodes",
 		Long: `Move tasks from busy nodes to others until they are spread evenly, for example after a node has returned.
 Each service moves by its update_config. Jobs, services that are being updated, and services with data on
-their nodes never move. A service's only task moves if it starts first, or if the service is named.
+their nodes never move. A service's only task moves if its update order is start-first, or if the service is
+named.
 
 If the command is interrupted, the moves in progress finish and no others start. The label
 skep.rebalance=true rebalances a service without this command.`,

@@ -110,7 +110,8 @@ from a provider:
 
 The program reads one line of JSON from its standard input; the service reads it from the connection.
 The line has the fields op ("unlock"), cluster_id, node_id and kek_version. The response is one line
-containing the key. A daemon started with --unlock-provider queries the provider automatically.`,
+containing the key. This command leaves the IDs and the version unset. A daemon started with
+--unlock-provider sets them, and queries the provider automatically.`,
 		Example: `  skep unlock
   skep unlock --provider shares
   skep unlock --provider exec:/usr/local/bin/fetch-key`,
