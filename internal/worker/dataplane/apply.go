@@ -24,7 +24,7 @@ func (d *Dataplane) Apply(ctx context.Context, u *skepv1.NetworkUpdate) error {
 	start := time.Now()
 	d.mu.Lock()
 	err := d.apply(u)
-	d.broken = err != nil
+	d.broken, d.probed = err != nil, nil
 	close(d.changed)
 	d.changed = make(chan struct{})
 	d.publishAgain()

@@ -53,11 +53,9 @@ type probeDevice struct {
 	index int
 }
 
-// probedPeers caches the peers of the paths, which take a pass over all endpoints to find.
-type probedPeers struct {
-	version uint64
-	peers   map[string]map[string]probe.Peer // by the networks of a path, with their MTUs
-}
+// probedPeers caches the peers of the paths, which take a pass over all endpoints to find. Its keys are the networks of
+// a path, with their MTUs. Every update clears it, because versions repeat after a restore and in another swarm.
+type probedPeers map[string]map[string]probe.Peer
 
 // syncProbes gives the prober the paths that this node shares with others now.
 func (d *Dataplane) syncProbes() error {
@@ -75,14 +73,11 @@ func (d *Dataplane) syncProbes() error {
 		}
 	}
 	cached := d.probed
-	if cached.version != d.want.Version() {
-		cached.peers = nil
-	}
-	d.probed = probedPeers{d.want.Version(), map[string]map[string]probe.Peer{}}
+	d.probed = probedPeers{}
 	var paths []probe.Path
 	var errs []error
 	for key, networks := range shared {
-		path, err := d.probePath(key.in, networks, cached.peers)
+		path, err := d.probePath(key.in, networks, cached)
 		if err != nil {
 			errs = append(errs, err)
 		} else if len(path.Peers) > 0 {
@@ -94,9 +89,7 @@ func (d *Dataplane) syncProbes() error {
 
 // probePath returns the path of networks that have one transport, and creates its device if it has peers. Callers
 // hold mu.
-func (d *Dataplane) probePath(
-	f *kernel.Switch, networks []*skepv1.OverlayNetwork, cached map[string]map[string]probe.Peer,
-) (probe.Path, error) {
+func (d *Dataplane) probePath(f *kernel.Switch, networks []*skepv1.OverlayNetwork, cached probedPeers) (probe.Path, error) {
 	n, under := networks[0], d.under // as of the last comparison
 	if under.err != nil || !under.src.IsValid() {
 		return probe.Path{}, under.err
@@ -110,7 +103,7 @@ func (d *Dataplane) probePath(
 	if path.Peers == nil {
 		path.Peers = d.probePeers(networks, mtus)
 	}
-	if d.probed.peers[key] = path.Peers; len(path.Peers) == 0 {
+	if d.probed[key] = path.Peers; len(path.Peers) == 0 {
 		return path, nil
 	}
 	t := d.transport(n)

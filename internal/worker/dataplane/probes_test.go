@@ -76,3 +76,21 @@ func TestEncryptedIngressProbes(t *testing.T) {
 	l, _, _ := sealedEdge(t)
 	l.wantProbed(1)
 }
+
+// A restored swarm repeats versions that the nodes have seen.
+func TestProbesAfterRestore(t *testing.T) {
+	l := newLab(t, 2)
+	endpoints := append(l.ingressEndpoints(), endpointOf(l.nodes[0], "n1", "a1", "", "10.0.1.2", true))
+	l.applyAll(&skepv1.NetworkUpdate{Complete: true, Networks: nets(), Endpoints: endpoints})
+	l.attach(l.nodes[0], "a1", "n1=10.0.1.2")
+	for _, n := range l.nodes {
+		if err := n.syncProbes(); err != nil {
+			t.Fatal(err)
+		}
+		n.version = 0
+	}
+	endpoints = append(endpoints, endpointOf(l.nodes[1], "n1", "a2", "", "10.0.1.3", true))
+	l.applyAll(&skepv1.NetworkUpdate{Complete: true, Networks: nets(), Endpoints: endpoints})
+	l.attach(l.nodes[1], "a2", "n1=10.0.1.3")
+	l.wantProbed(1)
+}
