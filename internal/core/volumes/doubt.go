@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -42,7 +43,7 @@ func (q *query) doubt(r *record, recorded *nodeCopy) string {
 		return c == recorded || isAnothersData || !q.assignable(c)
 	})
 	if len(others) == 0 {
-		return q.awaitReports(r)
+		return cmp.Or(q.awaitReports(r), q.awaitFormerManagers(r, recorded))
 	}
 	state := "on " + q.describe(recorded)
 	if recorded.GetLost() {
@@ -62,6 +63,17 @@ func (q *query) awaitReports(r *record) string {
 	}
 	return fmt.Sprintf("volume %s may be on a node that has not reported since the state was restored (%s): bring it back, "+
 		"remove it with `skep nodes rm`, or choose a node with `skep volume assign %s NODE`",
+		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", "), SlotName(q.slot))
+}
+
+// awaitFormerManagers names the hosts that the restore removed and that may have newer data than a copy, or returns "".
+func (q *query) awaitFormerManagers(r *record, recorded *nodeCopy) string {
+	names := Settings(q.s).GetFormerManagers()
+	if len(names) == 0 || q.s.Node(recorded.GetNodeId()) == nil { // no task can start on that copy
+		return ""
+	}
+	return fmt.Sprintf("volume %s may have newer data on a former manager that has not joined since the state was restored (%s): "+
+		"let it join again, or choose a node with `skep volume assign %s NODE`",
 		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", "), SlotName(q.slot))
 }
 

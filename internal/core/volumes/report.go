@@ -49,7 +49,8 @@ func Report(s *store.Snapshot, node *api.Node, req *skepv1.ReportVolumesRequest)
 
 // Awaited reports whether a restored state still waits for a node's report.
 func Awaited(s *store.Snapshot, nodeID string) bool {
-	return slices.Contains(Settings(s).GetUnreported(), nodeID)
+	awaited := Settings(s)
+	return slices.Contains(awaited.GetUnreported(), nodeID) || slices.Contains(awaited.GetFormerManagers(), model.NodeName(s.Node(nodeID)))
 }
 
 // MarkReported notes that a node's report has been stored.
@@ -57,8 +58,10 @@ func MarkReported(tx *store.Tx, random io.Reader, nodeID string) error {
 	if !Awaited(tx.Snapshot(), nodeID) {
 		return nil
 	}
+	host := model.NodeName(tx.Snapshot().Node(nodeID))
 	return editSettings(tx, random, func(s *skepv1.VolumeSettings) {
 		s.Unreported = slices.DeleteFunc(s.Unreported, func(id string) bool { return id == nodeID })
+		s.FormerManagers = slices.DeleteFunc(s.FormerManagers, func(name string) bool { return name == host })
 	})
 }
 

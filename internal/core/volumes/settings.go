@@ -67,11 +67,17 @@ func MarkRestored(tx *store.Tx, random io.Reader) error {
 			u.Unconfirmed = !isPin(r.GetName())
 		}
 	}
-	var nodes []string
+	var nodes, managers []string
 	for n := range tx.Snapshot().Nodes() {
 		if feature.LevelOf(n.GetDescription()) >= feature.LevelVolumes { // the others do not report again
 			nodes = append(nodes, n.GetId())
+			if feature.Manages(n) {
+				managers = append(managers, model.NodeName(n))
+			}
 		}
 	}
-	return errors.Join(rs.save(tx, random), editSettings(tx, random, func(s *skepv1.VolumeSettings) { s.Unreported = nodes }))
+	slices.Sort(managers)
+	return errors.Join(rs.save(tx, random), editSettings(tx, random, func(s *skepv1.VolumeSettings) {
+		s.Unreported, s.FormerManagers = nodes, managers
+	}))
 }

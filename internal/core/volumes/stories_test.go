@@ -129,6 +129,12 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 	case "remove-node":
 		return nil, errors.Join(volumes.ReleaseNode(tx, rand.Reader, args[0]), removeTasks(tx, slices.Collect(s.TasksByNode(args[0]))),
 			tx.Remove(model.Nodes, args[0]))
+	case "manager":
+		n := model.Clone(s.Node(args[0]))
+		n.Role = api.NodeRole_MANAGER
+		return nil, tx.Update(n)
+	case "join":
+		return nil, tx.Create(node(args[0], args[0], args[0], api.NodeStatus_READY))
 	case "found":
 		w.create(args[0], args[1])
 		return nil, w.report(tx, args[:1])
