@@ -1,9 +1,11 @@
 package backups
 
 import (
+	"io"
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -29,8 +31,25 @@ func OfCopy(c *skepv1.ListedCopy, lookup func(volumes.Slot) (*skepv1.SlotVolumes
 // includes reports whether a backup of a slot has the data that is in one of its volumes now.
 func includes(backup *skepv1.BackupResult, record *skepv1.SlotVolumes, volume string) bool {
 	lacksVolume := len(backup.GetVolumes()) > 0 && !slices.Contains(backup.GetVolumes(), volume)
-	isOfOtherCopy := slices.ContainsFunc(record.GetOthers(), func(left *skepv1.VolumeCopy) bool {
+	return !lacksVolume && !isOfOtherCopy(backup, record, volume)
+}
+
+func isOfOtherCopy(backup *skepv1.BackupResult, record *skepv1.SlotVolumes, volume string) bool {
+	return slices.ContainsFunc(record.GetOthers(), func(left *skepv1.VolumeCopy) bool {
 		return volumes.Has(left, volume) && left.GetLeftAt().AsTime().After(backup.GetStartedAt().AsTime())
 	})
-	return !lacksVolume && !isOfOtherCopy
+}
+
+// AcceptCopy requests a backup if the last one is of a copy that the slot has left. Call it when a user dismisses that
+// copy: its backup would otherwise pass for one of the current data.
+func AcceptCopy(tx *store.Tx, random io.Reader, record *skepv1.SlotVolumes) error {
+	status := Status(tx.Snapshot(), record)
+	isOutdated := status.GetGood() != nil && slices.ContainsFunc(record.GetCurrent().GetVolumes(), func(v *skepv1.LocalVolume) bool {
+		return isOfOtherCopy(status.GetGood(), record, v.GetName())
+	})
+	if !isOutdated {
+		return nil
+	}
+	status.BackupsRequested++
+	return Put(tx, random, status)
 }

@@ -133,6 +133,9 @@ func (o *Server) DismissVolumes(ctx context.Context, req *skepv1.SlotSelector) (
 		if err := backups.AcceptEnd(tx, random, record); err != nil {
 			return err
 		}
+		if err := backups.AcceptCopy(tx, random, record); err != nil {
+			return err
+		}
 		return volumes.Dismiss(tx, random, record)
 	}))
 	resp, err = o.dismissBinds(ctx, req, resp, err)
