@@ -32,8 +32,8 @@ func TestGuide(t *testing.T) {
 		words += len(strings.Fields(text))
 		script += scriptOf(t, text, &compose)
 	}
-	if words > 8000 {
-		t.Errorf("the guide has %d words, more than 8,000", words)
+	if words > 5000 {
+		t.Errorf("the guide has %d words, more than 5,000", words)
 	}
 	script += `! skep up; ! SKEP_HOST= skep ls; ! skep -H ssh://nobody@server1 ls; ! skep promote server2
 		echo x | skep secret create token; skep secret ls; skep secret rm token

@@ -379,6 +379,7 @@ func TestClusterVolumeFailover(t *testing.T) {
 		t.Error("the node did not unmount the volume when its lease expired")
 	}
 	s.Dev(t, "heal", first)
+	s.wantSkep(t, "volume dismiss shop_db", "") // the swarm cannot know that the nodes share /store
 	s.WantProblem(t, "m1", 2*time.Minute)
 
 	// Without its daemon, the node stops the task but keeps the mount. A new leader waits for the lease again.
@@ -395,6 +396,7 @@ func TestClusterVolumeFailover(t *testing.T) {
 	}
 	s.Dev(t, "start", leader)
 	s.Dev(t, "start", second)
+	s.wantSkep(t, "volume dismiss shop_db", "")
 	s.WantProblem(t, "m1", 2*time.Minute)
 
 	// The driver refuses to stage the volume on the returned node unless that has removed its former mount.
