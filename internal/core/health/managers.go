@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
@@ -117,7 +118,13 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		list = e.quorumRisk()
 	}
 	if q := e.quorum(); q.GetVoters() == 2 && q.GetReachable() == 2 {
-		list = append(list, withCommand("docker node promote NODE", Type{"two-managers", Soon, OfSwarm}.Plain(
+		command := "skep nodes add ssh://USER@SERVER --manager"
+		for n := range e.State.Nodes() {
+			if !feature.Manages(n) {
+				command = "docker node promote NODE"
+			}
+		}
+		list = append(list, withCommand(command, Type{"two-managers", Soon, OfSwarm}.Plain(
 			"two managers: losing either stops all changes, so add a third manager or demote one"))...)
 	}
 	return append(list, promoted.Problems(Type{"manager-without-vote", Impaired, OfManagers},

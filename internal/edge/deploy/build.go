@@ -101,6 +101,9 @@ func explainBuild(err error) error {
 	case errdefs.IsPermissionDenied(err):
 		return fmt.Errorf("%w\nnothing was deployed: push the image to a registry and name it with the key image, "+
 			"or use --no-build if an admin has built it", err)
+	case err != nil && strings.Contains(err.Error(), "failed to resolve source metadata"):
+		return fmt.Errorf("%w\nnothing was deployed: a base image must be in a registry, or on the manager that builds. "+
+			"For git, that is the leader", err)
 	case err != nil:
 		return fmt.Errorf("%w\nnothing was deployed", err)
 	}

@@ -2,6 +2,7 @@ package cmdutil
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -174,6 +175,9 @@ func Unreachable(c *client.Client, err error) error {
 	if errors.Is(err, os.ErrPermission) || client.IsErrConnectionFailed(err) && strings.Contains(err.Error(), "permission denied") {
 		return fmt.Errorf("no permission for %s: run the command with sudo, or add your user to the group docker or skep, "+
 			"which gives it root access to this machine", c.DaemonHost())
+	}
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		return fmt.Errorf("%w\nif the swarm's user CA was rotated, ask an admin for a new file from `skep user renew`", err)
 	}
 	var sys *os.SyscallError
 	if !client.IsErrConnectionFailed(err) && !errors.As(err, &sys) {
