@@ -40,6 +40,7 @@ func (s *membership) Leave(ctx context.Context, force bool) error {
 	if err := s.clear(); err != nil {
 		return err
 	}
+	s.backups.ClearError()
 	return errors.Join(stopRouter(ctx, s.cfg), removeTasks(ctx, s.cfg), releaseNetworks(ctx, s.cfg))
 }
 

@@ -127,9 +127,15 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
 		Docker:     hostfs.Docker{DataRoot: cfg.DataRoot},
 		LogArchive: &logarchive.Archive{Dir: filepath.Join(dir, "worker", "logs"), MaxAge: cfg.LogRetention},
-		GitImage:   cfg.GitImage,
+		GitImage:   cfg.GitImage, Revoked: m.revoked,
 	})
 	return m, nil
+}
+
+// revoked reports whether this node is a manager that the others have removed.
+func (m *member) revoked() bool {
+	role := m.manager.Load()
+	return role != nil && role.replica.Revoked()
 }
 
 // run takes part in the swarm until ctx ends; any other end is an error.
@@ -244,7 +250,7 @@ func (m *member) lostLog() error {
 	}
 	m.setManages(true)
 	return model.Errorf(model.NotFound, "the raft log in %s is gone, and with it the state of the swarm that only this manager had: "+
-		"put the files back, or run `docker swarm leave --force` and then `skep backup restore`", m.raftDir())
+		"put the files back, or run `skep nodes leave --force` and then `skep backup restore`", m.raftDir())
 }
 
 // checkSwarm refuses to make this node a manager alongside Docker managers, which promote it

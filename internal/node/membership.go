@@ -158,8 +158,8 @@ func (s *membership) Status() swarm.Info {
 		if err := m.clockFault(); err != nil && info.Error == "" {
 			info.Error = err.Error()
 		}
-		if role := m.manager.Load(); role != nil && role.replica.Revoked() && info.Error == "" {
-			info.Error = "this node was removed from the swarm: run `docker swarm leave --force`, then join again"
+		if m.revoked() && info.Error == "" {
+			info.Error = "this node was removed from the swarm, so it stops its tasks: run `skep nodes leave --force`, then join again"
 		}
 		if fault, manages := m.faulted(); fault != nil && info.Error == "" {
 			info.Error = fault.Error()

@@ -110,7 +110,7 @@ func (s *membership) tookPart() bool {
 // lostKey wraps err with recovery instructions for a lost private key.
 func (s *membership) lostKey(err error) error {
 	return model.Wrap(model.Internal, err, "this node's private key, of which there is no copy, is missing or damaged: "+
-		"put the file back, or run `docker swarm leave --force` and join again (without another manager: `skep backup restore`)")
+		"put the file back, or run `skep nodes leave --force` and join again (without another manager: `skep backup restore`)")
 }
 
 // start runs a member until it is stopped.

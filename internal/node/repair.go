@@ -47,7 +47,7 @@ func (s *membership) repairIdentity(ctx context.Context, kek []byte, saved addre
 	if err != nil {
 		return id, model.Wrap(model.Internal, err,
 			"a certificate of this node is missing or damaged, and neither its raft log nor a manager that it reaches has it: "+
-				"put the file back, or run `docker swarm leave --force` and join again")
+				"put the file back, or run `skep nodes leave --force` and join again")
 	}
 	s.cfg.Log.Warn("restored a missing or damaged certificate of this node from the swarm", slog.Any("error", fault))
 	return id, nil

@@ -104,7 +104,7 @@ func recoverRaft(err *error) {
 		panic(fault)
 	}
 	*err = model.Errorf(model.Internal, "raft cannot continue with the data on this manager's disk or from another manager: %v. "+
-		"If the others run, let it leave (`docker swarm leave --force`) and join again; else see `skep recover`", fault)
+		"If the others run, let it leave (`skep nodes leave --force`) and join again; else see `skep recover`", fault)
 }
 
 // checkVoteState verifies the log against this member's recorded vote and acknowledgements, and raises hard's

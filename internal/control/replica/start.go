@@ -47,7 +47,7 @@ func (r *Replica) start(ctx context.Context) (*member, error) {
 			return nil, r.giveUp(voteState)
 		}
 		if errors.Is(err, raftstore.ErrDamaged) {
-			err = fmt.Errorf("%w. If other managers run, remove this node (`docker swarm leave --force`) and join it again; "+
+			err = fmt.Errorf("%w. If other managers run, remove this node (`skep nodes leave --force`) and join it again; "+
 				"otherwise restore a backup (`skep backup restore`)", err)
 		}
 		return m, err
@@ -55,7 +55,7 @@ func (r *Replica) start(ctx context.Context) (*member, error) {
 		return nil, r.giveUp(voteState) // its files are gone
 	case voteState.RaftID != raft.None || raftstore.Missing(r.cfg.Dir):
 		return nil, model.Errorf(model.Internal, "the files of the raft log in %s are gone: put them back from a copy of the disk, "+
-			"or remove the node (`docker swarm leave --force`) and restore a backup (`skep backup restore`) or join again", r.cfg.Dir)
+			"or remove the node (`skep nodes leave --force`) and restore a backup (`skep backup restore`) or join again", r.cfg.Dir)
 	case r.cfg.JoinAddr != "":
 		return r.join(ctx)
 	default:

@@ -23,7 +23,7 @@ func Advise(f Facts, now time.Time) []Advice {
 			},
 			{
 				Text:     "or have this node leave the swarm and join again",
-				Commands: []string{"docker swarm leave --force", "skep up --join TOKEN MANAGER:2377"},
+				Commands: []string{"skep nodes leave --force", "skep up --join TOKEN MANAGER:2377"},
 			},
 		}
 	case !f.InSwarm:
@@ -59,7 +59,7 @@ func worker(f Facts, now time.Time) []Advice {
 		return []Advice{{
 			Text: "its certificate has expired: it reconnects automatically once a known manager is available. If `docker info` " +
 				"says that the swarm refuses it, have it leave and join again",
-			Commands: []string{"docker swarm leave --force", "skep up --join TOKEN MANAGER:2377"},
+			Commands: []string{"skep nodes leave --force", "skep up --join TOKEN MANAGER:2377"},
 		}}
 	}
 	return []Advice{{Text: "a worker does not store the swarm's state: it reconnects automatically once a known manager is available"}}
@@ -74,7 +74,7 @@ func manager(f Facts, now time.Time) []Advice {
 	if f.Log == nil {
 		return []Advice{{
 			Text:     "it has no raft log yet and gets one from another manager; if there is none, have it leave and restore a backup",
-			Commands: []string{"docker swarm leave --force", "skep backup restore -i KEY FILE"},
+			Commands: []string{"skep nodes leave --force", "skep backup restore -i KEY FILE"},
 		}}
 	}
 	if f.Log.Lost {

@@ -35,7 +35,7 @@ func TestAdvise(t *testing.T) {
 		{
 			"damaged",
 			Facts{Dir: "/d", Damage: []string{"no key"}},
-			[]string{"skep backup restore", "docker swarm leave --force"},
+			[]string{"skep backup restore", "skep nodes leave --force"},
 			[]string{"force-new-cluster"},
 		},
 		{
@@ -80,7 +80,7 @@ func TestAdvise(t *testing.T) {
 		{
 			"worker, expired",
 			Facts{InSwarm: true, NotAfter: before, Running: true},
-			[]string{"reconnects automatically", "docker swarm leave --force"},
+			[]string{"reconnects automatically", "skep nodes leave --force"},
 			[]string{"force-new-cluster"},
 		},
 	} {

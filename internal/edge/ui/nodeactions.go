@@ -108,7 +108,7 @@ func planRemoveNode(ctx context.Context, c *caller, form url.Values) (*plan, err
 	node, name := found.Node, found.Node.Description.Hostname
 	p := &plan{Title: "Remove " + name, Back: "overview"}
 	if node.Status.State != swarm.NodeStateDown {
-		return p, model.Errorf(model.Precondition, "node %s is not down: drain it, and run `docker swarm leave` there", name)
+		return p, model.Errorf(model.Precondition, "node %s is not down: drain it, and run `skep nodes leave` there", name)
 	}
 	p.Warning = "Make sure that " + name + " is powered off. If it is only unreachable, its tasks may still run and write to their volumes."
 	p.Lines = []planfmt.Line{{Text: "remove node " + name, More: []string{

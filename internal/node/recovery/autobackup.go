@@ -89,6 +89,9 @@ func (b *AutoBackups) setErr(err error) {
 	b.err = err
 }
 
+// ClearError ends the report of a failed backup, for a node that has left the swarm.
+func (b *AutoBackups) ClearError() { b.setErr(nil) }
+
 // Check returns the host check that reports the last failed backup until one succeeds.
 func (b *AutoBackups) Check() checks.Check {
 	return checks.Check{

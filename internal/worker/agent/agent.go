@@ -115,6 +115,8 @@ type Config struct {
 	CSIDir string
 	// CSIPlugins finds the CSI drivers that are managed plugins; the zero value finds none.
 	CSIPlugins plugin.Finder
+	// Revoked, if set, reports whether this node is a manager that the others have removed.
+	Revoked func() bool
 	// OnSession is called with every session message, which carries the managers, this node and the root CA.
 	OnSession func(*api.SessionMessage)
 	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.
@@ -231,6 +233,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.worker.resume()
 	a.worker.group.Go(func() { a.worker.csi.Run(ctx) }) // after resume, or it would find no task for any volume
 	a.worker.group.Go(func() { a.worker.watchAnonymous(ctx) })
+	a.worker.group.Go(func() { a.watchRemoval(ctx) })
 	if a.cfg.LogArchive != nil {
 		a.worker.group.Go(func() { a.worker.pruneLogs(ctx) })
 	}

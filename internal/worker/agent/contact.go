@@ -63,10 +63,10 @@ func (a *Agent) SessionError() error {
 	if c.err != nil {
 		why, _, _ = strings.Cut(status.Convert(c.err).Message(), "\n")
 	}
-	const rejoin = "run `docker swarm leave`, then join again"
+	const rejoin = "run `skep nodes leave`, then join again"
 	switch {
 	case c.removed:
-		return model.Errorf(model.Denied, "this node was removed from the swarm: %s. Its containers run until then", rejoin)
+		return model.Errorf(model.Denied, "this node was removed from the swarm, so it stops its tasks: %s", rejoin)
 	case c.refusals >= cloneRefusals:
 		return model.Errorf(model.Denied, "another host has the identity of this node, as after cloning a disk, so this one runs no tasks: "+
 			"run `skep down` here. If this host should be the node, run that on the other one, and restart this daemon")

@@ -95,7 +95,7 @@ func down(unlimited context.Context, a *cmdutil.App, dataRoot, execRoot string, 
 	defer cancel()
 	if !keep {
 		if err := leaveSwarm(ctx, a, i); err != nil {
-			return cmdutil.Hint(err, "the node still runs; if the swarm has no quorum any more, run `docker swarm leave --force` first")
+			return cmdutil.Hint(err, "the node still runs; if the swarm has no quorum any more, run `skep nodes leave --force` first")
 		}
 	}
 	a.Infof("stopping the node and its tasks")

@@ -358,7 +358,7 @@ func initOrJoin(ctx context.Context, a *cmdutil.App, c *client.Client, o upOptio
 	case swarm.LocalNodeStateInactive, "":
 	case swarm.LocalNodeStateActive, swarm.LocalNodeStatePending:
 		if o.join != "" {
-			a.Infof("the node is already in a swarm; to join another, run `docker swarm leave` first")
+			a.Infof("the node is already in a swarm; to join another, run `skep nodes leave` first")
 		}
 		return nil
 	case swarm.LocalNodeStateLocked:
@@ -414,6 +414,9 @@ func printSummary(ctx context.Context, a *cmdutil.App, c *client.Client, i insta
 		role = string(s.LocalNodeState) + " node"
 	}
 	a.Infof("%s %s is up at %s", role, info.Info.Name, i.Host)
+	if s.Error != "" {
+		a.Infof("warning: %s", s.Error)
+	}
 	a.Infof("next: skep status, or docker --context %s info", cmdutil.ContextName)
 	if s.ControlAvailable {
 		a.Infof("to add a machine: skep token worker")

@@ -103,7 +103,7 @@ func backupRestore(a *cmdutil.App) *cobra.Command {
 		Use:   "restore -i IDENTITY FILE",
 		Short: "Restore a swarm from a backup, with this node as its only manager",
 		Long: `Restore a swarm from a backup, with this node as its only manager. The node must not be part of a
-swarm; if it is, run docker swarm leave --force first.
+swarm; if it is, run skep nodes leave --force first.
 
 The other managers in the backup are removed from the swarm, and their certificates are rejected. Any
 of them that still exist must leave and rejoin.

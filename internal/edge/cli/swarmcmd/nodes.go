@@ -56,6 +56,6 @@ node's role or labels, use docker node.`,
 			return a.Table([]string{"ID", "NODE", "ROLE", "STATE", "AVAILABILITY", "ADDRESS", "ENGINE", ""}, rows)
 		},
 	}
-	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a))
+	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a))
 	return nodes
 }

@@ -64,8 +64,8 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 	found, err := d.NodeInspect(ctx, info.NodeID, client.NodeInspectOptions{})
 	switch {
 	case info.NodeID == "" || errdefs.IsNotFound(err):
-		return fmt.Errorf("%s is in another swarm, or was removed from this one. To delete its node with all volumes, run "+
-			"`skep down --keep-data=false` there, and repeat this command", s.address)
+		return fmt.Errorf("%s is in another swarm, or was removed from this one. To take it out of that swarm and keep its volumes, run "+
+			"`skep -H %[1]s nodes leave --force`, and repeat this command", s.address)
 	case err != nil:
 		return err
 	case role == swarm.NodeRoleManager && found.Node.Spec.Role != role:

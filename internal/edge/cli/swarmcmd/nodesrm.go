@@ -23,7 +23,7 @@ func nodesRemoveCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Remove a node that is lost for good",
 		Long: `Remove a node that is down from the swarm, as docker node demote and docker node rm --force do. Its
 certificate is revoked, so the host has to join again. Make sure that it is off: if it is only
-unreachable, its tasks may still run and write to their volumes.
+unreachable, its tasks may still run and write to their volumes. It stops them when it reaches a manager.
 
 It first lists the volumes on the node, the replicas that keep waiting for a restore or a release, and
 those that will start without their data.`,
