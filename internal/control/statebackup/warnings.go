@@ -31,6 +31,10 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 					volumes.SlotName(record), c.GetHostname()))
 		}
 	}
+	if managers := volumes.Settings(s).GetFormerManagers(); len(managers) > 1 && len(volumes.List(s, "")) > 0 {
+		list = append(list, fmt.Sprintf("tasks with protected volumes start when the former managers (%s) have joined again, "+
+			"because those may have newer data. If one is lost, choose each task's node with `skep volume assign`", strings.Join(managers, ", ")))
+	}
 	for _, n := range before {
 		labels := n.GetSpec().GetAnnotations().GetLabels()
 		if s.Node(n.GetId()) != nil || len(labels) == 0 {

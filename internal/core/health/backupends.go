@@ -18,11 +18,12 @@ import (
 
 // endedBackupNotes notes the services whose volumes had a backup schedule, and have none now.
 func endedBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
+	noted := map[string]bool{}
 	for _, ended := range backups.EndedSchedules(e.State) {
-		noted := slices.ContainsFunc(notes, func(p *skepv1.Problem) bool { return p.GetNames()[0] == ended.Service })
-		if noted {
+		if noted[ended.Service] {
 			continue
 		}
+		noted[ended.Service] = true
 		last := "it has no backup"
 		if good := ended.Status.GetGood(); good != nil {
 			last = fmt.Sprintf("the last backup, of %s, is from %s", volumes.SlotName(ended.Status.GetSlot()),

@@ -24,6 +24,9 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Code, p.Text = "git-commit-failed", "stack "+stack+": "+gitsource.Failure(status)
 			if e.OmitOutput { // the error may quote a build or any task
 				p.Text = "stack " + stack + ": commit " + gitsource.ShortID(status.GetAttempted()) + " failed"
+				if status.GetState() != skepv1.GitStatus_FAILED {
+					p.Text += ", and is tried again"
+				}
 			}
 			if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
 				p.Text += ". The stack runs " + running

@@ -139,9 +139,9 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 			r.LeaderId = m.GetNodeId()
 		}
 	}
-	r.Details, r.Notes = e.problems(), shorten(e.collect(noteSources()))
+	r.Details, r.Notes = e.problems(), e.shorten(e.collect(noteSources()))
 	e.degrade(r.GetDetails())
-	r.Details = e.attachToNodes(shorten(r.GetDetails()))
+	r.Details = e.attachToNodes(e.shorten(r.GetDetails()))
 	for _, p := range r.GetDetails() {
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 		if !in.AllNames {

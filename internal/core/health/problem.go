@@ -109,7 +109,7 @@ func (g *Groups) Problems(t Type, describe func(key string, names []string) *ske
 
 // shorten keeps the first maxGroups problems of each type, and replaces the others by one that names their objects.
 // Sources must not omit problems themselves, because the health of services and notifications depend on all of them.
-func shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
+func (e *evaluation) shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 	counts, summaries := map[Type]int{}, map[Type]*skepv1.Problem{}
 	for _, p := range all {
 		t := Type{p.GetCode(), p.GetSeverity(), p.GetKind()}
@@ -118,8 +118,11 @@ func shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 			continue
 		}
 		if summaries[t] == nil {
-			summaries[t] = &skepv1.Problem{Code: t.Code, Severity: t.Severity, Kind: t.Kind, Command: p.GetCommand()}
-			list = append(list, summaries[t])
+			summaries[t] = &skepv1.Problem{Code: t.Code, Severity: t.Severity, Kind: t.Kind}
+			list, e.needs[summaries[t]] = append(list, summaries[t]), e.needs[p]
+		}
+		if e.needs[p] != e.needs[summaries[t]] {
+			delete(e.needs, summaries[t])
 		}
 		summaries[t].Names = append(summaries[t].Names, p.GetNames()...)
 	}

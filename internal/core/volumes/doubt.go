@@ -20,7 +20,7 @@ import (
 func Doubt(s *store.Snapshot, slot Slot) string {
 	q := &query{recordSet: open(s), slot: SlotOf(slot)}
 	for _, u := range q.uses(slot) {
-		if u.GetUnconfirmed() && u.GetProtected() && u.current() != nil {
+		if u.GetUnconfirmed() && u.GetProtected() && !u.GetUnmounted() && u.current() != nil {
 			if why := q.doubt(u.record, u.current()); why != "" {
 				return why
 			}
@@ -69,7 +69,8 @@ func (q *query) awaitReports(r *record) string {
 // awaitFormerManagers names the hosts that the restore removed and that may have newer data than a copy, or returns "".
 func (q *query) awaitFormerManagers(r *record, recorded *nodeCopy) string {
 	names := Settings(q.s).GetFormerManagers()
-	if len(names) == 0 || q.s.Node(recorded.GetNodeId()) == nil { // no task can start on that copy
+	isOnDisk := q.s.Node(recorded.GetNodeId()) != nil && recorded.GetId() != ""
+	if len(names) == 0 || !isOnDisk {
 		return ""
 	}
 	return fmt.Sprintf("volume %s may have newer data on a former manager that has not joined since the state was restored (%s): "+

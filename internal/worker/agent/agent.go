@@ -244,6 +244,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.fence.resume()
 	}
 	session, backoff := "", time.Duration(0)
+	a.contact.nodeID = a.cfg.NodeID
 	a.contact.failed(nil)
 	for ctx.Err() == nil {
 		if a.left() {

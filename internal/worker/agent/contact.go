@@ -17,6 +17,8 @@ type contact struct {
 	mu   sync.Mutex
 	lost time.Time // since when there is no session; zero during one
 	err  error     // of the last attempt
+	// nodeID is this node's. A refusal may instead name the manager that forwarded the call.
+	nodeID string
 	// removed is set once a manager has said so. Others may only be unreachable.
 	removed bool
 	// refusals counts the attempts that failed because another host had the node's session.
@@ -44,7 +46,9 @@ func (c *contact) established() {
 func (c *contact) failed(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.removed = c.removed || wire.SaysRemoved(err)
+	if wire.SaysRemoved(err) && strings.Contains(err.Error(), "node "+c.nodeID) {
+		c.removed = true
+	}
 	if wire.SaysClone(err) {
 		c.refusals++
 	}

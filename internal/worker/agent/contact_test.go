@@ -12,7 +12,7 @@ import (
 
 func TestSessionError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := new(Agent)
+		a := &Agent{contact: contact{nodeID: "n"}}
 		want := func(text string) {
 			t.Helper()
 			if err := a.SessionError(); (err == nil) != (text == "") || err != nil && !strings.Contains(err.Error(), text) {
@@ -23,6 +23,8 @@ func TestSessionError(t *testing.T) {
 		want("")
 		time.Sleep(health.Grace)
 		want("no session with a manager for 10s")
+		a.contact.failed(errors.New("node forwarder was removed from swarm"))
+		want("no session with a manager")
 		a.contact.failed(errors.New("node not found"))
 		want("the managers do not know this node")
 		a.contact.failed(errors.New("node n was removed from swarm"))

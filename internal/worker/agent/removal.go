@@ -13,8 +13,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// A node counts as removed after removalChecks checks in a row. One refusal is not enough: it may come from a manager
-// that was restored from a backup, while the node's own managers elect a leader.
+// A node that a manager has refused stops only if no other one accepts it within removalChecks checks. The refusal may
+// come from a manager that was restored from a backup, while the node's own managers elect a leader.
 const (
 	removalInterval = 5 * time.Second
 	removalChecks   = 4

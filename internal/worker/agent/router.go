@@ -13,7 +13,7 @@ import (
 // Router is the node's HTTPS router.
 type Router interface {
 	// Apply changes the router's configuration, and returns nil once no router of this node sends new requests to the
-	// tasks that the update removes. Updates arrive in order from one goroutine, each after the network state that it
+	// tasks that the update removes. Updates arrive in order, each after the network state that it
 	// needs. After an error the update is kept, and Apply is called again with an empty one. What only Fault reports,
 	// such as a port that is in use, is no error.
 	Apply(ctx context.Context, u *skepv1.RouterUpdate) error
