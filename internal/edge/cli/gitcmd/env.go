@@ -26,8 +26,8 @@ func envCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Store variables in the swarm, so that every deployment of a stack has them: yours, a colleague's and those
 from git. They fill ${NAME} in the compose files, and secrets with the key environment.
 
-They override the values in .env. The environment of skep deploy and its --env-file take precedence. The swarm
-keeps them like secrets, but the operators of the stack can read them.`,
+They override the values in .env. The environment of skep deploy and its --env-file take precedence.
+The swarm keeps them like secrets, but the operators of the stack can read them.`,
 		Example: `  skep env set shop DOMAIN=shop.example.com
   skep env set shop --env-file .env
   skep env ls shop`,
