@@ -15,7 +15,7 @@ import (
 // hasEquivalent matches the commands of Docker's client for which skep has one.
 var hasEquivalent = regexp.MustCompile(`\bdocker (cp|exec|load|logs|stats|system (df|prune)|(image|builder) prune` +
 	`|service (ls|ps|logs|scale|rm|rollback|update --force)|stack (deploy|ls|ps|rm|services)|secret (create|ls|rm)` +
-	`|node (ls|rm|update --availability (drain|active))|volume (ls|rm)|swarm (init|join|join-token|unlock))($|[^-a-z])`)
+	`|node (ls|rm|update --availability (drain|active))|volume (ls|rm)|swarm (init|join|join-token|leave|unlock))($|[^-a-z])`)
 
 // dockerMentions returns the texts that name such a command although skep's would not do, by file.
 func dockerMentions() map[string][]string {
@@ -23,15 +23,15 @@ func dockerMentions() map[string][]string {
 	return map[string][]string{
 		// Docker's own messages, which scripts match.
 		"internal/edge/cluster/manager.go": {"docker swarm init", "docker swarm join", "docker swarm unlock"},
-		"internal/node/membership.go":      {"docker swarm unlock"},
+		"internal/node/membership.go":      {"docker swarm unlock", "docker swarm leave"},
 		// The swarm, or the node, is one of Docker Engines.
-		"internal/node/join.go": {"docker swarm join-token", "docker node rm"},
+		"internal/node/join.go":                      {"docker swarm join-token", "docker node rm"},
+		"internal/worker/dataplane/kernel/switch.go": {"docker swarm leave"},
 		// Docker's rollback returns to the previous spec, which need not be in the history.
 		"internal/control/features/releases/history.go": {"docker service rollback"},
 		"internal/edge/ui/serviceactions.go":            {"docker service rollback"},
 		// Volumes with a driver or options, and cluster volumes.
 		"internal/control/volumemover/remove.go":                    {"docker volume rm"},
-		"internal/core/health/clustervolumes.go":                    {"docker volume ls"},
 		"internal/edge/cli/servicecmd/clustervolume.go":             {"docker volume rm"},
 		"internal/edge/cli/servicecmd/volumels.go":                  {"docker volume ls"},
 		"internal/worker/runtime/containerd/volumes/drivermount.go": {"docker volume rm"},
@@ -43,6 +43,7 @@ func dockerMentions() map[string][]string {
 		"internal/edge/cli/nodecmd/up.go":             {"docker swarm init"},
 		"internal/edge/cli/servicecmd/deploy.go":      {asDocker},
 		"internal/edge/cli/swarmcmd/drain.go":         {"docker node update --availability active"},
+		"internal/edge/cli/swarmcmd/nodesleave.go":    {"docker swarm leave"},
 		"internal/edge/cli/swarmcmd/nodesrm.go":       {"docker node rm"},
 		"internal/edge/cli/swarmcmd/tokenexpiring.go": {"docker swarm join"},
 		"internal/edge/cli/swarmcmd/unlock.go":        {"docker swarm unlock"},
