@@ -175,6 +175,11 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 	if backups.Labeled(service) && len(slots) == 0 && !hasGap {
 		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
 	}
+	if len(slots) > 0 && !hasGap {
+		for _, record := range backups.Omitted(s, service) {
+			add("backup-omits-volume", "%s is not backed up until a task has started with the current mounts", volumes.SlotName(record))
+		}
+	}
 	for _, slot := range slots {
 		name, paused := volumes.SlotName(slot.Record), time.Duration(slot.Status.GetGood().GetPausedMillis())*time.Millisecond
 		if slot.Surplus {

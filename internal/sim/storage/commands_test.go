@@ -119,6 +119,8 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 20270109, 6777, map[string]int{}, extraSet)
 	// A reader claimed a copy that a restored state knew under another ID, and a new writer then ignored that data.
 	playWith(t, 20270109, 15038, map[string]int{}, extraSet)
+	// One replica of a stopped service got its former volume back, read-only, and dropped out of the backups without a note.
+	playWith(t, 1798829581, 993, map[string]int{}, standbySet)
 }
 
 func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
