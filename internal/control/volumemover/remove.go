@@ -39,8 +39,8 @@ type removal struct {
 	*skepv1.RemoveVolumeResponse
 
 	name string
-	// only is the node whose copy is deleted, or nil if all are.
-	only *api.Node
+	// only is the ID of the node whose copy is deleted, or "" if all are.
+	only string
 	// recorded are the copies that the swarm knows of, and retained the transfers that have kept an old one.
 	recorded []*skepv1.ListedCopy
 	retained []*skepv1.VolumeTransfer
@@ -60,17 +60,16 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 		return nil, model.Errorf(model.Denied, "volume %.255s is outside the scope of user %s: ask an admin", name, user.User)
 	}
 	r := &removal{RemoveVolumeResponse: new(skepv1.RemoveVolumeResponse), name: name}
+	copies := slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool { return c.GetVolume() != name })
 	if node != "" {
-		if r.only, err = volumes.NodeNamed(s, node); err != nil {
+		if r.only, err = nodeOfCopy(s, copies, node); err != nil {
 			return nil, err
 		}
 	}
 	if err := r.check(s); err != nil {
 		return nil, err
 	}
-	r.recorded = slices.DeleteFunc(volumes.Copies(s.Whole(), ""), func(c *skepv1.ListedCopy) bool {
-		return c.GetVolume() != name || !r.includes(c.GetNodeId())
-	})
+	r.recorded = slices.DeleteFunc(copies, func(c *skepv1.ListedCopy) bool { return !r.includes(c.GetNodeId()) })
 	for _, c := range r.recorded {
 		if c.GetNodeRemoved() && !c.GetLost() {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the removed node %s keeps its copy of %s: if it joins again, tasks can start on "+
@@ -80,7 +79,7 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 	if err := cmp.Or(r.addRetained(s.Whole()), m.findCopies(ctx, s.Whole(), r)); err != nil {
 		return nil, err
 	}
-	if r.only != nil {
+	if r.only != "" {
 		if len(r.GetCopies())+len(r.recorded) == 0 {
 			return nil, model.Errorf(model.NotFound, "node %s has no volume named %s: `skep volume ls` lists the copies", node, name)
 		}
@@ -98,16 +97,36 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 	return r, nil
 }
 
+// nodeOfCopy returns the ID of the node with a name or ID. That is a removed node if only its copy is unused: a new server
+// may have taken its name.
+func nodeOfCopy(s *store.Snapshot, copies []*skepv1.ListedCopy, name string) (string, error) {
+	n, err := volumes.NodeNamed(s, name)
+	var removed string
+	for _, c := range copies {
+		switch isNamed := c.GetHostname() == name || c.GetNodeId() == name; {
+		case c.GetRole() != skepv1.ListedCopy_UNUSED || !isNamed:
+		case c.GetNodeRemoved():
+			removed = c.GetNodeId()
+		default:
+			return n.GetId(), err
+		}
+	}
+	if removed != "" {
+		return removed, nil
+	}
+	return n.GetId(), err
+}
+
 // check returns why the state does not allow the removal.
 func (r *removal) check(s *store.Snapshot) error {
-	if r.only != nil {
-		return volumes.CheckCopyRemoval(s, r.name, r.only.GetId())
+	if r.only != "" {
+		return volumes.CheckCopyRemoval(s, r.name, r.only)
 	}
 	return volumes.CheckRemoval(s, r.name)
 }
 
 // includes reports whether the copy on a node is to be deleted.
-func (r *removal) includes(nodeID string) bool { return r.only == nil || r.only.GetId() == nodeID }
+func (r *removal) includes(nodeID string) bool { return r.only == "" || r.only == nodeID }
 
 // addRetained adds the old copies that moves and restores have hidden.
 func (r *removal) addRetained(s *store.Snapshot) error {
@@ -116,7 +135,7 @@ func (r *removal) addRetained(s *store.Snapshot) error {
 		case !slices.Contains(transfers.Names(t), r.name):
 		case !transfers.Ended(t) || t.GetCleanup():
 			return model.Errorf(model.Precondition, "the %s has not ended on all nodes: try again afterwards", transfers.Title(t))
-		case r.only == nil && transfers.Retains(s, t):
+		case r.only == "" && transfers.Retains(s, t):
 			if err := transfers.CheckNode(s.Node(t.GetFromNodeId())); err != nil {
 				return model.Errorf(model.Precondition, "the %s has kept an old copy, but %v: bring it back, or remove it with `skep nodes rm %s`",
 					transfers.Title(t), err, t.GetFrom())
@@ -173,7 +192,7 @@ func (r *removal) recordedOn(nodeID string) *skepv1.ListedCopy {
 func (r *removal) addCopy(n *api.Node, list []*skepv1.NodeVolume, failure error) error {
 	node, recorded := model.NodeName(n), r.recordedOn(n.GetId())
 	switch {
-	case failure != nil && (r.only != nil || recorded != nil && !recorded.GetLost()):
+	case failure != nil && (r.only != "" || recorded != nil && !recorded.GetLost()):
 		return model.Errorf(model.Precondition, "volume %s has a copy on node %s, which cannot delete it: %v", r.name, node, failure)
 	case failure != nil:
 		r.Warnings = append(r.Warnings, "a copy that the swarm does not know of would stay: "+failure.Error())
@@ -219,8 +238,8 @@ func (m *Mover) remove(ctx context.Context, r *removal) error {
 		if r.check(tx.Snapshot()) != nil {
 			return model.Errorf(model.Conflict, "volume %s was deleted, but it has come into use meanwhile: see `skep status`", r.name)
 		}
-		if r.only != nil {
-			return volumes.ForgetCopy(tx, m.cfg.Random, r.name, r.only.GetId())
+		if r.only != "" {
+			return volumes.ForgetCopy(tx, m.cfg.Random, r.name, r.only)
 		}
 		return volumes.Forget(tx, m.cfg.Random, r.name)
 	})

@@ -102,7 +102,7 @@ func printRemoval(a *cmdutil.App, r *skepv1.RemoveVolumeResponse) error {
 		rows = append(rows, []string{v.GetName(), v.GetHostname(), cmdutil.ByteSize(v.GetBytes()), written})
 	}
 	if len(rows) == 0 {
-		a.Infof("No node of the swarm has a copy, so only the record will be deleted.")
+		a.Infof("No node of the swarm has a copy to delete, so only the record will be deleted.")
 	} else {
 		a.Infof("These copies will be deleted:")
 		if err := a.Table([]string{"VOLUME", "NODE", "SIZE", "LAST WRITTEN"}, rows); err != nil {
