@@ -160,6 +160,8 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 		return plan(s, specOf(args[0], args[1:])), nil
 	case "locate":
 		return w.locate(args), nil
+	case "doubt":
+		return []string{cmp.Or(volumes.Doubt(s, w.slot(args[0])), "none")}, nil
 	case "resolve":
 		slot, err := volumes.Resolve(s, args[0])
 		return []string{volumes.SlotName(slot) + " on " + slot.GetCurrent().GetHostname()}, err
