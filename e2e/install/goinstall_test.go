@@ -30,7 +30,8 @@ func TestGoInstall(t *testing.T) {
 	if err := os.WriteFile(config, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	install := exec.Command("go", "install", "-modcacherw", "-trimpath", "github.com/skep-dev/skep/cmd/...@"+revision)
+	// The flags are those of the Makefile, so that the dependencies come from the build cache.
+	install := exec.Command("go", "install", "-modcacherw", "-trimpath", "-gcflags=all=-dwarf=false", "github.com/skep-dev/skep/cmd/...@"+revision)
 	install.Dir = dir
 	install.Env = append(os.Environ(), "GIT_CONFIG_GLOBAL="+config, "GOPRIVATE=github.com/skep-dev/skep", "GOFLAGS=", "CGO_ENABLED=0",
 		"GOPATH="+filepath.Join(dir, "go"), "GOMODCACHE="+filepath.Join(dir, "go/pkg/mod"), "GOBIN="+filepath.Join(dir, "bin"),
