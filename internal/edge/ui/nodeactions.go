@@ -113,7 +113,7 @@ func planRemoveNode(ctx context.Context, c *caller, form url.Values) (*plan, err
 	p.Warning = "Make sure that " + name + " is powered off. If it is only unreachable, its tasks may still run and write to their volumes."
 	p.Lines = []planfmt.Line{{Text: "remove node " + name, More: []string{
 		"its certificate is revoked: the host has to join again",
-		"services with `skep.move` or `skep.backup` wait for a restore of their volumes; others may start elsewhere without their data",
+		"services with data on it either wait for a restore or start elsewhere without that data: `skep nodes rm` lists which, and asks first",
 	}}}
 	p.Command, p.Seen = "skep nodes rm "+node.ID, node.ID
 	p.Apply = func(ctx context.Context) (string, error) {
