@@ -39,7 +39,7 @@ func TestGoInstall(t *testing.T) {
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, name := range []string{"skep", programs.Containerd, programs.Shim, programs.Init, programs.Keeper, programs.Router} {
+	for _, name := range []string{"skep", programs.Containerd, programs.Shim, programs.Init, programs.Keeper, programs.Router, programs.Git} {
 		if _, err := os.Stat(filepath.Join(dir, "bin", name)); err != nil {
 			t.Error(err)
 		}

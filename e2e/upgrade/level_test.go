@@ -31,3 +31,12 @@ func TestUpgradeLevel(t *testing.T) {
 	status("m3")
 	u.wantSameStates()
 }
+
+// wantNewestLevel waits until the swarm knows that all managers are upgraded.
+func (u *upgrade) wantNewestLevel() {
+	u.t.Helper()
+	harness.Eventually(u.t, time.Minute, "the level has risen", func() error {
+		out, _ := u.Skep(u.t, "m1", "status") // the output decides
+		return harness.Contains(out, "supported by all managers")
+	})
+}

@@ -47,6 +47,7 @@ func TestUpgradeToPipelines(t *testing.T) {
 			as(file, deploy(2, "-m lost"), "the message is not recorded")
 		}
 	}
+	u.wantNewestLevel()
 	u.wantSkep("m1", "user set ci --self-renew", "may renew")
 	harness.Run(t, "cp", file, stolen)
 	as(stolen, "user renew", "is valid until")

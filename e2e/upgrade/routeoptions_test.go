@@ -43,6 +43,7 @@ func TestUpgradeToRouteOptions(t *testing.T) {
 			u.WantRefused(t, node, "upgrade", protect...)
 		}
 	}
+	u.wantNewestLevel()
 	u.CreateService(t, "m1", "login", strings.Fields("--detach --network web --label skep.https=login.test --label skep.https.auth-server=true"), "login")
 	u.Docker(t, "m1", protect...)
 	want("m1", "/admin", "", "401")
