@@ -2,14 +2,19 @@ package containerd_test
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -80,5 +85,36 @@ func TestCommit(t *testing.T) {
 	}
 	if _, err := b.Commit(t.Context(), id, false, runtime.NewImage{Name: "UPPER"}); model.KindOf(err) != model.Invalid {
 		t.Errorf("wrong name: %v", err)
+	}
+}
+
+// TestOperationDuringExit acts on a container whose process has exited before the engine knows of it.
+func TestOperationDuringExit(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, nil).withBusybox(t)
+	for name, operation := range map[string]func(id string) error{
+		"commit": func(id string) error {
+			_, err := b.Commit(t.Context(), id, true, runtime.NewImage{})
+			return err
+		},
+		"update": func(id string) error {
+			return b.Update(t.Context(), id, container.UpdateConfig{Resources: container.Resources{CPUShares: 512}})
+		},
+	} {
+		id := b.run(t, &container.Config{Cmd: []string{"sleep", "600"}}, nil)
+		pid, shim := b.state(t, id).Pid, 0
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		_, parent, _ := strings.Cut(string(status), "PPid:")
+		_, unparsed := fmt.Sscan(parent, &shim)
+		main, missing := process.Find(pid)
+		if err := errors.Join(err, unparsed, missing); err != nil || shim <= 1 {
+			t.Fatalf("the shim has the PID %d: %v", shim, err)
+		}
+		err = errors.Join(unix.Kill(shim, unix.SIGSTOP), main.Kill(t.Context()))
+		time.AfterFunc(500*time.Millisecond, func() { _ = unix.Kill(shim, unix.SIGCONT) }) // or the test times out
+		if err := errors.Join(err, operation(id)); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		b.wait(t, id)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/events"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -52,12 +53,21 @@ func (e *Engine) setPaused(ctx context.Context, ref string, pause bool) error {
 	} else {
 		_, err = e.client.TaskService().Resume(ctx, &tasks.ResumeTaskRequest{ContainerID: c.id})
 	}
+	if err != nil && hasExited(s) {
+		return model.Errorf(model.Conflict, "container %s is not running", c.id)
+	}
 	if err != nil {
 		return fmt.Errorf("%s container: %w", action, errgrpc.ToNative(err))
 	}
 	err = e.change(c, func(s *saved) { s.Status = status })
 	e.emit(c, action)
 	return err
+}
+
+// hasExited reports whether the process of a container has ended. Its state says so only when the exit event has arrived.
+func hasExited(s saved) bool {
+	p, err := process.Find(s.Pid)
+	return errors.Is(err, process.ErrNotRunning) || err == nil && !p.Alive()
 }
 
 // Rename implements runtime.Pauser.
@@ -136,22 +146,27 @@ func (e *Engine) Update(ctx context.Context, ref string, u container.UpdateConfi
 		return err
 	}
 	if isRunning(s) {
-		r := ocispec.Resources(host.Resources, m)
-		r.Devices = nil
-		resources, err := typeurl.MarshalAnyToProto(r)
-		if err != nil {
-			return fmt.Errorf("encode limits: %w", err)
-		}
-		if _, err := e.client.TaskService().Update(ctx, &tasks.UpdateTaskRequest{ContainerID: c.id, Resources: resources}); err != nil {
-			return fmt.Errorf("update limits of container: %w", errgrpc.ToNative(err))
-		}
-		if err := liftLimits(ocispec.CgroupPath(&ocispec.Container{ID: c.id, Host: &host}, m), host.Resources); err != nil {
+		if err := e.applyLimits(ctx, c.id, &host, m); err != nil && !hasExited(s) {
 			return err
 		}
 	}
 	err = e.change(c, func(s *saved) { s.Host = &host })
 	e.emit(c, events.ActionUpdate)
 	return err
+}
+
+// applyLimits changes the limits of a running container.
+func (e *Engine) applyLimits(ctx context.Context, id string, host *container.HostConfig, m *ocispec.Machine) error {
+	r := ocispec.Resources(host.Resources, m)
+	r.Devices = nil
+	resources, err := typeurl.MarshalAnyToProto(r)
+	if err != nil {
+		return fmt.Errorf("encode limits: %w", err)
+	}
+	if _, err := e.client.TaskService().Update(ctx, &tasks.UpdateTaskRequest{ContainerID: id, Resources: resources}); err != nil {
+		return fmt.Errorf("update limits of container: %w", errgrpc.ToNative(err))
+	}
+	return liftLimits(ocispec.CgroupPath(&ocispec.Container{ID: id, Host: host}, m), host.Resources)
 }
 
 // Top implements runtime.Inspector.
