@@ -164,7 +164,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -176,8 +176,11 @@ full: deps-full ## run test, lint, e2e, vuln, interop, interop-29, the full-* ta
 list-full: # prints fresh and the targets of full as JSON, for the workflow
 	@printf '["fresh"'; printf ',"%s"' $(FULL); echo ']'
 
-full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades from older versions, built from the git history (root)
-	SKEP_FULL=1 $(E2ETEST) ./e2e/upgrade
+full-rolling: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades under load, and the return to a pre-upgrade backup (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^Test(Upgrade|ReturnToPreUpgradeBackup)$$' ./e2e/upgrade
+
+full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## upgrades to each feature level from older versions, built from the git history (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestUpgrade.' ./e2e/upgrade
 
 full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
