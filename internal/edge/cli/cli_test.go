@@ -45,7 +45,10 @@ func program() int {
 
 // TestScripts runs what needs no daemon: help, flags, refusals.
 func TestScripts(t *testing.T) {
-	testscript.Run(t, testscript.Params{Dir: "testdata/script", UpdateScripts: golden.Updating()})
+	testscript.Run(t, testscript.Params{Dir: "testdata/script", UpdateScripts: golden.Updating(), Setup: func(env *testscript.Env) error {
+		env.Setenv("SKEP_HOST", "unix://"+env.WorkDir+"/none.sock") // the default would reach a node that runs on this machine
+		return nil
+	}})
 }
 
 // TestOutput compares all that the commands which list things print with testdata/output.txtar.
