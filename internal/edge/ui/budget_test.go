@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -43,6 +45,12 @@ func spent(t *testing.T) (cpu time.Duration, memory uint64) {
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano()), m.HeapInuse + m.StackInuse
 }
 
+// raceEnabled reports whether the race detector is on, which takes ten times the CPU time.
+func raceEnabled() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 // TestQuietPages has ten pages open for half a minute of their time.
 func TestQuietPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -75,7 +83,8 @@ func TestQuietPages(t *testing.T) {
 		after, full := spent(t)
 		share := (after - before).Seconds() / open.Seconds()
 		t.Logf("ten quiet pages take %.1f%% of a core and %d KB", share*100, int64(full-empty)/1024)
-		if share > crowded*quietShare || full > empty+quietMemory {
+		isSlow := share > crowded*quietShare && !raceEnabled()
+		if isSlow || full > empty+quietMemory {
 			t.Errorf("at most %.0f%% and %d KB", quietShare*100, quietMemory/1024)
 		}
 	})
