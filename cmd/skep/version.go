@@ -6,7 +6,7 @@ import (
 )
 
 // version is Skep's version. It is defined only here.
-const version = "0.32.0"
+const version = "0.33.0"
 
 // build identifies the source that a binary was built from.
 type build struct {
