@@ -63,6 +63,10 @@ func TestPushOverSSH(t *testing.T) {
 	f.want(t, "skep git sync --force shop; "+readShop, "hello 3b")
 	f.want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
 
+	withPIN := f.push(t, "Require a variable", "compose.yaml", strings.Replace(shop, "[GREETING]", `[GREETING, "PIN=${PIN:?}"]`, 1))
+	f.wantFailure(t, "skep git sync shop", "`skep env set STACK PIN=VALUE`")
+	f.want(t, "skep env set shop PIN=7; skep git sync shop; skep exec shop_web env", "PIN=7")
+
 	f.Sh(t, "skep git add shop "+url+"x || true; skep git add shop --every 5s "+url)
 	f.want(t, "skep git ls shop", key, "deployed")
 
@@ -71,7 +75,7 @@ func TestPushOverSSH(t *testing.T) {
 	f.authorize(t, key)
 	f.serveSSH(t)
 	fourth := f.push(t, "Behind another host key", "page.txt", "c")
-	f.await(t, "m1", "shop", third, "host key has changed", "skep git trust shop")
+	f.await(t, "m1", "shop", withPIN, "host key has changed", "skep git trust shop")
 	f.want(t, "skep git trust --yes shop; "+readShop, fourth, "hi 3c")
 	f.WantProblem(t, "m1", time.Minute)
 

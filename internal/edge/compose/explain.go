@@ -27,6 +27,10 @@ func explain(err error) error {
 			return fmt.Errorf("%s: %q must be true or false", m[1], value)
 		}
 	}
+	if m := regexp.MustCompile(`required variable (\w+) is missing a value`).FindStringSubmatch(text); m != nil {
+		return fmt.Errorf("read compose file: %w; set it in the environment or in .env, "+
+			"or store it for all deployments with `skep env set STACK %s=VALUE`", err, m[1])
+	}
 	return fmt.Errorf("read compose file: %w", err)
 }
 
