@@ -242,6 +242,10 @@ func (s *backupSwarm) removeNodeOfDatabase(t *testing.T) {
 	if _, files := s.ExecInSlots(t, "db", 1, "busybox ls /data"); files[0] != "" {
 		t.Errorf("the released database has the files %s", files)
 	}
+	home := map[string]string{"w1": "w2", "w2": "w1"}[node] + ": home, protected: db.1"
+	s.WantCopies(t, "data", home, node+": unused, node removed: -")
+	s.must(t, "volume rm --yes data --node "+node, "removed the record of volume data on node "+node)
+	s.WantCopies(t, "data", home)
 }
 
 // wantUploadsImage waits until the three tasks of uploadsStack, and no others, run an image.

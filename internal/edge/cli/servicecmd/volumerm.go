@@ -83,6 +83,8 @@ func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, node str
 		all.Warnings = append(all.Warnings, resp.GetWarnings()...)
 		switch {
 		case dryRun:
+		case node != "" && len(resp.GetCopies()) == 0:
+			a.Infof("removed the record of volume %s on node %s", name, node)
 		case node != "":
 			a.Infof("removed the copy of volume %s on node %s", name, node)
 		default:
