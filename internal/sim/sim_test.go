@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 var (
@@ -17,7 +19,7 @@ var (
 // have many timers crash the detector (golang.org/issue/76691).
 func skipIfRaceCrashes(t *testing.T) {
 	t.Helper()
-	if raceEnabled && runtime.GOMAXPROCS(0) > 1 {
+	if fixture.RaceEnabled() && runtime.GOMAXPROCS(0) > 1 {
 		t.Skip("needs -cpu 1 under the race detector: run make race-swarm")
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
-	"runtime/debug"
-	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
 // What ten open pages of 1,000 tasks may cost a manager while nothing changes. The test allows more CPU time
@@ -43,12 +42,6 @@ func spent(t *testing.T) (cpu time.Duration, memory uint64) {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return time.Duration(r.Utime.Nano() + r.Stime.Nano()), m.HeapInuse + m.StackInuse
-}
-
-// raceEnabled reports whether the race detector is on, which takes ten times the CPU time.
-func raceEnabled() bool {
-	info, ok := debug.ReadBuildInfo()
-	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // TestQuietPages has ten pages open for half a minute of their time.
@@ -83,7 +76,7 @@ func TestQuietPages(t *testing.T) {
 		after, full := spent(t)
 		share := (after - before).Seconds() / open.Seconds()
 		t.Logf("ten quiet pages take %.1f%% of a core and %d KB", share*100, int64(full-empty)/1024)
-		isSlow := share > crowded*quietShare && !raceEnabled()
+		isSlow := share > crowded*quietShare && !fixture.RaceEnabled() // which takes ten times the CPU time
 		if isSlow || full > empty+quietMemory {
 			t.Errorf("at most %.0f%% and %d KB", quietShare*100, quietMemory/1024)
 		}
