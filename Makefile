@@ -85,9 +85,9 @@ check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
 	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
-test: deps-test unit unit-buildkit smoke ## unit, unit-buildkit and smoke, in about 20 minutes (root)
+test: deps-test unit smoke ## unit and smoke, in about 20 minutes (root)
 	@echo "The slowest tests:"
-	@cat $(RESULTS)/{unit,unit-buildkit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
+	@cat $(RESULTS)/{unit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
 
 .PHONY: fresh
 fresh: deps-fresh ## run make up and make test on a minimal Debian system, with a clone of the commit and empty caches (root)
@@ -164,7 +164,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
