@@ -51,6 +51,8 @@ func TestRandomVolumes(t *testing.T) {
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so keep the
 // set that they had.
 func TestFoundSequences(t *testing.T) {
+	// One volume of a standby failed over, and then the other.
+	playWith(t, 1798854820, 6869, map[string]int{}, standbySet)
 	// A service that waited for a choice of copy after a state restore was scaled, and started empty.
 	playWith(t, 20270112, 1819, map[string]int{}, standbySet)
 	// A restored state held a task that had started, and an update replaced its successor again and again.

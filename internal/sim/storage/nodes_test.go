@@ -323,7 +323,7 @@ func (s *swarm) proceed(tx *store.Tx, t *skepv1.VolumeTransfer, backup map[strin
 		}
 		if transfers.IsFailover(t) {
 			s.oracle.failedOver(t, v)
-			delete(s.sealed, t.GetStandby().GetId())
+			s.sealed[t.GetStandby().GetId()].take(v.GetName())
 		}
 		writes := backup[v.GetName()]
 		if backup == nil {

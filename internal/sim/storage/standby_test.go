@@ -27,6 +27,13 @@ type sealedCopy struct {
 	writes map[string][]int // by volume
 }
 
+// take removes a volume that has failed over. The others stay.
+func (c sealedCopy) take(name string) {
+	if c.seal != nil {
+		c.seal.Volumes = slices.DeleteFunc(c.seal.Volumes, func(v *skepv1.TransferredVolume) bool { return v.GetName() == name })
+	}
+}
+
 func withStandby(labels map[string]string) map[string]string {
 	all := map[string]string{volumespec.StandbyIntervalLabel: "1m"}
 	maps.Copy(all, labels)

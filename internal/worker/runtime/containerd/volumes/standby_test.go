@@ -349,3 +349,24 @@ func TestInterruptedFailover(t *testing.T) {
 		}
 	}
 }
+
+// TestPartialFailover fails over the volumes of one standby in turn, as happens after their group has split.
+func TestPartialFailover(t *testing.T) {
+	mountMemory(t, filepath.Dir(t.TempDir()), "1g")
+	r := newStandbyRig(t)
+	succeed(t, r.round(t.Context()))
+	r.disconnect()
+	all := r.GetVolumes()
+	for i, v := range all {
+		r.Id, r.Volumes = fmt.Sprintf("%025d", i), all[i:i+1]
+		seal, _, err := r.to.DescribeStandby(t.Context(), r.VolumeTransfer)
+		if err != nil || len(seal.GetVolumes()) != len(all)-i {
+			t.Fatalf("before the failover of %s, the standby has %v: %v", v.GetName(), seal, err)
+		}
+		succeed(t, r.install(t.Context()))
+		r.to.restart(t)
+		if got, err := r.to.start(t, v.GetName()); got != "old "+v.GetName() {
+			t.Errorf("volume %s has %q: %v", v.GetName(), got, err)
+		}
+	}
+}
