@@ -90,6 +90,9 @@ func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service
 	}
 	var step string
 	switch {
+	case at.Undecided != "" && volumes.HasDroppedMounts(service, t):
+		return undecided, fmt.Sprintf("%s waits, because %s. Before you choose, run `skep rollback %s`: "+
+			"the task is of an earlier revision, which has other volumes", name, at.Undecided, slot.GetService())
 	case at.Undecided != "":
 		return undecided, name + " waits, because " + at.Undecided
 	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "":

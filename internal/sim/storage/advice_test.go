@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
@@ -24,6 +26,8 @@ var (
 	namedNode    = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced| \(no longer in the swarm)?`)
 	replacesCopy = regexp.MustCompile(`^volume (move|failover|rm)`)
 	namedVolume  = regexp.MustCompile(`volume (data|logs|own-)`)
+	// advisedRollback matches a message whose steps must follow the rollback of a service.
+	advisedRollback = regexp.MustCompile("^(.*)\\. Before you choose, run `skep rollback (\\w+)`")
 )
 
 // volumeMessages returns the problems and notes of status about volumes.
@@ -49,6 +53,12 @@ func (u *user) followAdvice() error {
 		return errSkipped
 	}
 	text := pick(u, messages...)
+	if match := advisedRollback.FindStringSubmatch(text); match != nil {
+		u.rollBackAsAdvised(text, u.service(match[2]))
+		if text = match[1]; !slices.Contains(u.volumeMessages(), text) {
+			return nil
+		}
+	}
 	steps := slices.DeleteFunc(advisedStep.FindAllStringSubmatch(text, -1), func(step []string) bool { return step[1] != "" })
 	if len(steps) == 0 {
 		return errSkipped
@@ -69,6 +79,18 @@ func (u *user) followAdvice() error {
 	}
 	u.pass(0)
 	return nil
+}
+
+// rollBackAsAdvised returns a service to its previous revision, which must end the message.
+func (u *user) rollBackAsAdvised(text string, service *api.Service) {
+	u.oracle.note("status says: %s", text)
+	err := u.update("roll back", service, func(s *api.ServiceSpec) {
+		proto.Reset(s)
+		proto.Merge(s, service.GetPreviousSpec())
+	})
+	if u.settle(); err != nil || slices.Contains(u.volumeMessages(), text) {
+		u.oracle.fail("the rollback has not ended the message: %v", err)
+	}
 }
 
 // takeStep runs a match of advisedStep in a message.

@@ -51,6 +51,8 @@ func TestRandomVolumes(t *testing.T) {
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so keep the
 // set that they had.
 func TestFoundSequences(t *testing.T) {
+	// Status advised a release to a task of a paused update, for a volume that its service no longer mounted.
+	playWith(t, 1798854820, 16006, map[string]int{}, extraSet)
 	// One volume of a standby failed over, and then the other.
 	playWith(t, 1798854820, 6869, map[string]int{}, standbySet)
 	// A service that waited for a choice of copy after a state restore was scaled, and started empty.
