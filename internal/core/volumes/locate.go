@@ -156,7 +156,7 @@ func (q *query) conflict(a, b choice) string {
 		if c.GetLost() {
 			return "was on node " + c.GetHostname() + ", which no longer has it"
 		}
-		return "is on node " + c.GetHostname()
+		return "is on " + q.describe(c)
 	}
 	return fmt.Sprintf("volume %s %s, but %s %s: %s", a.copy.GetName(), where(a.copy), other, where(b.copy), step)
 }

@@ -53,6 +53,8 @@ func TestRandomVolumes(t *testing.T) {
 func TestFoundSequences(t *testing.T) {
 	// Status advised a release to a task of a paused update, for a volume that its service no longer mounted.
 	playWith(t, 1798854820, 16006, map[string]int{}, extraSet)
+	// Status named a removed node as if it were its replacement, which has the same name.
+	playWith(t, 1798854820, 44163, map[string]int{}, standbySet)
 	// One volume of a standby failed over, and then the other.
 	playWith(t, 1798854820, 6869, map[string]int{}, standbySet)
 	// A service that waited for a choice of copy after a state restore was scaled, and started empty.
