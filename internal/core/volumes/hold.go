@@ -77,8 +77,13 @@ func Switch(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	if from := t.GetBackup(); from.GetPrimary() && !Surplus(rs.s, from.GetSlot()) && rs.s.Allows(feature.LevelPrimarySlots) {
 		rs.setPrimary(from.GetSlot())
 	}
+	takesOldCopy := t.GetKind() != skepv1.VolumeTransfer_RESTORE && t.GetFromNodeId() != ""
 	for _, v := range t.GetVolumes() {
 		u := first(uses, func(u use) bool { return u.GetNodeId() == t.GetFromNodeId() && u.current().GetName() == v.GetName() })
+		if u.consumer == nil && takesOldCopy { // the slots that used this volume have stopped mounting it
+			u.record = rs.get(v.GetName())
+			u.consumer = first(u.record.GetUsers(), func(o *consumer) bool { return o.GetNodeId() == t.GetFromNodeId() })
+		}
 		if u.consumer == nil {
 			u = rs.ensureConsumer(slots[0], mount{name: v.GetName(), source: v.GetName()})
 			u.Protected = u.GetProtected() || Service(rs.s, u) == nil
