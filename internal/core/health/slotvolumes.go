@@ -73,7 +73,7 @@ func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, record := range e.volumes.Displaced {
 		left := slices.DeleteFunc(slices.Clone(record.GetOthers()), func(c *skepv1.VolumeCopy) bool {
-			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil
+			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil || volumes.ReadsInstead(e.State, record, c) != nil
 		})
 		isNoted := len(list) > 0 && list[len(list)-1].GetNames()[0] == record.GetService()
 		if len(left) == 0 || isNoted || !isDisposable(e.State, record) {
@@ -94,7 +94,7 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		list = append(list, copyProblem(record, code, c, fmt.Sprintf(format, args...)))
 	}
 	for _, c := range record.GetOthers() {
-		failedOver := volumes.FailBackVolumes(s, record, c.GetNodeId())
+		failedOver, dataNode := volumes.FailBackVolumes(s, record, c.GetNodeId()), volumes.ReadsInstead(s, record, c)
 		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
 		case current == nil: // released with its node; there is one copy until a task starts
 		case c.GetLost() || isLostSince(s, c):
@@ -113,6 +113,10 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), node, c.GetHostname(), revert, volumes.Absence(s, c))
+		case dataNode != nil:
+			add("volume-left-behind", c, "%s reads a copy on node %s, but its data of volume %s is on node %s: to go back, %s%s",
+				slot, c.GetHostname(), volumes.Names(c), node, volumes.AssignAdvice(s, record, dataNode.GetId()),
+				volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
 		case len(failedOver) > 0:
 			add("volume-left-behind", c, "%s has failed over to node %s. Node %s keeps the old data of volume %s, with the writes that the "+
 				"standby missed. If the data in use is right, run `skep volume dismiss %s`. To go back with all its users, %s%s",

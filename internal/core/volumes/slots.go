@@ -194,6 +194,16 @@ func NodeInUse(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) string {
 	return ""
 }
 
+// ReadsInstead returns the node of a slot's data if its task runs on a copy elsewhere, which it only reads. Otherwise it
+// returns nil.
+func ReadsInstead(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) *api.Node {
+	t := first(Tasks(s, slot), func(t *api.Task) bool { return runs(s, t) && t.GetNodeId() == c.GetNodeId() })
+	u := first(open(s).uses(slot), func(u use) bool {
+		return u.GetNodeId() != c.GetNodeId() && Has(c, u.current().GetName()) && onlyReads(t, u.record.GetName())
+	})
+	return s.Node(u.GetNodeId())
+}
+
 // Tasks returns the tasks of a slot.
 func Tasks(s *store.Snapshot, slot Slot) []*api.Task {
 	service := Service(s, slot)
