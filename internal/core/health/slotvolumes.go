@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -73,7 +74,7 @@ func isDisposable(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, record := range e.volumes.Displaced {
 		left := slices.DeleteFunc(slices.Clone(record.GetOthers()), func(c *skepv1.VolumeCopy) bool {
-			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil || volumes.ReadsInstead(e.State, record, c) != nil
+			return c.GetLost() || e.State.Node(c.GetNodeId()) == nil
 		})
 		isNoted := len(list) > 0 && list[len(list)-1].GetNames()[0] == record.GetService()
 		if len(left) == 0 || isNoted || !isDisposable(e.State, record) {
@@ -82,6 +83,7 @@ func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 		p := copyProblem(record, "volume-unused", left[0], fmt.Sprintf("%s has left a copy of volume %s on node %s. "+
 			"If that is not needed, run `skep volume dismiss %s`", volumes.SlotName(record), volumes.Names(left[0]), left[0].GetHostname(),
 			record.GetService()))
+		p.Text = cmp.Or(describeReading(e.State, record, left[0]), p.GetText())
 		p.Severity, list = 0, append(list, p)
 	}
 	return list
@@ -94,7 +96,7 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		list = append(list, copyProblem(record, code, c, fmt.Sprintf(format, args...)))
 	}
 	for _, c := range record.GetOthers() {
-		failedOver, dataNode := volumes.FailBackVolumes(s, record, c.GetNodeId()), volumes.ReadsInstead(s, record, c)
+		failedOver, reading := volumes.FailBackVolumes(s, record, c.GetNodeId()), describeReading(s, record, c)
 		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
 		case current == nil: // released with its node; there is one copy until a task starts
 		case c.GetLost() || isLostSince(s, c):
@@ -113,10 +115,8 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
 				"accept the loss with `skep volume dismiss %[1]s`",
 				slot, volumes.Names(c), node, c.GetHostname(), revert, volumes.Absence(s, c))
-		case dataNode != nil:
-			add("volume-left-behind", c, "%s reads a copy on node %s, but its data of volume %s is on node %s: to go back, %s%s",
-				slot, c.GetHostname(), volumes.Names(c), node, volumes.AssignAdvice(s, record, dataNode.GetId()),
-				volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
+		case reading != "":
+			add("volume-left-behind", c, "%s", reading)
 		case len(failedOver) > 0:
 			add("volume-left-behind", c, "%s has failed over to node %s. Node %s keeps the old data of volume %s, with the writes that the "+
 				"standby missed. If the data in use is right, run `skep volume dismiss %s`. To go back with all its users, %s%s",
@@ -132,6 +132,17 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 		}
 	}
 	return list
+}
+
+// describeReading says that a slot reads a copy in place of the one that it has written to, or returns "" if it does not.
+func describeReading(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) string {
+	dataNode := volumes.ReadsInstead(s, record, c)
+	if dataNode == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s is on node %s: to go back, %s%s",
+		volumes.SlotName(record), c.GetHostname(), volumes.Names(c), model.NodeName(dataNode),
+		volumes.AssignAdvice(s, record, dataNode.GetId()), volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
 }
 
 // isLostSince reports whether all volumes of a copy have been deleted since a slot left them.
