@@ -136,9 +136,14 @@ func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*sk
 
 // describeReading says that a slot reads a copy in place of the one that it has written to, or returns "" if it does not.
 func describeReading(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) string {
-	dataNode := volumes.ReadsInstead(s, record, c)
+	dataNode, lost := volumes.ReadsInstead(s, record, c)
 	if dataNode == nil {
 		return ""
+	}
+	if lost {
+		return fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s was deleted or replaced on node %s: restore it, "+
+			"or accept the loss with `skep volume assign %[1]s %[2]s`", volumes.SlotName(record), c.GetHostname(), volumes.Names(c),
+			model.NodeName(dataNode)) + volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...)
 	}
 	return fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s is on node %s: to go back, %s%s",
 		volumes.SlotName(record), c.GetHostname(), volumes.Names(c), model.NodeName(dataNode),

@@ -195,13 +195,13 @@ func NodeInUse(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) string {
 }
 
 // ReadsInstead returns the node of a slot's data if its task runs on a copy elsewhere, which it only reads. Otherwise it
-// returns nil.
-func ReadsInstead(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) *api.Node {
+// returns nil. lost is set if that node no longer has the data.
+func ReadsInstead(s *store.Snapshot, slot Slot, c *skepv1.VolumeCopy) (_ *api.Node, lost bool) {
 	t := first(Tasks(s, slot), func(t *api.Task) bool { return runs(s, t) && t.GetNodeId() == c.GetNodeId() })
 	u := first(open(s).uses(slot), func(u use) bool {
 		return u.GetNodeId() != c.GetNodeId() && Has(c, u.current().GetName()) && onlyReads(t, u.record.GetName())
 	})
-	return s.Node(u.GetNodeId())
+	return s.Node(u.GetNodeId()), u.consumer != nil && u.current().GetLost()
 }
 
 // Tasks returns the tasks of a slot.
