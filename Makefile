@@ -85,7 +85,7 @@ check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
 	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
 
 .PHONY: test
-test: deps-test unit smoke ## unit and smoke, in about 20 minutes (root)
+test: deps-test unit smoke ## unit and smoke, in about 15 minutes (root)
 	@echo "The slowest tests:"
 	@cat $(RESULTS)/{unit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
 
