@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -14,30 +13,30 @@ func TestUpgradeLevel(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	old := oldVersion(t)
 	u := newUpgrade(t, old, 3, 0)
+	status := func(want string) {
+		t.Helper()
+		harness.Eventually(t, 30*time.Second, "skep status reports "+want, func() error {
+			return harness.Contains(harness.Run(t, u.now, "-H", "unix://"+u.Node(t, "m1").Socket, "status"), want)
+		})
+	}
 	u.replace("m1", u.now)
 	u.replace("m2", u.now)
 	u.lead("m1") // an old leader knows no levels
-	u.wantInStatus("once these managers are upgraded")
+	status("once these managers are upgraded")
 	u.replace("m3", u.now)
-	u.wantNewestLevel()
+	status("supported by all managers")
 	u.wantSameStates()
 	u.replace("m3", u.old)
 	u.change("m3", "network", "create", "-d", "overlay", "later")
-	u.wantInStatus("m3")
+	status("m3")
 	u.wantSameStates()
 }
 
 // wantNewestLevel waits until the swarm knows that all managers are upgraded.
 func (u *upgrade) wantNewestLevel() {
 	u.t.Helper()
-	u.wantInStatus("supported by all managers")
-}
-
-// wantInStatus waits until the output of skep status contains a text.
-func (u *upgrade) wantInStatus(text string) {
-	u.t.Helper()
-	harness.Eventually(u.t, time.Minute, "skep status reports "+text, func() error {
-		out, err := u.Skep(u.t, "m1", "status")
-		return errors.Join(err, harness.Contains(out, text))
+	harness.Eventually(u.t, time.Minute, "the level has risen", func() error {
+		out, _ := u.Skep(u.t, "m1", "status") // the output decides
+		return harness.Contains(out, "supported by all managers")
 	})
 }
