@@ -28,28 +28,28 @@ volumes: {data: {}}
 func TestColleague(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 1)
-	f.write(t, "compose.yaml", fmt.Sprintf(application, "file: password.txt"), "Dockerfile", "FROM IMAGE\n", ".env", "GREETING=local\n")
+	f.Write(t, "compose.yaml", fmt.Sprintf(application, "file: password.txt"), "Dockerfile", "FROM IMAGE\n", ".env", "GREETING=local\n")
 	const deploy, read = "skep deploy --name shop --wait", `; skep exec shop_web sh -c 'echo $GREETING $(cat /run/secrets/password)'`
-	f.wantFailure(t, deploy, "password.txt", "skep secret create shop_password FILE")
-	f.want(t, "echo s3cret >value; skep secret create shop_password value; rm value; "+deploy+read, "local s3cret")
+	f.WantFailure(t, deploy, "password.txt", "skep secret create shop_password FILE")
+	f.Want(t, "echo s3cret >value; skep secret create shop_password value; rm value; "+deploy+read, "local s3cret")
 
 	ola := f.asUser(t, "ola", "--role operator --stack shop")
-	f.want(t, ola+"! "+deploy, "needs the role admin", "skep allow builds --stack shop")
+	f.Want(t, ola+"! "+deploy, "needs the role admin", "skep allow builds --stack shop")
 	f.Sh(t, "skep allow builds --stack shop")
-	f.write(t, "Dockerfile", "FROM IMAGE\nRUN [\"sh\", \"-c\", \"echo 2 >/release\"]\n")
-	f.want(t, ola+`printf '\xef\xbb\xbfGREETING="from swarm"\r\n' | skep env set shop --env-file -; skep deploy --name shop --plan; `+deploy+read,
+	f.Write(t, "Dockerfile", "FROM IMAGE\nRUN [\"sh\", \"-c\", \"echo 2 >/release\"]\n")
+	f.Want(t, ola+`printf '\xef\xbb\xbfGREETING="from swarm"\r\n' | skep env set shop --env-file -; skep deploy --name shop --plan; `+deploy+read,
 		"keeps the value that the swarm has", "other values for GREETING", "from swarm s3cret")
-	f.want(t, ola+"GREETING=mine "+deploy+read+"; skep env ls --values", "mine s3cret", `"from swarm"`)
-	f.want(t, ola+`skep env set shop TAG=1; echo 'services: {a: {image: "a:${TAG:?}"}}' >tag.yaml
+	f.Want(t, ola+"GREETING=mine "+deploy+read+"; skep env ls --values", "mine s3cret", `"from swarm"`)
+	f.Want(t, ola+`skep env set shop TAG=1; echo 'services: {a: {image: "a:${TAG:?}"}}' >tag.yaml
 		skep policy test --swarm --name shop tag.yaml; rm tag.yaml`, "no rule is broken")
 	const records = "skep env ls; skep --json env ls; skep --json audit ls --tail 1000"
-	if out := f.want(t, records, "POST /skep/v1/variables"); strings.Contains(out, "from swarm") {
+	if out := f.Want(t, records, "POST /skep/v1/variables"); strings.Contains(out, "from swarm") {
 		t.Error("a value is shown")
 	}
 
 	f.Sh(t, "docker tag "+testimage.V1+" shop-eu-web; docker service create -d --name shop-eu_web --replicas 0 "+
 		"--label com.docker.stack.namespace=shop-eu --no-resolve-image shop-eu-web")
-	download := f.listen(t, func(http.ResponseWriter, *http.Request) { t.Error("the node has downloaded a URL for a build") })
+	download := f.Listen(t, func(http.ResponseWriter, *http.Request) { t.Error("the node has downloaded a URL for a build") })
 	download.Start()
 	for _, c := range [][3]string{
 		{"tags: [bank-web]", "", "not named after a stack in the scope"},
@@ -61,18 +61,18 @@ func TestColleague(t *testing.T) {
 		{"", "RUN --network=host true", "network.host is not allowed"},
 		{"", "ADD " + download.URL + "/file /", "download it in a RUN instruction"},
 	} {
-		f.write(t, "compose.yaml", "services: {web: {build: {context: ., "+c[0]+"}}}", "Dockerfile", "FROM IMAGE\n"+c[1])
-		f.want(t, ola+"! "+deploy, c[2])
+		f.Write(t, "compose.yaml", "services: {web: {build: {context: ., "+c[0]+"}}}", "Dockerfile", "FROM IMAGE\n"+c[1])
+		f.Want(t, ola+"! "+deploy, c[2])
 	}
 	f.Sh(t, "skep disallow builds --stack shop")
-	f.want(t, ola+"! "+deploy, "skep allow builds --stack shop")
+	f.Want(t, ola+"! "+deploy, "skep allow builds --stack shop")
 }
 
 // TestPreviews runs the commands of the manual for a pull request.
 func TestPreviews(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 1)
-	f.write(t, "Dockerfile", "FROM IMAGE\n", ".dockerignore", "*.dockercontext\n", "compose.yaml", `
+	f.Write(t, "Dockerfile", "FROM IMAGE\n", ".dockerignore", "*.dockercontext\n", "compose.yaml", `
 services:
   web:
     build: .
@@ -86,7 +86,7 @@ volumes: {data: {}}
 	const page = "docs/use/git.md"
 	f.Sh(t, f.Commands(t, page, "Preparing previews"))
 	job := f.asOwnerOf(t, f.Dir+"/preview.dockercontext") + "PR=12; "
-	f.want(t, job+f.Commands(t, page, "Deploying a preview"), "route https://pr12.preview.localhost")
+	f.Want(t, job+f.Commands(t, page, "Deploying a preview"), "route https://pr12.preview.localhost")
 	f.Sh(t, job+f.Commands(t, page, "Removing a preview"))
 	if out := f.Sh(t, "skep ls; docker volume ls"); strings.Contains(out, "preview_pr12") {
 		t.Error("the preview remains")

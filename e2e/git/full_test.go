@@ -18,24 +18,24 @@ func TestWebAppFromGit(t *testing.T) {
 	t.Parallel()
 	w := harness.NewSwarm(t, 1, 1).NewWebApp(t)
 	f := newForge(t, w.Example, w.Visitor)
-	url, credentials := f.serveHTTPS(t)
+	url, credentials := f.ServeHTTPS(t)
 	messages := f.notifications(t, "webapp")
-	f.push(t, "First")
+	f.Push(t, "First")
 	f.Sh(t, strings.Replace(f.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy --wait",
 		"skep allow builds --stack webapp; skep git add webapp "+url+credentials, 1))
 	const home = "https://webapp.localhost/"
 	w.WantPage(t, home, `"release":"1"`)
 	w.WithoutFailures(t, func() {
 		f.Sh(t, `sed -i 's/^RELEASE = .*/RELEASE = "2"/' app.py`)
-		second, pushed := f.push(t, "Second"), time.Now()
+		second, pushed := f.Push(t, "Second"), time.Now()
 		f.await(t, "m1", "webapp", "deploying "+second)
 		if took := time.Since(pushed); took > 70*time.Second {
 			t.Errorf("the deployment began after %s", took)
 		}
 		f.await(t, "m1", "webapp", second+" Second (Test Author): deployed")
 		f.Sh(t, `echo 'raise KeyError("DATABASE")' >>app.py`)
-		bad := f.push(t, "Bad")
-		f.wantFailure(t, "skep git sync webapp", "KeyError")
+		bad := f.Push(t, "Bad")
+		f.WantFailure(t, "skep git sync webapp", "KeyError")
 		f.await(t, "m1", "webapp", second+" Second", "commit "+bad+" failed")
 		for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, "commit "+bad+" failed"); {
 			select {
@@ -58,17 +58,17 @@ func TestHookAndSOPS(t *testing.T) {
 	}
 	const page = "docs/use/git.md"
 	f := emptyForge(t, 1)
-	f.write(t, "compose.yaml", fmt.Sprintf(application, "environment: PASSWORD"), "Dockerfile", "FROM IMAGE\n")
-	f.want(t, fmt.Sprintf(`export PATH=%s:$PATH SOPS_AGE_KEY_FILE=%s/age.key; age-keygen -o $SOPS_AGE_KEY_FILE; echo PASSWORD=s3cret >secrets.env
+	f.Write(t, "compose.yaml", fmt.Sprintf(application, "environment: PASSWORD"), "Dockerfile", "FROM IMAGE\n")
+	f.Want(t, fmt.Sprintf(`export PATH=%s:$PATH SOPS_AGE_KEY_FILE=%s/age.key; age-keygen -o $SOPS_AGE_KEY_FILE; echo PASSWORD=s3cret >secrets.env
 		sops --encrypt --in-place --age $(age-keygen -y $SOPS_AGE_KEY_FILE) secrets.env; grep -c ENC secrets.env
-		%s; skep exec shop_web cat /run/secrets/password`, tools, f.dir, f.Commands(t, page, "Secrets from SOPS or a password manager")),
+		%s; skep exec shop_web cat /run/secrets/password`, tools, f.ServerDir, f.Commands(t, page, "Secrets from SOPS or a password manager")),
 		"stored PASSWORD", "s3cret")
-	url, credentials := f.serveHTTPS(t)
-	f.push(t, "First")
+	url, credentials := f.ServeHTTPS(t)
+	f.Push(t, "First")
 	f.Sh(t, "skep allow builds --stack shop; skep git add shop --every 24h "+url+credentials)
 	f.asUser(t, "shop", "--role operator --stack shop")
-	f.Sh(t, "cd "+f.dir+"/shop.git\n"+f.Commands(t, page, "Deploying at once"))
-	f.want(t, fmt.Sprintf("git commit -q --allow-empty -m Hooked; HOME=%s NO_PROXY='*' nsenter --net=%s git push", f.dir, f.host.NetNS),
+	f.Sh(t, "cd "+f.ServerDir+"/shop.git\n"+f.Commands(t, page, "Deploying at once"))
+	f.Want(t, fmt.Sprintf("git commit -q --allow-empty -m Hooked; HOME=%s NO_PROXY='*' nsenter --net=%s git push", f.ServerDir, f.Host.NetNS),
 		"requested a check")
 	f.await(t, "m1", "shop", "Hooked (Test Author): deployed")
 }
@@ -79,8 +79,8 @@ func TestIdleRepositories(t *testing.T) {
 	s := harness.NewSwarm(t, 1, 1)
 	s.LoadImages(t)
 	f := newForge(t, &harness.Example{Swarm: s, Dir: t.TempDir()}, s.NewExternalHost(t))
-	url, credentials := f.serveHTTPS(t)
-	f.push(t, "Start", "compose.yaml", "services: {web: {image: IMAGE, deploy: {replicas: 0}}}")
+	url, credentials := f.ServeHTTPS(t)
+	f.Push(t, "Start", "compose.yaml", "services: {web: {image: IMAGE, deploy: {replicas: 0}}}")
 	f.Sh(t, "for i in {1..20}; do skep git add site$i "+url+credentials+"; done; sleep 20")
 	const records = "skep events --tail 0 | wc -l; skep audit ls --tail 10000 | grep -c skep-git_; skep history site1 | wc -l"
 	usedBy := func(pid string) time.Duration {

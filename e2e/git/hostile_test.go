@@ -12,11 +12,11 @@ import (
 func TestHostileRepository(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 1)
-	url, credentials := f.serveHTTPS(t)
+	url, credentials := f.ServeHTTPS(t)
 	const web = `services: {web: {image: IMAGE, entrypoint: [sleep, "9999"], stop_signal: SIGKILL, deploy: {update_config: {monitor: 1s}}, %s}}` + "\n"
-	f.push(t, "Start", "compose.yaml", fmt.Sprintf(web, ""))
+	f.Push(t, "Start", "compose.yaml", fmt.Sprintf(web, ""))
 	f.Sh(t, "echo hidden | skep secret create bank_key; skep env set bank PIN=hidden; skep git add shop "+url+credentials)
-	f.Sh(t, fmt.Sprintf("ln -s /proc/1/environ environ; ln -s %s/token token; ln -s /proc/1/root/tmp up", f.dir))
+	f.Sh(t, fmt.Sprintf("ln -s /proc/1/environ environ; ln -s %s/token token; ln -s /proc/1/root/tmp up", f.ServerDir))
 	asFile := func(path string) string {
 		return fmt.Sprintf(web, "configs: [c]") + "configs: {c: {file: " + path + "}}"
 	}
@@ -36,21 +36,21 @@ func TestHostileRepository(t *testing.T) {
 		{`services: {web: {build: {dockerfile_inline: "FROM IMAGE"}}}`, "skep allow builds --stack shop"},
 		{"", "empty"},
 	} {
-		f.push(t, "Reach", "compose.yaml", c[0])
-		if out := f.wantFailure(t, "skep git sync shop", c[1]); strings.Contains(out, token) || strings.Contains(out, "hidden") {
+		f.Push(t, "Reach", "compose.yaml", c[0])
+		if out := f.WantFailure(t, "skep git sync shop", c[1]); strings.Contains(out, harness.ForgeToken) || strings.Contains(out, "hidden") {
 			t.Errorf("%s has read a secret", c[0])
 		}
 	}
 
 	// A task of the stack has the job's role and scope, but not its order.
 	f.Sh(t, "git update-index --add --cacheinfo 160000,$(git rev-parse HEAD),vendor; mkdir vendor")
-	f.push(t, "Socket", "compose.yaml", strings.Replace(fmt.Sprintf(web, ""), "deploy: {", "deploy: {labels: {skep.api: operator}, ", 1))
-	f.want(t, "skep git sync shop; skep logs skep-git_shop", `"vendor" is a submodule`)
+	f.Push(t, "Socket", "compose.yaml", strings.Replace(fmt.Sprintf(web, ""), "deploy: {", "deploy: {labels: {skep.api: operator}, ", 1))
+	f.Want(t, "skep git sync shop; skep logs skep-git_shop", `"vendor" is a submodule`)
 	socket := harness.LastLine(f.Sh(t, `docker inspect --format '{{.State.Pid}}' $(docker ps -q --filter name=shop_web)`))
-	f.want(t, "curl -sS --unix-socket /proc/"+socket+"/root/var/run/docker.sock http://x/skep/v1/git/shop/order", "only the running task")
+	f.Want(t, "curl -sS --unix-socket /proc/"+socket+"/root/var/run/docker.sock http://x/skep/v1/git/shop/order", "only the running task")
 
 	f.Sh(t, "truncate -s 201M huge")
-	f.push(t, "Huge")
-	f.wantFailure(t, "skep git sync shop", "exceeds the limit of 200 MiB")
-	f.want(t, "skep ls", "shop_web")
+	f.Push(t, "Huge")
+	f.WantFailure(t, "skep git sync shop", "exceeds the limit of 200 MiB")
+	f.Want(t, "skep ls", "shop_web")
 }

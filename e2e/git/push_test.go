@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
 )
 
 // shop is built, and reads a stored variable and a project file. A release with the word "broken" does not start.
@@ -26,24 +28,24 @@ func TestPushOverSSH(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 1)
 	url := f.serveSSH(t)
-	first := f.push(t, "First release", "compose.yaml", shop, "Dockerfile", "FROM IMAGE\nCOPY release /release\n", "release", "1", "page.txt", "a")
-	f.wantFailure(t, "skep git add shop "+url, "the host key is not confirmed", "skep git trust --yes shop")
+	first := f.Push(t, "First release", "compose.yaml", shop, "Dockerfile", "FROM IMAGE\nCOPY release /release\n", "release", "1", "page.txt", "a")
+	f.WantFailure(t, "skep git add shop "+url, "the host key is not confirmed", "skep git trust --yes shop")
 	f.Replacer = strings.NewReplacer("git@github.com:acme/shop.git", url+" --yes --every 5s")
-	out := f.want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "not a security boundary", "Add this deploy key")
+	out := f.Want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "not a security boundary", "Add this deploy key")
 	key := f.await(t, "m1", "shop", "refuses the deploy key").GetPublicKey()
 	if !strings.Contains(out, key) {
 		t.Errorf("the command did not print the key %q", key)
 	}
 	f.authorize(t, key)
-	f.want(t, f.Commands(t, "docs/guide/git.md", "Releasing"), first+" First release (Test Author)", "deployed")
-	f.want(t, readShop, "hello 1a")
+	f.Want(t, f.Commands(t, "docs/guide/git.md", "Releasing"), first+" First release (Test Author)", "deployed")
+	f.Want(t, readShop, "hello 1a")
 	f.WantProblem(t, "m1", time.Minute)
 
-	second := f.push(t, "Second release", "release", "2", "page.txt", "b")
+	second := f.Push(t, "Second release", "release", "2", "page.txt", "b")
 	f.await(t, "m1", "shop", second+" Second release (Test Author): deployed")
-	f.want(t, readShop+"; skep history shop", "hello 2b", second+" Second release (Test Author)")
+	f.Want(t, readShop+"; skep history shop", "hello 2b", second+" Second release (Test Author)")
 
-	bad := f.push(t, "Bad release", "release", "broken")
+	bad := f.Push(t, "Bad release", "release", "broken")
 	f.await(t, "m1", "shop", second+" Second", "commit "+bad+" failed: ")
 	f.WantProblem(t, "m1", time.Minute, "stack shop: commit "+bad+" failed", "The stack runs "+second)
 	const attempts = "skep logs skep-git_shop | grep -c deploying"
@@ -52,37 +54,37 @@ func TestPushOverSSH(t *testing.T) {
 	if after := f.Sh(t, attempts); after != before {
 		t.Errorf("the bad commit was tried again: %s attempts, and then %s", before, after)
 	}
-	f.wantFailure(t, "skep git sync shop", "commit "+bad+" of stack shop failed")
+	f.WantFailure(t, "skep git sync shop", "commit "+bad+" of stack shop failed")
 
 	f.Sh(t, "git reset -q --hard HEAD~")
-	third := f.push(t, "Forced", "release", "3")
-	f.want(t, "skep git sync shop; "+readShop, third+" Forced", "hello 3b")
+	third := f.Push(t, "Forced", "release", "3")
+	f.Want(t, "skep git sync shop; "+readShop, third+" Forced", "hello 3b")
 	f.WantProblem(t, "m1", time.Minute)
 
-	f.want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
-	f.want(t, "skep git sync --force shop; "+readShop, "hello 3b")
-	f.want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
+	f.Want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
+	f.Want(t, "skep git sync --force shop; "+readShop, "hello 3b")
+	f.Want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
 
-	withPIN := f.push(t, "Require a variable", "compose.yaml", strings.Replace(shop, "[GREETING]", `[GREETING, "PIN=${PIN:?}"]`, 1))
-	f.wantFailure(t, "skep git sync shop", "`skep env set STACK PIN=VALUE`")
-	f.want(t, "skep env set shop PIN=7; skep git sync shop; skep exec shop_web env", "PIN=7")
+	withPIN := f.Push(t, "Require a variable", "compose.yaml", strings.Replace(shop, "[GREETING]", `[GREETING, "PIN=${PIN:?}"]`, 1))
+	f.WantFailure(t, "skep git sync shop", "`skep env set STACK PIN=VALUE`")
+	f.Want(t, "skep env set shop PIN=7; skep git sync shop; skep exec shop_web env", "PIN=7")
 
 	f.Sh(t, "skep git add shop "+url+"x || true; skep git add shop --every 5s "+url)
-	f.want(t, "skep git ls shop", key, "deployed")
+	f.Want(t, "skep git ls shop", key, "deployed")
 
 	f.authorize(t, "")
 	f.WantProblem(t, "m1", time.Minute, "stack shop cannot read its branch", "refuses the deploy key")
 	f.authorize(t, key)
 	f.serveSSH(t)
-	fourth := f.push(t, "Behind another host key", "page.txt", "c")
+	fourth := f.Push(t, "Behind another host key", "page.txt", "c")
 	f.await(t, "m1", "shop", withPIN, "host key has changed", "skep git trust shop")
-	f.want(t, "skep git trust --yes shop; "+readShop, fourth, "hi 3c")
+	f.Want(t, "skep git trust --yes shop; "+readShop, fourth, "hi 3c")
 	f.WantProblem(t, "m1", time.Minute)
 
-	f.want(t, "skep git pause shop; skep status", "is paused")
-	f.wantFailure(t, "skep git sync shop", "skep git resume shop")
-	f.want(t, "skep git resume shop; skep rm shop; skep git ls", "the next commit deploys it again", "has been removed")
-	f.want(t, "skep git rm shop; skep git ls; skep env rm shop --all; skep env ls", "no stack follows", "no variables")
+	f.Want(t, "skep git pause shop; skep status", "is paused")
+	f.WantFailure(t, "skep git sync shop", "skep git resume shop")
+	f.Want(t, "skep git resume shop; skep rm shop; skep git ls", "the next commit deploys it again", "has been removed")
+	f.Want(t, "skep git rm shop; skep git ls; skep env rm shop --all; skep env ls", "no stack follows", "no variables")
 	if out := f.Sh(t, "skep ls"); strings.Contains(out, "skep-git") {
 		t.Error("the job remains")
 	}
@@ -102,38 +104,38 @@ services:
 func TestMonorepoOverHTTPS(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 3)
-	url, credentials := f.serveHTTPS(t)
-	first := f.push(t, "Start", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s"), "themes/a", "1", "compose.yaml", "not yaml")
+	url, credentials := f.ServeHTTPS(t)
+	first := f.Push(t, "Start", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s"), "themes/a", "1", "compose.yaml", "not yaml")
 	add := "skep git add blog " + url + " --every 5s --path sites/blog --watch themes"
-	f.wantFailure(t, add, "--ca-file")
-	f.wantFailure(t, add+" --ca-file "+f.dir+"/ca.pem", "requires a token")
-	f.wantFailure(t, add+credentials+" --branch master", "no branch master", `"main"`)
-	f.wantFailure(t, add+" --path sites", "no compose.yaml")
-	f.want(t, add, "stack blog runs "+first)
+	f.WantFailure(t, add, "--ca-file")
+	f.WantFailure(t, add+" --ca-file "+f.ServerDir+"/ca.pem", "requires a token")
+	f.WantFailure(t, add+credentials+" --branch master", "no branch master", `"main"`)
+	f.WantFailure(t, add+" --path sites", "no compose.yaml")
+	f.Want(t, add, "stack blog runs "+first)
 
-	other := f.push(t, "Elsewhere", "README", "text")
-	f.want(t, "skep git sync blog", first+" Start", "commit "+other+" changes no watched path")
-	themed := f.push(t, "Theme", "themes/a", "2")
-	f.want(t, "skep git sync blog", "runs "+themed)
+	other := f.Push(t, "Elsewhere", "README", "text")
+	f.Want(t, "skep git sync blog", first+" Start", "commit "+other+" changes no watched path")
+	themed := f.Push(t, "Theme", "themes/a", "2")
+	f.Want(t, "skep git sync blog", "runs "+themed)
 
-	crash := f.push(t, "Crash", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s")+
+	crash := f.Push(t, "Crash", "sites/blog/compose.yaml", fmt.Sprintf(site, "1", "1s")+
 		"  extra: {image: IMAGE, entrypoint: [sh, -c, 'exit 1'], deploy: {restart_policy: {delay: 100ms}}}")
 	f.await(t, "m1", "blog", "an incomplete rollout of "+crash, "commit "+crash+" failed")
-	themed = f.push(t, "Revert", "sites/blog/compose.yaml", fmt.Sprintf(site, "1${UNSET}", "1s"))
-	f.want(t, "skep git sync blog; skep rm --service blog_extra", "UNSET is not set", "service blog_extra is not in the files")
+	themed = f.Push(t, "Revert", "sites/blog/compose.yaml", fmt.Sprintf(site, "1${UNSET}", "1s"))
+	f.Want(t, "skep git sync blog; skep rm --service blog_extra", "UNSET is not set", "service blog_extra is not in the files")
 	f.await(t, "m1", "blog", themed+" Revert (Test Author): deployed")
 
 	jobNode := f.WantRunning(t, "m1", "skep-git_blog", 1, time.Minute)[0].Node
 	f.Dev(t, "cut", jobNode)
-	themed = f.push(t, "During an outage", "sites/blog/compose.yaml", fmt.Sprintf(site, "3", "1s"))
+	themed = f.Push(t, "During an outage", "sites/blog/compose.yaml", fmt.Sprintf(site, "3", "1s"))
 	time.Sleep(10 * time.Second)
 	f.Dev(t, "heal", jobNode)
 	f.await(t, "m1", "blog", themed+" During an outage (Test Author): deployed")
 
-	f.down.Store(true)
-	slow := f.push(t, "Slow", "sites/blog/compose.yaml", fmt.Sprintf(site, "2", "8s"))
+	f.Down.Store(true)
+	slow := f.Push(t, "Slow", "sites/blog/compose.yaml", fmt.Sprintf(site, "2", "8s"))
 	f.await(t, "m1", "blog", themed, "cannot read the branch")
-	f.down.Store(false)
+	f.Down.Store(false)
 	f.await(t, "m1", "blog", "deploying "+slow)
 	leader, err := f.Leader(t, "m1")
 	if err != nil {
@@ -143,15 +145,15 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.await(t, map[bool]string{true: "m2", false: "m1"}[leader == "m1"], "blog", slow+" Slow (Test Author): deployed")
 	f.Dev(t, "start", leader)
 	f.WantProblem(t, "m1", 2*time.Minute)
-	f.want(t, "skep exec blog_web env", "RELEASE=2")
+	f.Want(t, "skep exec blog_web env", "RELEASE=2")
 
 	viewer, stranger := f.asUser(t, "vera", "--role viewer --stack blog"), f.asUser(t, "sam", "--role operator --stack other")
-	f.want(t, viewer+"skep git ls", slow)
-	f.want(t, viewer+"! skep git sync blog && ! skep env ls blog", "needs the role operator")
-	f.want(t, stranger+"skep git ls; ! skep git sync blog && ! skep env set blog A=1 && ! skep git add other "+url,
+	f.Want(t, viewer+"skep git ls", slow)
+	f.Want(t, viewer+"! skep git sync blog && ! skep env ls blog", "needs the role operator")
+	f.Want(t, stranger+"skep git ls; ! skep git sync blog && ! skep env set blog A=1 && ! skep git add other "+url,
 		"no stack follows", "follows no git branch", "outside the scope", "needs the role admin")
 	const records = "skep --json git ls; skep --json audit ls --all --tail 1000; docker service inspect skep-git_blog"
-	if out := f.want(t, records, "POST /skep/v1/git"); strings.Contains(out, token) {
+	if out := f.Want(t, records, "POST /skep/v1/git"); strings.Contains(out, harness.ForgeToken) {
 		t.Error("the token is shown")
 	}
 }
