@@ -100,3 +100,21 @@ func TestIdleRepositories(t *testing.T) {
 	}
 	f.Sh(t, "skep top | tail -25")
 }
+
+// TestLargestCommits checks that the job's memory suffices for commits at the size limit, because it reads each file at once.
+func TestLargestCommits(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	f := emptyForge(t, 1)
+	url, credentials := f.ServeHTTPS(t)
+	f.Push(t, "Start", "compose.yaml", fmt.Sprintf(site, "${SKEP_COMMIT}", "1s"))
+	f.Sh(t, "git config core.compression 0; git -C "+f.ServerDir+"/shop.git config core.compression 0; skep git add shop "+url+credentials)
+	for _, files := range []string{
+		"head -c 198M /dev/urandom >a.bin",
+		"head -c 99M /dev/urandom >a.bin; { tail -c 1M a.bin; head -c 97M a.bin; } >b.bin",
+		"head -c 150M /dev/urandom >a.bin; { tail -c 1M a.bin; head -c 47M a.bin; } >b.bin",
+	} {
+		f.Sh(t, files)
+		commit := f.Push(t, "Large")
+		f.Want(t, "skep git sync shop; skep exec shop_web env", "RELEASE="+commit)
+	}
+}

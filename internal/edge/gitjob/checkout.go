@@ -12,6 +12,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/filemode"
 	"github.com/go-git/go-git/v5/plumbing/object"
 
@@ -27,6 +28,8 @@ const (
 	// lfsPointer begins a file whose content is in Git LFS.
 	lfsPointer = "version https://git-lfs.github.com/spec/"
 )
+
+var errWrongContent = errors.New("the content differs from the commit")
 
 func describe(c *object.Commit) *skepv1.GitCommit {
 	subject, _, _ := strings.Cut(strings.TrimSpace(c.Message), "\n")
@@ -118,7 +121,7 @@ func (w *writer) entry(parent *object.Tree, entry object.TreeEntry, name string)
 		if w.left.bytes -= file.Size; w.left.bytes < 0 {
 			return errTooLarge
 		}
-		err = w.file(file, name)
+		err = w.file(file, entry.Hash, name)
 	}
 	if err != nil {
 		return fmt.Errorf("check out %q: %w", name, err)
@@ -126,31 +129,52 @@ func (w *writer) entry(parent *object.Tree, entry object.TreeEntry, name string)
 	return nil
 }
 
-func (w *writer) file(file *object.File, name string) (err error) {
+// file writes a file or a symbolic link, and verifies that it has the content that the commit names.
+func (w *writer) file(file *object.File, id plumbing.Hash, name string) error {
 	blob, err := file.Reader()
 	if err != nil {
 		return err
 	}
 	defer blob.Close() //nolint:errcheck // only read
-	content := bufio.NewReader(io.LimitReader(blob, file.Size))
-	if file.Mode == filemode.Symlink { // it can only lead to the files of the job's container, which hold no secret
-		target, err := io.ReadAll(io.LimitReader(content, maxPath))
-		if err != nil {
-			return err
-		}
-		return w.root.Symlink(string(target), name)
+	written := plumbing.NewHasher(plumbing.BlobObject, file.Size)
+	content := io.TeeReader(io.LimitReader(blob, file.Size), written)
+	if file.Mode == filemode.Symlink {
+		err = w.link(content, name)
+	} else {
+		err = w.regular(content, name, file.Mode)
 	}
-	if start, _ := content.Peek(len(lfsPointer)); string(start) == lfsPointer {
+	if err == nil && written.Sum() != id {
+		return fmt.Errorf("%w: its hash is %s instead of %s. Run `skep git sync` to try again, or deploy from CI with `skep deploy`",
+			errWrongContent, written.Sum(), id)
+	}
+	return err
+}
+
+// link creates a symbolic link. It can only lead to the files of the job's container, which hold no secret.
+func (w *writer) link(content io.Reader, name string) error {
+	target, err := io.ReadAll(io.LimitReader(content, maxPath+1))
+	if err != nil {
+		return err
+	}
+	if len(target) > maxPath {
+		return fmt.Errorf("the target of the symbolic link exceeds %d bytes: shorten it", maxPath)
+	}
+	return w.root.Symlink(string(target), name)
+}
+
+func (w *writer) regular(content io.Reader, name string, gitMode filemode.FileMode) error {
+	buffered := bufio.NewReader(content)
+	if start, _ := buffered.Peek(len(lfsPointer)); string(start) == lfsPointer {
 		w.notes = append(w.notes, fmt.Sprintf("%q is in Git LFS, and only its pointer is checked out", name))
 	}
 	mode := os.FileMode(0o644)
-	if file.Mode == filemode.Executable {
+	if gitMode == filemode.Executable {
 		mode = 0o755
 	}
 	out, err := w.root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, content)
+	_, err = io.Copy(out, buffered)
 	return errors.Join(err, out.Close())
 }

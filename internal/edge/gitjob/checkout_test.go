@@ -96,3 +96,18 @@ func TestCheckoutEndsAtItsLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckoutVerifiesContent(t *testing.T) {
+	for _, mode := range []filemode.FileMode{filemode.Regular, filemode.Executable, filemode.Symlink} {
+		for _, damaged := range []string{"texT", "tex", "text2", ""} {
+			o := objects{memory.NewStorage(), t}
+			committed := o.put(plumbing.BlobObject, "text")
+			o.Objects[committed] = o.Objects[o.put(plumbing.BlobObject, damaged)]
+			_, _, err := o.checkout(o.dir("lib", entry(mode, "app.js", committed)))
+			isEmptyLink := mode == filemode.Symlink && damaged == "" // the kernel refuses that first
+			if err == nil || !strings.Contains(err.Error(), `"lib/app.js"`) || !isEmptyLink && !errors.Is(err, errWrongContent) {
+				t.Errorf("mode %s, content %q: got %v", mode, damaged, err)
+			}
+		}
+	}
+}

@@ -134,8 +134,9 @@ func fetch(ctx context.Context, r *skepv1.GitRecord, skip string, begin func(hea
 // download fetches the newest commit of a branch, without its history, into a directory.
 func download(ctx context.Context, server *remote, branch plumbing.ReferenceName, dir string) (*object.Commit, error) {
 	const local = "refs/heads/deploy"
-	storage := &limitedStorage{Storage: filesystem.NewStorageWithOptions(osfs.New(dir), cache.NewObjectLRU(32*cache.MiByte),
-		filesystem.Options{LargeObjectThreshold: 1 << 20})}
+	// Objects are read into memory. The streaming reader that LargeObjectThreshold selects returns wrong bytes for a
+	// delta that copies backwards (go-git issue 2378).
+	storage := &limitedStorage{Storage: filesystem.NewStorage(osfs.New(dir), cache.NewObjectLRU(32*cache.MiByte))}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	err := git.NewRemote(storage, server.config()).FetchContext(ctx, &git.FetchOptions{
