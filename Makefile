@@ -164,7 +164,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -181,6 +181,9 @@ full-rolling: deps-full-upgrade build $(BIN)/gotestsum ## rolling upgrades under
 
 full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## upgrades to each feature level from older versions, built from the git history (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestUpgrade.' ./e2e/upgrade
+
+full-v1: deps-full-upgrade build buildkit $(BIN)/gotestsum ## an upgrade from 1.0.0, with scenarios for what has changed since (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV1$$' ./e2e/upgrade
 
 full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
@@ -201,7 +204,7 @@ full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm,
 full-hosts: deps-full-hosts e2e-programs ## the guide's installation on imitations of rented and home servers (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts
 
-full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, and the cost of idle repositories (root)
+full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, commits at the size limit, and the cost of idle repositories (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/git
 
 full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on with a real provider and Chromium, through failures (root)

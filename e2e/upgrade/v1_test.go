@@ -1,0 +1,49 @@
+package upgrade
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// v1Commit is version 1.0.0.
+const v1Commit = "d4d53a4e"
+
+// v1Scenario checks one change since 1.0.0. Its constructor runs while all nodes have the old program.
+type v1Scenario interface {
+	// mixed runs while the leader m1 is upgraded, and the other nodes are not.
+	mixed(t *testing.T)
+	// upgraded runs when all nodes are upgraded.
+	upgraded(t *testing.T)
+}
+
+// TestFromV1 upgrades a swarm of version 1.0.0 node by node, with the data that its scenarios have written.
+func TestFromV1(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
+	u.LoadImages(t)
+	scenarios := []v1Scenario{newDamagedCheckout(t, u)}
+
+	u.upgradeNode("m1")
+	u.lead("m1")
+	for _, s := range scenarios {
+		s.mixed(t)
+	}
+	for _, node := range []string{"m2", "m3", "w1"} {
+		u.upgradeNode(node)
+	}
+	u.lead("m1")
+	for _, s := range scenarios {
+		s.upgraded(t)
+	}
+}
+
+// v1WithBuilder returns the program of 1.0.0, beside today's image builder, which takes minutes to compile.
+func v1WithBuilder(t *testing.T) string {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "v1")
+	harness.Run(t, "cp", "-r", filepath.Dir(programAt(t, v1Commit)), dir)
+	harness.Run(t, "cp", filepath.Join(filepath.Dir(harness.SkepBinary(t)), "skep-buildkit"), dir)
+	return filepath.Join(dir, "skep")
+}
