@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func TestMain(m *testing.M) {
@@ -29,6 +31,9 @@ func TestSignalsEndACommandThatReads(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		for _, args := range []string{"secret rotate key", "deploy -", "recover --unlock-key -"} {
 			t.Run(signal.String()+" "+args, func(t *testing.T) {
+				if args == "deploy -" {
+					slow.Skip(t)
+				}
 				in, out, err := os.Pipe()
 				if err != nil {
 					t.Fatal(err)

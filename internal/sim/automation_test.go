@@ -15,11 +15,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestRandomAutomation runs services with the workload labels through rounds of a load change, a drain or a release,
 // and overlapping faults. The invariants are in automation_invariants_test.go.
 func TestRandomAutomation(t *testing.T) {
+	slow.Skip(t)
 	simulate(t, []uint64{1}, 10*time.Minute, func(w *world, seed uint64, length time.Duration) {
 		w.initSwarm(3)
 		a := deployAutomated(w, seed)

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // backedUp returns the backups of a kind in a directory, oldest first.
@@ -51,6 +52,7 @@ func openBackup(t *testing.T, file string, key age.Identity) *api.StoreSnapshot 
 // TestBackupBeforeUpgrade checks that each manager backs up its state once when it starts with another version,
 // encrypted like its disk.
 func TestBackupBeforeUpgrade(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 1, 4, func(w *world) {
 		w.initSwarm(3)
 		w.mustCreate(service("web", 2))

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // The simulated nodes share the file system of the test, so these tests look at where tasks run.
@@ -109,6 +110,7 @@ func TestBindSharerWaitsOutAnOutage(t *testing.T) {
 }
 
 func TestBindDataLeftBehind(t *testing.T) {
+	slow.Skip(t)
 	for _, way := range []string{"`node.hostname==m2`", "`skep volume dismiss db`"} {
 		dir := t.TempDir()
 		inWorld(t, 163, 2, func(w *world) {
@@ -199,6 +201,7 @@ func TestBindAdviceConverges(t *testing.T) {
 }
 
 func TestBindDirectoryIsCreatedOnce(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir() + "/app"
 	inWorld(t, 165, 3, func(w *world) {
 		w.initSwarm(3)

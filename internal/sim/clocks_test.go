@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/platform/enroll"
 	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // clock is a machine's wall clock. Once it is wrong, it is repeatedly set to a different time on each machine, and
@@ -88,6 +89,7 @@ func (w *world) nextLeader() {
 // TestRestartsByWrongClocks checks that an exited task restarts after its delay regardless of clock skew, and that a
 // leader change does not create a second one.
 func TestRestartsByWrongClocks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 31, 5, func(w *world) {
 		w.foundLongAgo(3)
 		w.wrongClocks(24 * time.Hour)
@@ -135,6 +137,7 @@ func TestRestartsByWrongClocks(t *testing.T) {
 // TestUpdatesByWrongClocks checks that an update replaces each task once and finishes, honoring its delay and monitor
 // period across leader changes.
 func TestUpdatesByWrongClocks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 32, 5, func(w *world) {
 		w.foundLongAgo(3)
 		w.wrongClocks(24 * time.Hour)
@@ -182,6 +185,7 @@ func TestUpdatesByWrongClocks(t *testing.T) {
 // TestTokensByWrongClocks checks that a join token is valid for its lifetime, plus or minus the managers' clock skew
 // at creation and at use.
 func TestTokensByWrongClocks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 33, 3, func(w *world) {
 		w.initSwarm(3)
 		const life, wrong = 4 * time.Minute, 20 * time.Second
@@ -217,6 +221,7 @@ func TestTokensByWrongClocks(t *testing.T) {
 // TestCertificatesByWrongClocks checks that with clocks minutes off, one-hour certificates are renewed in time, the
 // root rotates, machines join and leave, and no node ever goes down.
 func TestCertificatesByWrongClocks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 34, 4, func(w *world) {
 		for _, m := range w.machines {
 			m.clock.most.Store(int64(20 * time.Minute))
@@ -261,6 +266,7 @@ func TestCertificatesByWrongClocks(t *testing.T) {
 // TestClockHoursOff checks that a node whose clock is too far off for certificates reports both times, and recovers
 // once the clock is set. The other nodes keep working.
 func TestClockHoursOff(t *testing.T) {
+	slow.Skip(t)
 	for _, off := range []time.Duration{-26 * time.Hour, 100 * 24 * time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			inWorld(t, 35, 4, func(w *world) {

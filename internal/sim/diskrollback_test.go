@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // writeConfigs writes acknowledged configs, and returns a check that all of them exist.
@@ -28,6 +30,7 @@ func (w *world) writeConfigs(name string, n int) (check func() error) {
 
 // All managers lose power at once.
 func TestAllManagersLosePower(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 31, 4, func(w *world) {
 		w.initSwarm(3)
 		w.mustCreate(service("web", 4))
@@ -47,6 +50,7 @@ func TestAllManagersLosePower(t *testing.T) {
 // A manager's disk is restored from an older copy, and then the leader dies. The manager must start, and the swarm
 // must keep all acknowledged writes.
 func TestManagerDiskRolledBack(t *testing.T) {
+	slow.Skip(t)
 	for seed, after := range []time.Duration{700 * time.Millisecond, 3 * time.Second, 30 * time.Second} {
 		t.Run(after.String(), func(t *testing.T) {
 			inWorld(t, 32+uint64(seed), 4, func(w *world) {

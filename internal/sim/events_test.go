@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // timeline returns the events that a manager has, oldest first, each as its type, text and count.
@@ -28,6 +30,7 @@ func (m *machine) timeline() (events []string, err error) {
 // The leader dies before it has written the event of a change. Its successor writes that event once, and the loss of the
 // former leader. An idle swarm writes nothing, and the timeline can be read without a quorum.
 func TestTimelineAcrossLeaders(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 83, 4, func(w *world) {
 		w.initSwarm(3)
 		web := w.mustCreate(service("web", 4))

@@ -9,11 +9,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // The whole swarm was off for longer than the certificate lifetime. A single manager issues its own certificate; one
 // of several does so after a forced new cluster, and the others rejoin it.
 func TestAllCertificatesExpired(t *testing.T) {
+	slow.Skip(t)
 	for _, tt := range []struct {
 		name     string
 		managers int

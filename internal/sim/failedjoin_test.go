@@ -9,10 +9,13 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // A node that fails after it has received its certificate removes its entry, and can join again.
 func TestLateJoinFailure(t *testing.T) {
+	slow.Skip(t)
 	for _, c := range []struct {
 		name    string
 		manager bool

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // local returns the swarm state that the machine's own daemon reports.
@@ -110,6 +112,7 @@ func damages(random *rand.Rand) []damage {
 // Whatever happens to one of a node's swarm files, its daemon starts, and reports the problem if it cannot repair it.
 // The containers keep running.
 func TestDamagedFiles(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 32, 3, func(w *world) {
 		w.initSwarm(1)
 		w.mustCreate(service("web", 6))

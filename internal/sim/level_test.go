@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // hasLevel checks which level the swarm's records have.
@@ -36,6 +37,7 @@ func (m *machine) replaceProgram(level feature.Level) {
 // A swarm is upgraded manager by manager, then one is downgraded. The swarm writes newer records only after the last
 // upgrade. The outdated manager reports that, stops, and recovers when upgraded again.
 func TestManagersOfTwoVersions(t *testing.T) {
+	slow.Skip(t)
 	const old, newer = feature.LevelNewest, feature.LevelNewest + 1
 	inWorld(t, 71, 4, func(w *world) {
 		w.initSwarm(3)

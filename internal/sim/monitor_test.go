@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // monitorCase is an outage that begins while an update monitors its new task, which runs on the fourth machine. The
@@ -23,6 +24,7 @@ type monitorCase struct {
 // TestOutageDuringMonitorPeriod checks that the outcome of an update depends on its revision alone. With -seed, it
 // adds random cases.
 func TestOutageDuringMonitorPeriod(t *testing.T) {
+	slow.Skip(t)
 	node, manager, quorum := []int{3}, []int{0}, []int{0, 1}
 	stay, fenced, both := []string{volumespec.StayLabel}, []string{volumespec.FenceLabel}, []string{volumespec.StayLabel, volumespec.FenceLabel}
 	cases := []monitorCase{
@@ -90,6 +92,7 @@ func (w *world) wantUpdate(id string, want swarm.UpdateState) {
 // An update that begins before the node with the data is declared down waits for it: the old revision could not run
 // elsewhere either.
 func TestUpdateBegunDuringOutage(t *testing.T) {
+	slow.Skip(t)
 	for _, kind := range []string{cableCut, daemonKilled, daemonPaused, powerCut, rebooted} {
 		t.Run(kind, func(t *testing.T) {
 			inWorld(t, 94, 3, func(w *world) {

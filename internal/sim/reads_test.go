@@ -10,6 +10,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // register is one operation on the label of a config: a read or, if To is not empty, a compare-and-swap.
@@ -115,6 +117,7 @@ func (r *readers) work(stop <-chan struct{}) {
 // A partitioned leader must not serve stale reads for `ls` and `inspect` before it notices that it has lost
 // leadership.
 func TestNoStaleReads(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 7, 3, func(w *world) {
 		w.initSwarm(3)
 		reads, open := 0, 0

@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/keystore"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/memnet"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var daysFlag = flag.Int("days", 5, "how many days TestHourlyCertificates runs")
@@ -59,6 +60,7 @@ const (
 // With one-hour certificates and nodes that are off for varying times, some permanently, no running node lacks a valid
 // certificate for long, and none needs a token twice.
 func TestHourlyCertificates(t *testing.T) {
+	slow.Skip(t)
 	skipIfRaceCrashes(t)
 	synctest.Test(t, func(t *testing.T) {
 		o := &renewalLab{

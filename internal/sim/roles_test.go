@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // Repeated promotions and demotions leave every node with the right role.
@@ -69,6 +70,7 @@ func TestManagerReplacedAtOnce(t *testing.T) {
 // A promoted node needs the unlock key and raft membership from a manager. It must not keep choosing managers that are
 // down.
 func TestPromotedWhileManagersAreDown(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 9, 9, func(w *world) {
 		w.initSwarm(5)
 		w.machines[3].kill()

@@ -16,11 +16,13 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestRandomSafety runs an application through rounds of a release and overlapping faults. The invariants are in
 // invariants_test.go, the faults in outages_test.go.
 func TestRandomSafety(t *testing.T) {
+	slow.Skip(t)
 	simulate(t, []uint64{1, 2}, 15*time.Minute, func(w *world, seed uint64, length time.Duration) {
 		w.withKeepers()
 		w.initSwarm(3)
@@ -38,6 +40,7 @@ func TestRandomSafety(t *testing.T) {
 
 // TestStatusAfterQuorumLoss checks that status reports a node that was lost while the managers had no quorum.
 func TestStatusAfterQuorumLoss(t *testing.T) {
+	slow.Skip(t)
 	simulate(t, []uint64{1}, time.Minute, func(w *world, seed uint64, _ time.Duration) {
 		w.withKeepers()
 		w.initSwarm(3)

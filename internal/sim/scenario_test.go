@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/keystore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // Each scenario reproduces a failure that users of swarms have reported.
@@ -53,6 +54,7 @@ func TestPendingTasksReportReason(t *testing.T) {
 // With two of three managers gone, requests report the missing quorum, running tasks are unaffected, and the return of
 // one manager restores the swarm.
 func TestLostQuorumAndReturn(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 2, 5, func(w *world) {
 		w.initSwarm(3)
 		id := w.mustCreate(service("web", 4))
@@ -84,6 +86,7 @@ func TestLostQuorumAndReturn(t *testing.T) {
 
 // A node that returns after a long absence stops the tasks that were removed meanwhile.
 func TestReturnAfterLongAbsence(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 3, 4, func(w *world) {
 		w.initSwarm(1)
 		gone, kept := w.mustCreate(service("gone", 6)), w.mustCreate(service("kept", 6))
@@ -126,6 +129,7 @@ func TestReturnAfterLongAbsence(t *testing.T) {
 
 // An update neither stalls nor restarts when the leader dies.
 func TestLeaderChangeDuringUpdate(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 4, 5, func(w *world) {
 		w.initSwarm(3)
 		spec := service("web", 6)
@@ -304,6 +308,7 @@ func TestLeaderIsGone(t *testing.T) {
 
 // All machines lose power at once, and return in the worst order.
 func TestPowerCut(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 8, 5, func(w *world) {
 		w.initSwarm(3)
 		w.mustCreate(service("web", 6))
@@ -323,6 +328,7 @@ func TestPowerCut(t *testing.T) {
 
 // Managers on different continents keep up, although heartbeats are sent faster than replies arrive.
 func TestManagersFarApart(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 14, 4, func(w *world) {
 		w.initSwarm(3)
 		w.net.SetDelay(150*time.Millisecond, 160*time.Millisecond)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // runLog collects the runs of a scheduled job.
@@ -79,6 +80,7 @@ func (l *runLog) awaitMore(what string, limit time.Duration) {
 // TestSchedulesAcrossLeaders kills the leader around due times, also while the job is rolled back. Every due time starts
 // exactly once.
 func TestSchedulesAcrossLeaders(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 71, 3, func(w *world) {
 		w.initSwarm(3)
 		const period = 30 * time.Second
@@ -106,6 +108,7 @@ func TestSchedulesAcrossLeaders(t *testing.T) {
 // TestSchedulesByWrongClocks checks that no due time starts twice while clocks jump and leaders change, that a leader
 // with a wrong clock says so, and that the schedule recovers.
 func TestSchedulesByWrongClocks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 72, 3, func(w *world) {
 		w.foundLongAgo(3)
 		l := w.schedule("report", "*/20 * * * * *")

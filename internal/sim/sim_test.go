@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var (
@@ -26,7 +27,7 @@ func skipIfRaceCrashes(t *testing.T) {
 
 // TestRandom runs random user actions and faults against swarms.
 func TestRandom(t *testing.T) {
-	simulate(t, []uint64{1, 2}, time.Minute, func(w *world, seed uint64, length time.Duration) {
+	simulate(t, slow.Pick([]uint64{1, 2}, []uint64{1}), time.Minute, func(w *world, seed uint64, length time.Duration) {
 		w.initSwarm(3)
 		newUser(w, seed).live(length)
 	})

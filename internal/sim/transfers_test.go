@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // transfer is what the tests read of a move.
@@ -97,6 +98,7 @@ func (c *writer) settle() *machine {
 // TestRandomMoves moves a volume under writes, by command and by drain, and breaks the source, the target and the leader
 // at each step in turn. Updates, cancellations and second faults overlap with that.
 func TestRandomMoves(t *testing.T) {
+	slow.Skip(t)
 	simulate(t, []uint64{1}, 0, func(w *world, seed uint64, length time.Duration) {
 		w.initSwarm(3)
 		dice, id := rand.New(rand.NewPCG(seed, 7)), w.createOn(w.machines[4], database("db", volumespec.StayLabel, volumespec.MoveDataLabel))

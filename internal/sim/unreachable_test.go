@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // ids returns the machine of each running container, by container ID.
@@ -31,6 +33,7 @@ func (w *world) wantSame(what string, before map[string]string) {
 
 // Containers survive a network outage of seconds, and a restart of their daemon.
 func TestSilentNodesKeepTheirTasks(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 31, 6, func(w *world) {
 		w.initSwarm(3)
 		w.mustCreate(service("web", 12))
@@ -64,6 +67,7 @@ func TestSilentNodesKeepTheirTasks(t *testing.T) {
 
 // A manager that loses most of its nodes for minutes must not move all tasks to the few that it still reaches.
 func TestMostNodesSilent(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 32, 6, func(w *world) {
 		w.initSwarm(1)
 		w.mustCreate(service("web", 12))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // database returns a service of one replica with a local volume of the same name, and labels that are "true".
@@ -267,6 +268,7 @@ func TestWipedVolumeIsNoticed(t *testing.T) {
 }
 
 func TestVolumeWithoutStay(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, 84, 2, func(w *world) {
 		w.initSwarm(1)
 		manager, home := w.machines[0], w.machines[1]

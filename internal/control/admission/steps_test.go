@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // edits returns changes to a spec. Some are harmless, and the others are refused alone or in some combination.
@@ -95,6 +96,7 @@ defaults:
 // TestNothingIsAllowedInSteps has a team's operator create, update, roll back, remove and deploy services at random, with
 // edits of every field of the spec. Every spec that is stored must also be accepted, unchanged, by a single create.
 func TestNothingIsAllowedInSteps(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	ctx, o, state := fixture.Teams(t)
 	fixture.RaiseLevel(t, state, feature.LevelNewest)

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 const year = 365 * day
@@ -191,6 +192,7 @@ func TestRequestsKeepTheLimits(t *testing.T) {
 
 // TestFailingRenewalIsNotPaused relies on the authority to report too many failures in a row.
 func TestFailingRenewalIsNotPaused(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, func(w *world) {
 		w.route("web", shop)
 		w.pass(time.Minute)
@@ -208,6 +210,7 @@ func TestFailingRenewalIsNotPaused(t *testing.T) {
 }
 
 func TestFailingNamesLeaveRoomForOthers(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, func(w *world) {
 		for i := range 80 {
 			host := fmt.Sprintf("h%d.example.com", i)
@@ -287,6 +290,7 @@ func TestAuthorityChanges(t *testing.T) {
 // TestTwoYears has outages of up to a week, leaders whose clocks are years off, and a name that never validates and whose
 // DNS answer keeps changing.
 func TestTwoYears(t *testing.T) {
+	slow.Skip(t)
 	inWorld(t, func(w *world) {
 		const broken = "broken.example.com"
 		random := rand.New(rand.NewPCG(1, 2))

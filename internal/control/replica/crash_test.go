@@ -28,6 +28,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // The crash test runs three members as processes, kills them at any moment while clients
@@ -281,9 +282,7 @@ func register() porcupine.Model {
 }
 
 func TestCrash(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
+	slow.Skip(t)
 	members := crashMembers(t, 3)
 	var history crashHistory
 	var acked atomic.Int64

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestLeadersDie: when the process of a leader ends, the others do not wait for an election timeout.
 func TestLeadersDie(t *testing.T) {
+	slow.Skip(t)
 	for _, members := range []int{3, 5} {
 		inBubble(t, members, func(t *testing.T, s *testSwarm) {
 			for round := range 20 {
@@ -58,6 +60,7 @@ func TestOneMemberForgetsTheLeader(t *testing.T) {
 // TestLeaderIsGone: when the machine of a leader is gone, another member accepts writes soon, and few elections are
 // needed.
 func TestLeaderIsGone(t *testing.T) {
+	slow.Skip(t)
 	const rounds = 100
 	for _, c := range []struct{ write, limit time.Duration }{
 		{0, 1100 * time.Millisecond}, {20 * time.Millisecond, 1200 * time.Millisecond}, {500 * time.Millisecond, 5 * time.Second},

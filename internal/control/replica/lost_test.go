@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // tear leaves the trace of a write that a loss of power cut short.
@@ -96,6 +97,7 @@ func (s *testSwarm) others(n *testNode) []*testNode {
 // One manager is put back to an older copy of its disk and started, and then the leader dies.
 // Nothing that was acknowledged is lost, and all come back.
 func TestRolledBack(t *testing.T) {
+	slow.Skip(t)
 	for _, tt := range []struct {
 		name string
 		// behind says that the third manager has not got what the other two had acknowledged.

@@ -15,12 +15,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestReadsAreLinearizable has clients of each member read and swap registers while the
 // leader is cut off from the others or hands leadership over, again and again, and checks
 // that no read returns stale data.
 func TestReadsAreLinearizable(t *testing.T) {
+	slow.Skip(t)
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
 		h := new(crashHistory)
 		stop := make(chan struct{})

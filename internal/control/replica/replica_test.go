@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func TestFirstMemberWritesAndRestarts(t *testing.T) {
@@ -238,6 +239,7 @@ func TestRunTermsFollowsLeadership(t *testing.T) {
 }
 
 func TestFollowerCatchesUpBySnapshot(t *testing.T) {
+	slow.Skip(t)
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
 		s.configure(&api.RaftConfig{SnapshotInterval: 20, LogEntriesForSlowFollowers: 5})
 		late := s.followers()[0]

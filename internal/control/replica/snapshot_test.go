@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/raftstore"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // remove takes a member out through the leader, which may be itself, and waits for its end.
@@ -189,6 +190,7 @@ func TestRotateBesideSnapshot(t *testing.T) {
 
 // A log whose entries are large is trimmed long before there are as many as a snapshot is due after: it is in memory.
 func TestLargeLogIsTrimmed(t *testing.T) {
+	slow.Skip(t)
 	inBubble(t, 1, func(t *testing.T, s *testSwarm) {
 		s.configure(&api.RaftConfig{SnapshotInterval: 1 << 40, LogEntriesForSlowFollowers: 1 << 40})
 		s.write("large")

@@ -11,10 +11,12 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestSlowDisks: managers whose disks take half a second for each write keep their leader.
 func TestSlowDisks(t *testing.T) {
+	slow.Skip(t)
 	inBubble(t, 3, func(t *testing.T, s *testSwarm) {
 		s.slow(500 * time.Millisecond)
 		leader := s.leader()

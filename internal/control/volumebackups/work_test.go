@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // node answers the volume calls of a leader from a repository in memory.
@@ -138,6 +139,7 @@ func TestVanishedRepository(t *testing.T) {
 }
 
 func TestBackupAfterFailedTestRepairs(t *testing.T) {
+	slow.Skip(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := lead(t, map[string]string{volumespec.BackupLabel: "30 0 * * *"}, "db")
 		status := n.after(31*time.Minute, nothing)

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // noisy returns a world, a constant load in units of the target, and a function that takes a step with 8 % of noise.
@@ -24,6 +25,7 @@ func noisy(t *rapid.T) (w *world, load float64, step func()) {
 }
 
 func TestNoiseNeverChangesASettledCount(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w, load, step := noisy(t)
 		settled := uint64(math.Ceil(load))
@@ -56,6 +58,7 @@ func TestConvergesWithoutFlapping(t *testing.T) {
 // Whatever the load, the measurements and the leaders do, a service shrinks only after one leader has seen for the
 // whole Hold that the load fits into the new count.
 func TestNothingShrinksEarly(t *testing.T) {
+	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld("0..20, requests=1", rapid.Uint64Range(0, 20).Draw(t, "replicas"))
 		var since time.Duration // when the leader began to watch

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // localMinutes returns the local time of every minute in a span, as if it were UTC.
@@ -34,6 +36,7 @@ func oracle(from time.Time, local []time.Time, hourly bool, match func(local tim
 }
 
 func TestCalendar(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	at := func(hour, minute int) func(time.Time) bool {
 		return func(l time.Time) bool { return l.Hour() == hour && l.Minute() == minute }

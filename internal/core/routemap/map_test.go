@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/timeline"
 	"github.com/skep-dev/skep/internal/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var network = &api.Network{Id: "net", Spec: &api.NetworkSpec{Annotations: &api.Annotations{Name: "net"}}}
@@ -165,6 +166,7 @@ func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }
 // Nodes that get an update only when Changes names them know the same as after a new leader's complete update, and so do
 // the network policies.
 func TestIncrementsAddUp(t *testing.T) {
+	slow.Skip(t)
 	r, s := rand.New(rand.NewPCG(seed.For(t), 0)), start(t)
 	m, _ := routemap.New(s)
 	nodes, ports, served := map[string]*received{"n0": {}, "n1": {}, "n2": {}}, map[string][]uint32{}, 0

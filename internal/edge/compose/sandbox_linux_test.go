@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestMain lets the test program be the sandboxed subprocess.
@@ -26,6 +27,7 @@ func TestMain(m *testing.M) {
 
 // TestSandbox checks that an uploaded file is parsed like any other, and cannot read the files of this host.
 func TestSandbox(t *testing.T) {
+	slow.Skip(t)
 	if os.Geteuid() != 0 {
 		t.Skip("only root can leave the file system")
 	}

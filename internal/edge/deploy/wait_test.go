@@ -23,6 +23,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // observeLegacy shows a watch what Docker's API returns, as an older leader does.
@@ -253,6 +254,7 @@ func TestWaitBeginsInOutage(t *testing.T) {
 
 // TestWaitWithOlderLeader checks that a wait falls back to Docker's update status, says so, and notices a rollback.
 func TestWaitWithOlderLeader(t *testing.T) {
+	slow.Skip(t)
 	for last, want := range map[swarm.UpdateState]string{swarm.UpdateStateCompleted: "", swarm.UpdateStateRollbackCompleted: "was rolled back"} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()

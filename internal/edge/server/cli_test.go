@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/dockerapi/local"
 	"github.com/skep-dev/skep/internal/edge/server"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
@@ -73,6 +74,7 @@ func wantAll(t *testing.T, out string, parts ...string) {
 
 // TestTour takes the docker CLI through the life of a swarm.
 func TestTour(t *testing.T) {
+	slow.Skip(t)
 	d := newDocker(t, serve(t, newDaemon(t, true)).URL)
 	wantAll(t, d.run("info"), "Swarm: inactive", "Docker Root Dir: /var/lib/skep")
 	d.fails(`This node is not a swarm manager. Use "docker swarm init"`, "node", "ls")

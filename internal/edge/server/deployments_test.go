@@ -40,6 +40,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/audit"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 const principalKey = "person-bin"
@@ -269,6 +270,7 @@ func TestDeploymentWrites(t *testing.T) {
 }
 
 func TestDeploymentLosesPermissions(t *testing.T) {
+	slow.Skip(t)
 	for want, change := range map[string]func(*teams){
 		"has the role viewer": func(s *teams) { s.setUser("anna", "viewer", "shop", "anna") },
 		"was withdrawn":       func(s *teams) { s.setUser("anna", "operator", "shop", "other") },
@@ -309,6 +311,7 @@ func TestDeploymentRefusesChangedService(t *testing.T) {
 }
 
 func TestDeploymentIsSuperseded(t *testing.T) {
+	slow.Skip(t)
 	for name, supersede := range map[string]func(*teams){
 		"skep deploy": func(s *teams) { s.deploy("services: {migrate: {image: app:2}}") },
 		"docker stack deploy": func(s *teams) {

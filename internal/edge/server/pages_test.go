@@ -41,6 +41,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/ui"
 	"github.com/skep-dev/skep/internal/platform/audit"
 	"github.com/skep-dev/skep/internal/sim/fixture"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // browser reads pages and sends their forms, as a user with a role.
@@ -452,6 +453,7 @@ func TestDeployFile(t *testing.T) {
 
 // TestDeployWaits: a service that waits for the end of another starts after it, also when its form was answered before.
 func TestDeployWaits(t *testing.T) {
+	slow.Skip(t)
 	b, c, _ := withPages(t)
 	form := url.Values{"action": {"deploy"}, "file": {`name: shop
 services:

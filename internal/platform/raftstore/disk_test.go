@@ -18,6 +18,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func key() []byte {
@@ -363,6 +365,7 @@ func TestRotatedKey(t *testing.T) {
 }
 
 func TestPurge(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir()
 	l, err := Create(dir, nil, key(), quiet())
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func must(t *testing.T, err error) {
@@ -73,6 +74,7 @@ func TestUnreadableIsNotEmpty(t *testing.T) {
 }
 
 func TestOpenErrors(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	_, err := open(t, t.TempDir(), "volumes/db.1", "hidden")
 	wantKind(t, err, model.Precondition, "is not mounted")
@@ -106,6 +108,7 @@ func TestStackTraceDoesNotHideTheCause(t *testing.T) {
 }
 
 func TestUnreadableFileIsIncomplete(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	r, dir := created(t), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600))
@@ -121,6 +124,7 @@ func TestUnreadableFileIsIncomplete(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	r, ctx := created(t), t.Context()
 	for _, snapshot := range [][2]string{
@@ -149,6 +153,7 @@ func TestRetention(t *testing.T) {
 }
 
 func TestDamageIsFoundAndNotReused(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	r, dir := created(t), t.TempDir()
 	var text []byte

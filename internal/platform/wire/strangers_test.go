@@ -15,12 +15,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // TestHalfOpenConnections holds 10,000 connections to a manager open that never say a word,
 // and as many as it takes that finish the handshake without a certificate. A node still gets
 // in, and the manager keeps few of them.
 func TestHalfOpenConnections(t *testing.T) {
+	slow.Skip(t)
 	const wanted = 10_000
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/sim/sequence"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var sequences = sequence.Flags(60)
@@ -32,7 +33,7 @@ var sequences = sequence.Flags(60)
 const commandsPerSequence = 30
 
 // TestRandomReleases checks the rules of rollouts under random commands and faults. SKEP_SEED selects the sequences.
-func TestRandomReleases(t *testing.T) { sequences.Run(t, playSequence) }
+func TestRandomReleases(t *testing.T) { sequences.Reduced(slow.Pick(1, 2)).Run(t, playSequence) }
 
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
 func TestFoundSequences(t *testing.T) {

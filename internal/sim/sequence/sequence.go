@@ -29,6 +29,12 @@ func Flags(count int64) Runner {
 	}
 }
 
+// Reduced returns a Runner that plays fewer sequences, by a factor.
+func (r Runner) Reduced(factor int) Runner {
+	r.count = new(*r.count / int64(factor))
+	return r
+}
+
 // Run calls play in a subtest for each sequence, and prints the sums of what the calls have counted.
 func (r Runner) Run(t *testing.T, play func(t *testing.T, seed, n uint64, counts map[string]int)) {
 	t.Helper()

@@ -25,6 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 	"github.com/skep-dev/skep/internal/sim/sequence"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var sequences = sequence.Flags(60)
@@ -42,7 +43,7 @@ const (
 
 // TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
 func TestRandomVolumes(t *testing.T) {
-	sequences.Run(t, func(t *testing.T, seed, n uint64, counts map[string]int) {
+	sequences.Reduced(slow.Pick(1, 2)).Run(t, func(t *testing.T, seed, n uint64, counts map[string]int) {
 		t.Helper()
 		playWith(t, seed, n, counts, []commandSet{extraSet, standbySet}[n%2])
 	})
@@ -51,6 +52,7 @@ func TestRandomVolumes(t *testing.T) {
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands, and so keep the
 // set that they had.
 func TestFoundSequences(t *testing.T) {
+	slow.Skip(t)
 	// Status advised a release to a task of a paused update, for a volume that its service no longer mounted.
 	playWith(t, 1798854820, 16006, map[string]int{}, extraSet)
 	// Status named a removed node as if it were its replacement, which has the same name.

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 	"github.com/skep-dev/skep/internal/sim/sequence"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 var sequences = sequence.Flags(25)
@@ -25,7 +26,7 @@ const stepsPerSequence = 16
 
 // TestRandomTeams checks that shop's responses, tasks and traffic are the same with and without blog, apart from the ports
 // and addresses that blog has claimed earlier. SKEP_SEED selects the sequences.
-func TestRandomTeams(t *testing.T) { sequences.Run(t, playSequence) }
+func TestRandomTeams(t *testing.T) { sequences.Reduced(slow.Pick(1, 4)).Run(t, playSequence) }
 
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
 func TestFoundSequences(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // someKeys are the keys of a task database, in memory.
@@ -136,6 +137,7 @@ func TestAssignmentOnAFullDisk(t *testing.T) {
 
 // A damaged database must not panic the daemon. It is set aside, and any record that is recovered is unchanged.
 func TestDamagedDatabase(t *testing.T) {
+	slow.Skip(t)
 	whole := t.TempDir()
 	keys := &someKeys{keys: [][]byte{bytes.Repeat([]byte{1}, 32)}}
 	d, err := openDatabase(whole, keys)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -77,6 +78,7 @@ func acceptsAsRouter(t *testing.T, router, other string) bool {
 
 // A container that advertises itself as an IPv6 router gets no traffic from its node or from other containers.
 func TestRouterAdvertisementsAreIgnored(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	var paths []string
@@ -120,6 +122,7 @@ func TestRouterAdvertisementsAreIgnored(t *testing.T) {
 
 // Router advertisements are also ignored between the containers of a network, with or without IPv6.
 func TestNoRoutersInNetworks(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	networks := nets()[:2]

@@ -7,11 +7,13 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
 // Traffic that a Docker Engine forwards to a task still has the published port, which here is another port's target.
 func TestPublishedPortsFromDockerEngines(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 3)
 	service := web(8080)
 	service.Ports = append(service.Ports, &skepv1.MeshPort{Protocol: 6, Target: 8080, Published: 90})

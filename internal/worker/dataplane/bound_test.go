@@ -8,11 +8,13 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
 // A routing mesh port is reachable only at the addresses that it is bound to, and follows changes.
 func TestBoundMeshPorts(t *testing.T) {
+	slow.Skip(t)
 	needs(t, "ip")
 	l := newLab(t, 2)
 	n, far := l.nodes[0], l.host("far", l.at(9))

@@ -7,6 +7,7 @@ import (
 	"github.com/miekg/dns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -42,6 +43,7 @@ func wantLinks(t *testing.T, path string, want ...string) {
 
 // A container that started on the local network is moved to other networks and back.
 func TestNetworksOfARunningContainerChange(t *testing.T) {
+	slow.Skip(t)
 	l, client, _, _ := front(t)
 	n := l.nodes[0]
 	l.applyAll(&skepv1.NetworkUpdate{Endpoints: []*skepv1.OverlayEndpoint{

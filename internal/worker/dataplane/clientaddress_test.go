@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/userns"
@@ -51,6 +52,7 @@ func edge(t *testing.T) (l *lab, outside string) {
 }
 
 func TestClientAddressAtPublishedPorts(t *testing.T) {
+	slow.Skip(t)
 	l, outside := edge(t)
 	for _, n := range l.nodes {
 		for _, network := range []string{"tcp4", "udp4"} {
@@ -111,6 +113,7 @@ func dialFrom(path, network string, port int, to string) (net.Conn, error) {
 
 // Simultaneous connections from one client port through all nodes to the same task all work.
 func TestOnePortAtSeveralEntryNodes(t *testing.T) {
+	slow.Skip(t)
 	l, outside := edge(t)
 	l.applyAll(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	for _, network := range []string{"tcp4", "udp4"} {

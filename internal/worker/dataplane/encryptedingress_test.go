@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -141,6 +142,7 @@ func refusesSealed(p []byte) bool {
 }
 
 func TestEncryptedIngressKeepsClientAddress(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	look := l.onWire()
 	l.wantAnswers(outside)
@@ -152,6 +154,7 @@ func TestEncryptedIngressKeepsClientAddress(t *testing.T) {
 
 // Tasks distinguish entry nodes through the tunnel.
 func TestEncryptedIngressOnePortAtSeveralNodes(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	l.applyAll(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	for _, network := range []string{"tcp4", "udp4"} {
@@ -159,10 +162,14 @@ func TestEncryptedIngressOnePortAtSeveralNodes(t *testing.T) {
 	}
 }
 
-func TestEncryptedIngressIPv6(t *testing.T) { testIPv6(t, sealedIngress()[:2]) }
+func TestEncryptedIngressIPv6(t *testing.T) {
+	slow.Skip(t)
+	testIPv6(t, sealedIngress()[:2])
+}
 
 // A packet of the network's MTU exactly fills a packet on the wire, and is never fragmented.
 func TestEncryptedIngressCarriesFullPackets(t *testing.T) {
+	slow.Skip(t)
 	l, outside, in := sealedEdge(t)
 	wantWhoSoon(t, in["web.1"], "10.0.0.4:80", "web.2", "10.0.0.3")
 	look := l.onWire()
@@ -282,6 +289,7 @@ func send(path string, from netip.Addr, to netip.AddrPort, data []byte) error {
 // Forged packets reach no task, from any sender and at any port of the host. Neither do packets that one node sends
 // with another's address.
 func TestEncryptedIngressDropsForgedPackets(t *testing.T) {
+	slow.Skip(t)
 	l, outside, in := sealedEdge(t)
 	var p net.PacketConn
 	if err := kernel.WithinPath(in["web.1"], func(netns.NsHandle) (err error) {
@@ -330,6 +338,7 @@ func TestEncryptedIngressDropsForgedPackets(t *testing.T) {
 
 // A client's datagrams are delivered in both directions while keys rotate.
 func TestEncryptedIngressKeysRotate(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	l.applyAll(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	wantWhoSoon(t, outside, "192.0.2.3:8080", "web.2", "192.0.2.50")
@@ -338,6 +347,7 @@ func TestEncryptedIngressKeysRotate(t *testing.T) {
 
 // A client's connection survives while the daemons of both nodes stop and restart.
 func TestEncryptedIngressOutlivesTheDaemon(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	l.applyAll(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	wantWhoSoon(t, outside, "192.0.2.3:8080", "web.2", "192.0.2.50")
@@ -381,6 +391,7 @@ func TestEncryptedIngressOutlivesTheDaemon(t *testing.T) {
 }
 
 func TestEncryptedIngressIsRepaired(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	l.applyAll(&skepv1.NetworkUpdate{RemovedEndpoints: []*skepv1.EndpointKey{{NetworkId: "ingress", TaskId: "web.1"}}})
 	n := l.nodes[2]
@@ -441,6 +452,7 @@ func TestEncryptedIngressIsRepaired(t *testing.T) {
 
 // The ingress network is recreated unencrypted, encrypted, and unencrypted again. Nothing is left of the previous one.
 func TestEncryptedIngressIsRecreated(t *testing.T) {
+	slow.Skip(t)
 	l, outside, _ := sealedEdge(t)
 	for i, list := range [][]*skepv1.OverlayNetwork{nets(), sealedIngress(), nets()} {
 		list[0].Id = fmt.Sprint("ingress-", i+2)
@@ -477,6 +489,7 @@ func (incapable) Transport(_ *skepv1.LocalNode, n *skepv1.OverlayNetwork) (encry
 
 // A node that cannot encrypt takes no part in the mesh, reports that, and does not affect other nodes.
 func TestEncryptedIngressWithoutEncryption(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 3)
 	if err := l.nodes[0].refuse(sealedIngress()[0]); err != nil {
 		t.Skip(err)
@@ -513,6 +526,7 @@ func TestEncryptedIngressWithoutEncryption(t *testing.T) {
 
 // While another process has the port, a node takes no part in the mesh, reports that, and does not affect other nodes.
 func TestEncryptedIngressPortInUse(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 3)
 	if err := l.nodes[0].refuse(sealedIngress()[0]); err != nil {
 		t.Skip(err)

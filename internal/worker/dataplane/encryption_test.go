@@ -25,6 +25,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/wireguard/device"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -167,7 +168,10 @@ func sealedLab(t *testing.T, w way) (l *lab, paths map[string]string) {
 	return l, paths
 }
 
-func TestEncryptedAcrossNodes(t *testing.T) { eachMethod(t, encryptedAcrossNodes) }
+func TestEncryptedAcrossNodes(t *testing.T) {
+	slow.Skip(t)
+	eachMethod(t, encryptedAcrossNodes)
+}
 
 func encryptedAcrossNodes(t *testing.T, w way) {
 	l, in := sealedLab(t, w)
@@ -207,7 +211,10 @@ func encryptedAcrossNodes(t *testing.T, w way) {
 }
 
 // Packets of the full MTU are delivered, as is all of a large transfer.
-func TestEncryptedCarriesFullPackets(t *testing.T) { eachMethod(t, encryptedCarriesFullPackets) }
+func TestEncryptedCarriesFullPackets(t *testing.T) {
+	slow.Skip(t)
+	eachMethod(t, encryptedCarriesFullPackets)
+}
 
 func encryptedCarriesFullPackets(t *testing.T, w way) {
 	l, in := sealedLab(t, w)
@@ -307,6 +314,7 @@ func wantV6(t *testing.T, from, to, addr string) {
 
 // Packets that a container sends with another's address are dropped.
 func TestEncryptedDropsSpoofedSources(t *testing.T) {
+	slow.Skip(t)
 	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	var p net.PacketConn
 	if err := kernel.WithinPath(in["a2"], func(netns.NsHandle) (err error) {
@@ -448,7 +456,10 @@ func (l *load) end(t *testing.T) int64 {
 	return l.count.Load()
 }
 
-func TestEncryptedKeysRotate(t *testing.T) { eachMethod(t, encryptedKeysRotate) }
+func TestEncryptedKeysRotate(t *testing.T) {
+	slow.Skip(t)
+	eachMethod(t, encryptedKeysRotate)
+}
 
 func encryptedKeysRotate(t *testing.T, w way) {
 	l, in := sealedLab(t, w)
@@ -491,6 +502,7 @@ func rotate(t *testing.T, l *lab, networks []*skepv1.OverlayNetwork, loads ...*l
 }
 
 func TestEncryptedIsRepaired(t *testing.T) {
+	slow.Skip(t)
 	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	n := l.nodes[0]
 	spoil := map[string]func(space) error{
@@ -543,7 +555,10 @@ func wantWhoSoon(t *testing.T, path, to, name, seen string) {
 }
 
 // Traffic continues without the daemon, and the next daemon takes over.
-func TestEncryptedOutlivesTheDaemon(t *testing.T) { eachMethod(t, encryptedOutlivesTheDaemon) }
+func TestEncryptedOutlivesTheDaemon(t *testing.T) {
+	slow.Skip(t)
+	eachMethod(t, encryptedOutlivesTheDaemon)
+}
 
 func encryptedOutlivesTheDaemon(t *testing.T, w way) {
 	l, in := sealedLab(t, w)
@@ -592,6 +607,7 @@ func encryptedOutlivesTheDaemon(t *testing.T, w way) {
 }
 
 func TestEncryptedEndpointsComeAndGo(t *testing.T) {
+	slow.Skip(t)
 	l, in := sealedLab(t, way{how: netspec.WireGuard})
 	allowed := func() []string {
 		have, err := l.nodes[0].tunnel("sealed").Read()

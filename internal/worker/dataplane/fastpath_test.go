@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 )
@@ -35,6 +36,7 @@ func onBothPaths(t *testing.T, test func(*testing.T, *lab, map[string]string), p
 
 // The bridges drop all TCP, so only traffic on the fast path gets through.
 func TestFastPath(t *testing.T) {
+	slow.Skip(t)
 	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
 	table := &nftables.Table{Family: nftables.TableFamilyBridge, Name: "test"}
 	noTCP := &nft.Ruleset{Table: table, Chains: []*nft.Chain{{

@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
@@ -51,6 +52,7 @@ func shell(t *testing.T, path, script string) string {
 
 // Traffic that another firewall drops is reported, and passes after one command.
 func TestBesideOtherFirewalls(t *testing.T) {
+	slow.Skip(t)
 	for _, command := range []string{"iptables", "ufw"} {
 		if _, err := exec.LookPath(command); err != nil {
 			t.Skip("needs iptables and ufw: make deps-unit")

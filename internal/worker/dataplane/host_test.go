@@ -16,6 +16,7 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -172,6 +173,7 @@ func TestNetworkMTU(t *testing.T) {
 
 // Tasks reach each other only at the host-mode ports of their node, with or without bridge netfilter.
 func TestHostPortsFromTasks(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	for _, value := range []string{"0", "1"} {
 		for _, closed := range []bool{false, true} {

@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/firewall"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
@@ -37,6 +38,7 @@ func checkBefore(t *testing.T, n *labNode) (others *firewall.Others) {
 
 // TestSwarmPortsInOtherFirewalls: closed ports of the swarm are reported, and opened for exactly the nodes that it has.
 func TestSwarmPortsInOtherFirewalls(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	needs(t, "iptables", "ufw", "nft")
 	for name, script := range map[string]string{"ufw": asUFW, "zones": "nft -f - <<E\n" + strings.Replace(zoned, "FLAGS", "", 1) + "\nE"} {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -57,7 +58,10 @@ func (l *lab) address6(path, addr string) {
 }
 
 // TestIPv6 checks addresses, VIPs, DNS and published ports.
-func TestIPv6(t *testing.T) { testIPv6(t, nets()[:2]) }
+func TestIPv6(t *testing.T) {
+	slow.Skip(t)
+	testIPv6(t, nets()[:2])
+}
 
 func testIPv6(t *testing.T, networks []*skepv1.OverlayNetwork) {
 	t.Helper()

@@ -9,12 +9,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // TestDamagedLeases truncates, empties or removes each state file. The next daemon starts, containers keep their
 // addresses, and none is allocated twice.
 func TestDamagedLeases(t *testing.T) {
+	slow.Skip(t)
 	disk := func(n *labNode) string { return n.leasesPath() }
 	memory := func(n *labNode) string { return n.attachmentsPath() }
 	networks := func(n *labNode) string { return n.leasesPath() + ".networks" }

@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -65,6 +66,7 @@ func wantNoReply(t *testing.T, path, to, why string) {
 // A neighbour on the LAN, a container and the mesh send packets for 127.0.0.1 to the node, which has a server and
 // published ports there. None may arrive.
 func TestLoopbackStaysOnTheHost(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	s, err := n.Attach(t.Context(), runtime.SandboxRequest{ContainerID: "own", Mode: "bridge", Ports: []runtime.PortBinding{

@@ -20,6 +20,7 @@ import (
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/netplan"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -43,6 +44,7 @@ func (l *lab) address4(path, addr string) {
 // The hosts' LAN has the ingress network's subnet. Clients are served whether they have the node's ingress address, a
 // task's address or an unused one.
 func TestLANWithTheIngressNetworksAddresses(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 2)
 	a, b := l.nodes[0], l.nodes[1]
 	l.address4(a.path, "10.0.0.5/24")
@@ -189,6 +191,7 @@ func wantEnd(t *testing.T, c net.Conn) {
 
 // A connection through the mesh survives a daemon restart.
 func TestPublishedPortsOutliveTheDaemon(t *testing.T) {
+	slow.Skip(t)
 	l, outside := edge(t)
 	n := l.nodes[2] // an entry node without tasks
 	var open []net.Conn

@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt"
 	"github.com/skep-dev/skep/internal/worker/dataplane/encrypt/esp"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
@@ -178,6 +179,7 @@ func TestExternalNamesAreForwarded(t *testing.T) {
 }
 
 func TestTwinNetworksDoNotMeet(t *testing.T) {
+	slow.Skip(t)
 	l, client, _, _ := front(t)
 	a, b := l.nodes[0], l.nodes[1]
 	l.applyAll(&skepv1.NetworkUpdate{Endpoints: []*skepv1.OverlayEndpoint{
@@ -203,6 +205,7 @@ func TestTwinNetworksDoNotMeet(t *testing.T) {
 // TestNothingIsFlooded captures on the wire and at a neighbour on the same bridge, while a container resolves unused
 // addresses, sends to unknown MAC addresses, and uses another container's address.
 func TestNothingIsFlooded(t *testing.T) {
+	slow.Skip(t)
 	l, client, web1, web2 := front(t)
 	wantWho(t, client, "tcp4", "10.0.1.4:80", "web.2", "10.0.1.2")
 	wire, neighbour, there := capture(t, l.nodes[0].path, "eth0"), capture(t, web1, "eth0"), capture(t, web2, "eth0")
@@ -304,6 +307,7 @@ func packetSocket(t *testing.T, path, name string) (fd int) {
 }
 
 func TestBackendsComeAndGo(t *testing.T) {
+	slow.Skip(t)
 	l, client, _, _ := front(t)
 	a, b := l.nodes[0], l.nodes[1]
 	// A backend that drains keeps its connections and gets no new ones.
@@ -532,6 +536,7 @@ func TestPublishedPortsAreHeld(t *testing.T) {
 
 // TestRepair damages the kernel's state in several ways.
 func TestRepair(t *testing.T) {
+	slow.Skip(t)
 	l, client, web1, _ := front(t)
 	l.applyAll(&skepv1.NetworkUpdate{Services: []*skepv1.BalancedService{web(8080)}, Endpoints: []*skepv1.OverlayEndpoint{
 		endpointOf(l.nodes[0], "ingress", "web.1", "s1", "10.0.0.3", true),

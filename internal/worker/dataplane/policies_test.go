@@ -18,6 +18,7 @@ import (
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/netplan"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/nft"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -91,6 +92,7 @@ func wantRefused(t *testing.T, path, network, to string) {
 }
 
 func TestClosedNetwork(t *testing.T) {
+	slow.Skip(t)
 	onBothPaths(t, testClosedNetwork, allow("web", "n1", []uint32{80}, "client"))
 }
 
@@ -156,6 +158,7 @@ func testClosedNetwork(t *testing.T, l *lab, ns map[string]string) {
 
 // A container with all capabilities in its namespace cannot bypass a policy.
 func TestClosedNetworkFromWithin(t *testing.T) {
+	slow.Skip(t)
 	onBothPaths(t, testClosedNetworkFromWithin, allow("web", "n1", []uint32{80}, "client"))
 }
 
@@ -262,6 +265,7 @@ func segment(from, to uint16, flags byte) []byte {
 }
 
 func TestConnectionsEndWithTheirRule(t *testing.T) {
+	slow.Skip(t)
 	// The services may also connect in the opposite direction, so packets of the old connection look like replies.
 	onBothPaths(t, testConnectionsEnd, allow("web", "n1", nil, "client"), allow("client", "n1", nil, "web"))
 }
@@ -300,6 +304,7 @@ func testConnectionsEnd(t *testing.T, l *lab, ns map[string]string) {
 
 // Rules outlive the daemon, apply to containers that predate it, and are repaired.
 func TestClosedNetworkIsRepaired(t *testing.T) {
+	slow.Skip(t)
 	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
 	n := l.nodes[0]
 	if err := n.Close(); err != nil {
@@ -342,6 +347,7 @@ func TestClosedNetworkIsRepaired(t *testing.T) {
 
 // Kernel sets that have become too small are replaced, without losing the recorded UDP requests.
 func TestClosedNetworkGrows(t *testing.T) {
+	slow.Skip(t)
 	l, ns := guardedLab(t, allow("web", "n1", []uint32{80}, "client"))
 	c, err := dialIn(ns["client.1"], "tcp4", "10.0.1.12:80")
 	if err != nil {
@@ -400,6 +406,7 @@ func TestClosedNetworkGrows(t *testing.T) {
 }
 
 func TestClosedEncryptedNetwork(t *testing.T) {
+	slow.Skip(t)
 	for _, how := range []string{netspec.WireGuard, netspec.ESP} {
 		t.Run(how, func(t *testing.T) {
 			l, ns := sealedLab(t, way{how: how})
@@ -421,6 +428,7 @@ func TestClosedEncryptedNetwork(t *testing.T) {
 
 // In the ingress network, services with policies are reachable only at their published ports.
 func TestClosedIngress(t *testing.T) {
+	slow.Skip(t)
 	l, outside := edge(t)
 	l.applyAll(&skepv1.NetworkUpdate{
 		Policies:  []*skepv1.ServicePolicy{allow("s1", "ingress", []uint32{80}, "")},
@@ -458,6 +466,7 @@ func TestClosedIngress(t *testing.T) {
 
 // Egress policies limit the destinations of tasks, and the local network does not bypass a closed network.
 func TestEgress(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 1)
 	n := l.nodes[0]
 	near, far := l.host("near", netip.MustParseAddr("192.0.2.50")), l.host("far", netip.MustParseAddr("192.0.2.70"))

@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 )
 
@@ -51,6 +52,7 @@ func (l *lab) wantProbed(paths int) {
 }
 
 func TestProbesOfPlainNetworks(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 3)
 	endpoints := []*skepv1.OverlayEndpoint{
 		endpointOf(l.nodes[0], "n1", "a1", "", "10.0.1.2", true), endpointOf(l.nodes[1], "n1", "a2", "", "10.0.1.3", true),
@@ -66,6 +68,7 @@ func TestProbesOfPlainNetworks(t *testing.T) {
 }
 
 func TestEncryptedProbes(t *testing.T) {
+	slow.Skip(t)
 	eachMethod(t, func(t *testing.T, w way) {
 		l, _ := sealedLab(t, w)
 		l.wantProbed(map[string]int{"esp": 1, "wireguard": 2}[w.how])
@@ -73,12 +76,14 @@ func TestEncryptedProbes(t *testing.T) {
 }
 
 func TestEncryptedIngressProbes(t *testing.T) {
+	slow.Skip(t)
 	l, _, _ := sealedEdge(t)
 	l.wantProbed(1)
 }
 
 // A restored swarm repeats versions that the nodes have seen.
 func TestProbesAfterRestore(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 2)
 	endpoints := append(l.ingressEndpoints(), endpointOf(l.nodes[0], "n1", "a1", "", "10.0.1.2", true))
 	l.applyAll(&skepv1.NetworkUpdate{Complete: true, Networks: nets(), Endpoints: endpoints})

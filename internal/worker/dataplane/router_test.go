@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/dataplane/local"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -51,6 +52,7 @@ func (l *lab) behind(n *labNode, name string, subnet byte) string {
 
 // Skep enables forwarding for containers, and blocks it between other links until Skep is removed.
 func TestHostDoesNotRouteBetweenOtherLinks(t *testing.T) {
+	slow.Skip(t)
 	for _, was := range []string{"0", "1"} {
 		t.Run("ip_forward was "+was, func(t *testing.T) {
 			l := newLab(t, 1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/dataplane/kernel"
 	"github.com/skep-dev/skep/internal/worker/gossip"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -58,6 +59,7 @@ func TestYieldPort(t *testing.T) {
 
 // A node that leaves its swarm applies an empty state.
 func TestEmptyStateReleasesPublishedPorts(t *testing.T) {
+	slow.Skip(t)
 	l, _ := edge(t)
 	n := l.nodes[2]
 	if err := n.Apply(t.Context(), &skepv1.NetworkUpdate{Complete: true, Node: new(skepv1.LocalNode)}); err != nil {

@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	skepv1 "github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // A cloud maps a public address to a server that has only a private one.
 func TestDataPathAddressOfNAT(t *testing.T) {
+	slow.Skip(t)
 	l := newLab(t, 2)
 	inside, outside := l.nodes[0], l.nodes[1]
 	inside.addr = l.at(101)

@@ -23,6 +23,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/platform/programs"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
 	"github.com/skep-dev/skep/internal/worker/router/proxy"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -238,6 +239,7 @@ func TestBrokenUpgradeLeavesTheOldProcess(t *testing.T) {
 }
 
 func TestHungProcessIsReplaced(t *testing.T) {
+	slow.Skip(t)
 	r := newRig(t)
 	r.route("a", func() {})
 	r.mu.Lock()

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
@@ -20,6 +21,7 @@ func disk(t *testing.T, at string) {
 }
 
 func TestImage(t *testing.T) {
+	slow.Skip(t)
 	need(t, "mkfs.ext4", "setfattr")
 	t.Parallel()
 	root := t.TempDir()

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
@@ -101,6 +102,7 @@ func backUp(tb testing.TB, c *Call) *skepv1.VolumeReply {
 
 // TestManyFiles has a container write all the time. In its first pause, it then changes a file that the image shares.
 func TestManyFiles(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	c, e := newCall(t, manyFiles)
 	if checkpoint, err := treecopy.NewCheckpoint(e.dir); err != nil {
@@ -173,6 +175,7 @@ func BenchmarkPause(b *testing.B) {
 
 // The copies that a restore keeps inside a mounted disk are not the volume's data.
 func TestStashIsLeftOut(t *testing.T) {
+	slow.Skip(t)
 	c, e := newCall(t, 1)
 	e.before, e.after = func(int) {}, func(int) {}
 	must(t, os.Mkdir(filepath.Join(e.dir, "data", "_data", runtime.StashDir), 0o700))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -20,7 +21,9 @@ import (
 )
 
 // TestScopedUser checks that a user renews, and sees the problems of, only the hosts in the scope.
-func TestScopedUser(t *testing.T) {
+func TestScopedUser(t *testing.T) { synctest.Test(t, testScopedUser) } // a request waits for a feature level
+
+func testScopedUser(t *testing.T) {
 	anna, _, state := fixture.Teams(t)
 	fixture.RaiseLevel(t, state, feature.LevelHTTPS)
 	h := New(state, rand.Reader)

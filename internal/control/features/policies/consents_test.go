@@ -3,6 +3,7 @@ package policies_test
 import (
 	"crypto/rand"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc/codes"
 
@@ -78,7 +79,9 @@ func TestConsent(t *testing.T) {
 	fixture.WantStatus(t, err, codes.PermissionDenied, refusal)
 }
 
-func TestConsentRefuses(t *testing.T) {
+func TestConsentRefuses(t *testing.T) { synctest.Test(t, testConsentRefuses) } // a request waits for a feature level
+
+func testConsentRefuses(t *testing.T) {
 	state := fixture.NewState(t)
 	consents := policies.NewConsents(state, rand.Reader)
 	_, err := consents.ChangeConsents(t.Context(), &skepv1.ChangeConsentsRequest{Allow: []string{"everything"}})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/sim/clitest"
 	"github.com/skep-dev/skep/internal/sim/fakeswarm"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func TestEvents(t *testing.T) {
@@ -33,6 +34,7 @@ func TestEvents(t *testing.T) {
 
 // TestFollowEvents follows across a restart of the daemon, until a request is refused.
 func TestFollowEvents(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	f := fakeswarm.New()
 	var requests atomic.Int32

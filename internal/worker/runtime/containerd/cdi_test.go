@@ -10,12 +10,14 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
 // TestDescribedDevices gives containers devices by their names in CDI and as GPUs.
 func TestDescribedDevices(t *testing.T) {
+	slow.Skip(t)
 	dir := t.TempDir()
 	b := newBench(t, func(c *containerd.Config) { c.CDIDirs = []string{dir} }).withBusybox(t)
 	for file, text := range map[string]string{

@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // cgroup2Env is set if the test binary runs with only a cgroup2 hierarchy mounted.
@@ -13,6 +15,7 @@ const cgroup2Env = "SKEP_TEST_CGROUP2"
 // TestCgroup2 runs tests of this package again where /sys/fs/cgroup is a cgroup2 hierarchy.
 // Limits cannot be tried there if their controllers belong to v1 on this machine.
 func TestCgroup2(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	if os.Getenv(cgroup2Env) != "" || !cgroupV1() {
 		t.Skip("is on cgroup v2 already")

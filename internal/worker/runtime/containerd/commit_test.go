@@ -15,11 +15,13 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/process"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // TestCommit makes images of a container that runs, and of its exported files.
 func TestCommit(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	const script = "echo new > /data/new; rm /data/seed; mkdir /data/dir; chown 7 /data/dir; echo ready; exec sleep 600"
@@ -90,6 +92,7 @@ func TestCommit(t *testing.T) {
 
 // TestOperationDuringExit acts on a container whose process has exited before the engine knows of it.
 func TestOperationDuringExit(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	for name, operation := range map[string]func(id string) error{

@@ -5,13 +5,18 @@ import (
 	"os"
 	"testing"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/conformance"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
-func TestConformance(t *testing.T) { conforms(t, newBench(t, nil).withBusybox(t)) }
+func TestConformance(t *testing.T) {
+	slow.Skip(t)
+	conforms(t, newBench(t, nil).withBusybox(t))
+}
 
 func TestConformanceInUserNamespaces(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, func(c *containerd.Config) {
 		c.Settings.UserNSRemap = "default"
 		if err := os.Chmod(c.Root, 0o711); err != nil {

@@ -15,12 +15,14 @@ import (
 	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // Whatever happens to containers.db, all containers and volumes keep their settings, and running containers are
 // unaffected.
 func TestDamagedDatabase(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	path := filepath.Join(b.cfg.Root, "containers.db")
@@ -75,6 +77,7 @@ func TestDamagedDatabase(t *testing.T) {
 
 // If containerd's database is damaged, only its contents are lost: the daemon starts, and no file is deleted.
 func TestDamagedContainerd(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	id := b.run(t, &container.Config{Cmd: []string{"sh", "-c", "echo precious > /tmp/it"}}, nil)
@@ -102,6 +105,7 @@ func TestDamagedContainerd(t *testing.T) {
 
 // An unreachable containerd is restarted, and callers wait no longer than that takes.
 func TestSocketGone(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	id := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
@@ -118,6 +122,7 @@ func TestSocketGone(t *testing.T) {
 
 // A node whose containerd fails reports that, and still provides its description.
 func TestContainerdTrouble(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil)
 	probe := func() string {

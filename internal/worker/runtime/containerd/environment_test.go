@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -68,6 +69,7 @@ func TestNothingInherited(t *testing.T) {
 
 // A read-only mount is recursively read-only unless that is disabled.
 func TestRecursiveReadOnlyMount(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	dir := t.TempDir()
 	below := filepath.Join(dir, "below")

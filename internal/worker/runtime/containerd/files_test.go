@@ -10,11 +10,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // A container's secrets stay in memory until it exits or, with a restart policy, until its last exit.
 func TestSecretsAreRemovedOnExit(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 	secret := runtime.File{Path: "key", Mode: 0o400, Data: []byte("key\n")}

@@ -16,6 +16,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/shortfilter/filtertest"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
@@ -23,6 +24,7 @@ import (
 // TestRuntimes: a container gets the runtime that it names. Under each, a system call that is newer than the profile
 // fails with ENOSYS, for the first container too, and one that the profile refuses with EPERM.
 func TestRuntimes(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	self, err := os.Executable()
 	if err != nil {
@@ -58,6 +60,7 @@ func printCallErrors() {
 
 // TestSeccompCache: a profile is compiled once, and its short filter confines as well.
 func TestSeccompCache(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	if info, err := b.Info(t.Context()); err != nil || info.RuntimeName != "crun" {
 		t.Skipf("needs crun: %+v, %v", info.RuntimeName, err)

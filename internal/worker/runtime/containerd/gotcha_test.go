@@ -28,6 +28,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 	"github.com/skep-dev/skep/internal/worker/runtime/shim"
 )
@@ -176,6 +177,7 @@ func TestDiscardedOutput(t *testing.T) {
 
 // containerd's garbage collector never removes parts of a container or image that is being created.
 func TestGarbageCollection(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	m := b.direct(t).LeasesService()
 	ctx, cancel := context.WithCancel(b.namespaced(t.Context()))
@@ -223,6 +225,7 @@ func TestGarbageCollection(t *testing.T) {
 
 // Containers that start together share one shim, which stays for reuse after the last of them is removed.
 func TestOneShimForMany(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	var ids []string
 	for range 12 {
@@ -334,6 +337,7 @@ func TestSocketPaths(t *testing.T) {
 
 // An OCI runtime that stalls beyond containerd's own timeouts only delays a start and an exit.
 func TestStalls(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	runc, err := exec.LookPath("runc")
 	if err != nil {

@@ -8,12 +8,14 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
 // In a burst, the next shim starts before the previous one is full. None exceeds its limit, and none is started
 // needlessly.
 func TestShimsUnderBurst(t *testing.T) {
+	slow.Skip(t)
 	const size, containers = 8, 24
 	b := newBench(t, func(c *containerd.Config) { c.GroupSize = size }).withBusybox(t)
 	var ids []string

@@ -4,11 +4,14 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // Containers that stop with the daemon must not count as stopped by a user, or the policy "unless-stopped" would not
 // restart them.
 func TestHalt(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	run := func(policy container.RestartPolicyMode) string {
 		const script = "trap 'exit 3' USR2; echo ready; while :; do sleep 0.1; done"

@@ -22,6 +22,7 @@ import (
 	registrytypes "github.com/moby/moby/api/types/registry"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
@@ -239,6 +240,7 @@ func TestImages(t *testing.T) {
 
 // Images that are unused for the configured time are removed, if a registry has them.
 func TestUnusedImages(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, func(c *containerd.Config) { c.RemoveUnused = 2 * time.Second }).withBusybox(t)
 	shop := newRegistry(t, "")

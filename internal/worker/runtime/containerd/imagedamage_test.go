@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // cutPower ends the engine and its containerd, so that files can be changed below both.
@@ -29,6 +30,7 @@ func (b *bench) cutPower(t *testing.T) {
 // A damaged image is reported as missing, hides no other image, and is intact after it is loaded again. Its containers
 // are unaffected.
 func TestDamagedImage(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	other := busybox(t, v1.Config{Cmd: []string{"sh"}, Labels: map[string]string{"another": "one"}})
@@ -86,6 +88,7 @@ func TestDamagedImage(t *testing.T) {
 
 // A damaged layer that no container needs is not exported, and can be loaded again.
 func TestDamagedLayer(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	layers, err := busybox(t, v1.Config{Cmd: []string{"sh"}}).Layers()

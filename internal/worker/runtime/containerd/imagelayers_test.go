@@ -16,11 +16,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // Images have the same files in differently compressed layers, so only the first pull has anything to unpack.
 func TestImagesAfterPullOfUnpackedLayer(t *testing.T) {
+	slow.Skip(t)
 	b, host, other := newBench(t, nil).withBusybox(t), newRegistry(t, ""), newRegistry(t, "")
 	layers, err := busybox(t, v1.Config{}).Layers()
 	if err != nil {

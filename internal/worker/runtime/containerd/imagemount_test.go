@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // addFile adds a layer with one file to an image.
@@ -42,6 +43,7 @@ func addFile(t *testing.T, img v1.Image, name, text string) v1.Image {
 
 // TestImageMounts shows a container the files of another image, which stays for as long as the container does.
 func TestImageMounts(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	tools := addFile(t, addFile(t, busybox(t, v1.Config{}), "data/new", "new\n"), "opt/only", "only\n")
 	if _, err := b.Load(t.Context(), archive(t, "tools:1", tools)); err != nil {

@@ -13,11 +13,13 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // TestImportStoresWhatItUnpacks checks both results of an import, which are made separately: the files and the blob.
 func TestImportStoresWhatItUnpacks(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil)
 	plain, err := io.ReadAll(mutate.Extract(busybox(t, v1.Config{})))

@@ -27,6 +27,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
@@ -129,6 +130,7 @@ func (b *bench) traces(t *testing.T, net *places) map[string][]string {
 // A client may cancel creating, starting or using a container at any moment, and the daemon or containerd may exit.
 // Once the container is removed, nothing of it is left.
 func TestCancelledOperationsLeaveNothing(t *testing.T) {
+	slow.Skip(t)
 	net := &places{here: map[string]bool{}}
 	b := newBench(t, func(c *containerd.Config) { c.Network = net }).withBusybox(t)
 	b.output(t, "true", container.Config{}, container.HostConfig{}) // its shim stays

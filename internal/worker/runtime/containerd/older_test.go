@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // copyOf returns a function that restores a file to its current content.
@@ -28,6 +29,7 @@ func copyOf(t *testing.T, path string) (putBack func()) {
 
 // Restoring an older containers.db neither loses newer containers and volumes nor revives removed ones.
 func TestOlderDatabase(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	removed := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
@@ -65,6 +67,7 @@ func TestOlderDatabase(t *testing.T) {
 
 // Restoring an older copy of containerd's snapshot database affects only newer snapshots, which are set aside.
 func TestOlderFileSystems(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	b.cutPower(t)
@@ -87,6 +90,7 @@ func TestOlderFileSystems(t *testing.T) {
 
 // A volume whose directory is missing is not silently replaced by an empty one.
 func TestLostVolumeData(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	host := &container.HostConfig{Binds: []string{"data:/data"}}

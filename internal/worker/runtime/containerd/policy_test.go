@@ -13,10 +13,12 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 func TestHealth(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 	events, _ := b.Events(t.Context())
@@ -78,6 +80,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestRestartPolicy(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 	id := b.run(t, &container.Config{Cmd: []string{"sh", "-c", "echo x >> /n; exit 1"}},
@@ -98,6 +101,7 @@ func TestRestartPolicy(t *testing.T) {
 
 // A main process that ignores its stop signal is killed after the grace period.
 func TestStopKills(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	id := b.run(t, &container.Config{Cmd: []string{"sh", "-c", "trap '' TERM; while :; do sleep 0.1; done"}, StopTimeout: new(1)}, nil)
 	start := time.Now()
@@ -162,6 +166,7 @@ func TestVolumes(t *testing.T) {
 // A container that will be started again never shows as exited: `docker stop` would leave it alone, and so would scripts
 // that wait for its end.
 func TestRestartingIsNotExited(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	for name, command := range map[string]string{"its program ends": "exit 1", "it cannot start": "busybox rm /bin/sh"} {
 		t.Run(name, func(t *testing.T) {

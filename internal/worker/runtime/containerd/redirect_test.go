@@ -10,11 +10,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // TestRedirectedMounts replaces the source of a container's mount with a link to the host, as another container can.
 func TestRedirectedMounts(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	outside, allowed := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(outside, "f"), []byte("of the host"), 0o600); err != nil {

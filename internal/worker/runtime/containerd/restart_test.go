@@ -16,6 +16,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/process"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
@@ -109,6 +110,7 @@ func TestDaemonRestart(t *testing.T) {
 
 // Containers and their exit codes survive when containerd and the daemon are killed together.
 func TestContainerdKilled(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 	stays := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
@@ -147,6 +149,7 @@ func TestContainerdKilled(t *testing.T) {
 // TestShimKilled: the containers of a killed shim end with 137, others do not, and new
 // ones get a new shim.
 func TestShimKilled(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, func(c *containerd.Config) { c.GroupSize = 2 }).withBusybox(t)
 	var ids []string
 	for range 3 {
@@ -212,6 +215,7 @@ func TestRunc(t *testing.T) {
 
 // TestReboot: after a restart of the machine containers show as ended and start again.
 func TestReboot(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 	id := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
@@ -257,6 +261,7 @@ func TestReboot(t *testing.T) {
 // A restarted daemon applies restart policies to containers that had exited, were waiting to restart, or exited while
 // it was down.
 func TestPoliciesOverRestart(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -48,6 +49,7 @@ func (b *bench) found(tb testing.TB, word string) []string {
 // A task's container is sealed on disk, survives a restart without its key, is readable again with it, and is
 // re-encrypted with a new key.
 func TestSealedContainer(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	one, two := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
 	if err := b.Unseal(t.Context(), &someKeys{keys: [][]byte{one}}); err != nil {

@@ -9,11 +9,13 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
 // Containers that join a shareable IPC namespace see its /dev/shm for as long as they run.
 func TestSharedMemory(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	forever := func(name string, ipc container.IpcMode) string {

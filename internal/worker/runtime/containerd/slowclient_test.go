@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -24,6 +25,7 @@ func (s *stalled) Write(p []byte) (int, error) {
 
 // A process exits while the end of its output is still in the pipes. The sizes cover several capacities of those.
 func TestSlowClientReceivesAllOutput(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := t.Context()
 	host := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)

@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // containerd overlooks a file system that is removed while it deletes the files of another one.
 func TestRemovedContainersFreeTheirSpace(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	dirs := func() []string {
 		found, err := filepath.Glob(filepath.Join(b.cfg.Root, "containerd/root/io.containerd.snapshotter.v1.overlayfs/snapshots/*"))

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -44,6 +45,7 @@ func (s *safeBuffer) await(t *testing.T, text string) {
 }
 
 func TestStreams(t *testing.T) {
+	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)
 	ctx := context.Background()
 

@@ -10,6 +10,8 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // records opens the records of containers while the engine is stopped.
@@ -51,6 +53,7 @@ func (b *bench) edit(t *testing.T, id string, change func(record map[string]any)
 // A container whose exit time precedes its start, because the clock was set back, has still exited, with or without a
 // running daemon. Its health checks still run.
 func TestClockSetBack(t *testing.T) {
+	slow.Skip(t)
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	sick := &container.Config{Cmd: []string{"sleep", "1000"}, Healthcheck: &container.HealthConfig{

@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime/jsonlog"
 )
 
@@ -164,6 +165,7 @@ func TestServerDown(t *testing.T) {
 
 // An unreachable server delays a removal only briefly.
 func TestRemoveWithoutServer(t *testing.T) {
+	slow.Skip(t)
 	at, _, stop := server(t, "127.0.0.1:0")
 	stop()
 	m := newMachine(t, "gelf", map[string]string{"gelf-address": "tcp://" + at})

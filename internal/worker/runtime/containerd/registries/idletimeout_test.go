@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// slow is a registry that sends a byte at intervals, and then stalls.
-type slow struct {
+// slowBody is a registry that sends a byte at intervals, and then stalls.
+type slowBody struct {
 	pause time.Duration
 	bytes int
 	done  <-chan struct{}
 }
 
-func (s *slow) Read(p []byte) (int, error) {
+func (s *slowBody) Read(p []byte) (int, error) {
 	if s.bytes == 0 {
 		<-s.done
 		return 0, errors.New("request cancelled")
@@ -31,7 +31,7 @@ func TestSlowDownloadDoesNotTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		transport := listening(roundTripper(func(r *http.Request) (*http.Response, error) {
 			return &http.Response{
-				StatusCode: http.StatusOK, Body: io.NopCloser(&slow{pause: silence - time.Second, bytes: 100, done: r.Context().Done()}),
+				StatusCode: http.StatusOK, Body: io.NopCloser(&slowBody{pause: silence - time.Second, bytes: 100, done: r.Context().Done()}),
 			}, nil
 		}))
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://registry.invalid/v2/", http.NoBody)

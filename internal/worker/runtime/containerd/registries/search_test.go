@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // Only Docker Hub is searched, at its configured address.
 func TestSearch(t *testing.T) {
+	slow.Skip(t)
 	answer := http.StatusOK
 	asked := ""
 	hub := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // program writes a shell script into a directory.
@@ -86,6 +87,7 @@ func TestRecursiveReadOnlyNeedsARuntimeThatKnowsIt(t *testing.T) {
 
 // If containerd does not start, the error names its log.
 func TestContainerdExitsAtStart(t *testing.T) {
+	slow.Skip(t)
 	bin, dir := t.TempDir(), t.TempDir()
 	program(t, bin, "skep-containerd", "echo no space left; exit 1")
 	c := New(Config{

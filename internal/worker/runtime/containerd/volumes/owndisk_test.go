@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -105,6 +106,7 @@ func diskCases() map[string]func(*testing.T) diskCase {
 
 // A transfer of a volume with its own disk can be completed or undone after any change, and shows no mixture of copies.
 func TestOwnDiskInterrupted(t *testing.T) {
+	slow.Skip(t)
 	inMemory(t)
 	for name, prepare := range diskCases() {
 		for _, course := range []string{"completed", "undone", "interrupted undo", "forgotten"} {

@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/sim/seed"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
@@ -204,6 +205,7 @@ func changeRandomly(rng *random.Rand, dir string) {
 // TestStandbySurvivesKills ends the rounds at random points, while both volumes keep changing. The sealed copy must
 // always equal the volumes during the pause that its seal names.
 func TestStandbySurvivesKills(t *testing.T) {
+	slow.Skip(t)
 	const kills = 500
 	mountMemory(t, filepath.Dir(t.TempDir()), "1g") // the parent of the nodes' directories
 	r, rng := newStandbyRig(t), random.New(random.NewPCG(seed.For(t), 0))

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/sim/slow"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -290,6 +291,7 @@ func inMemory(t *testing.T) {
 
 // A transfer that stops after any change on disk can be completed or undone.
 func TestTransferInterrupted(t *testing.T) {
+	slow.Skip(t)
 	inMemory(t)
 	faults := map[string]func(*testing.T, *node){
 		"error": func(*testing.T, *node) {},
