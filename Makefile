@@ -25,8 +25,8 @@ GOBUILD := $(GO) build $(TOOLEXEC) -trimpath -buildvcs=false
 LDFLAGS = -X main.linkedCommit=$(COMMIT) -X main.linkedTime=$(shell date -u -d @$(SOURCE_DATE_EPOCH) +%FT%TZ)
 
 # The linter and the unit tests spend less time on garbage collection with a larger heap.
-lint-go unit race-control: export GOGC ?= 400
-lint-go: export GOMEMLIMIT ?= 8GiB
+lint-go lint-changed unit unit-short unit-slow race-control: export GOGC ?= 400
+lint-go lint-changed: export GOMEMLIMIT ?= 8GiB
 
 .PHONY: help
 help: ## list the targets
@@ -74,20 +74,18 @@ GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --
 E2ETEST = PATH="$$PATH:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs/bin" \
 	$(GOTESTSUM) --format testname -- $(TESTFLAGS) -count=1 -timeout 45m -parallel 1
 # SKIPCHECK fails if the target ran no test, or skipped one that .ci/skips.txt does not list.
-SKIPCHECK = $(GO) run ./tools/skipcheck .ci/skips.txt $(RESULTS)/$@.json
+SKIPCHECK = $(GO) run ./tools/skipcheck $(if $(filter unit-short,$@),-short) .ci/skips.txt $(RESULTS)/$@.json
 # The conformance suite that tests loopcsi refuses the flag -parallel of E2ETEST.
-UNIT = $(SLOW) $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
-# Packages whose tests take a minute or more. `make unit` starts them first, and `make check` leaves them out.
-SLOW := $(addprefix ./internal/,worker/dataplane worker/runtime/containerd sim control/replica)
+UNIT = $(LONGEST) $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
+# The packages whose tests take longest are started first.
+LONGEST := $(addprefix ./internal/,worker/dataplane worker/runtime/containerd sim control/replica)
 
 .PHONY: check
-check: lint build $(BIN)/gotestsum ## the linters and the fast unit tests
-	$(GOTEST) $$($(GO) list ./... | grep -v /e2e | grep -vxF "$$($(GO) list $(SLOW))")
+check: lint-changed unit-short ## lint what has changed and run the short tier of the unit tests, in about five minutes (root)
+	$(GO) list $(TOOLEXEC) -test -export ./e2e/... >/dev/null # which compiles the end-to-end tests
 
 .PHONY: test
-test: deps-test unit smoke ## unit and smoke, in about 15 minutes (root)
-	@echo "The slowest tests:"
-	@cat $(RESULTS)/{unit,smoke}.json | $(BIN)/gotestsum tool slowest --num 10
+test: deps-test unit-short smoke ## the short tier of the unit tests, and the smoke test (root)
 
 .PHONY: fresh
 fresh: deps-fresh ## run make up and make test on a minimal Debian system, with a clone of the commit and empty caches (root)
@@ -101,8 +99,11 @@ fmt: $(BIN)/golangci-lint ## format the source
 fmt-check: $(BIN)/golangci-lint
 	@$(BIN)/golangci-lint fmt --diff || { echo "run make fmt"; exit 1; }
 
-.PHONY: lint lint-go lint-shell lint-js lint-workflows
+.PHONY: lint lint-changed lint-go lint-shell lint-js lint-workflows
 lint: deps-lint fmt-check tidy lint-go lint-shell lint-js lint-workflows ## check formatting and go.mod, and lint Go, shell, JavaScript and workflows
+
+lint-changed: $(BIN)/golangci-lint ## lint only what differs from the commit BASE (default: the branch's upstream, or main)
+	./tools/lint-changed.sh $(BIN) $(BASE)
 
 lint-go: $(BIN)/golangci-lint
 	$(BIN)/golangci-lint run ./...
@@ -126,10 +127,20 @@ tidy: ## check that go.mod is tidy
 vuln: $(BIN)/govulncheck ## look for known vulnerabilities; needs the Go vulnerability database, or a mirror in GOVULNDB
 	@./tools/vulncheck.sh $(BIN)/govulncheck
 
-# Two of the slow packages mostly wait, so more packages run at once than there are CPUs.
-.PHONY: unit unit-buildkit unit-examples
-unit: deps-unit build $(BIN)/gotestsum ## all unit, property and golden tests, and a short simulation (root); RUN selects tests
-	$(GOTEST) -p $$(($$(nproc) + 2)) -timeout 45m -run '$(RUN)' $(UNIT)
+# Many tests mostly wait, so more packages run at once than there are CPUs.
+UNITTEST = $(GOTEST) -p $$(($$(nproc) + 2)) -timeout 45m
+
+.PHONY: unit unit-short unit-slow unit-buildkit unit-examples
+unit: deps-unit build $(BIN)/gotestsum ## both tiers of the unit, property and golden tests and the simulation (root); RUN selects tests
+	$(UNITTEST) -run '$(RUN)' $(UNIT)
+	$(SKIPCHECK)
+
+unit-short: deps-unit build $(BIN)/gotestsum ## the short tier: without the slow tests, and with short runs of the randomized ones (root)
+	$(UNITTEST) -short $(UNIT)
+	$(SKIPCHECK)
+
+unit-slow: deps-unit build $(BIN)/gotestsum ## the slow tier: the tests that unit-short skips or shortens, at their full length (root)
+	tests=$$($(GO) run ./tools/slowtests $(LONGEST)) && $(UNITTEST) $$tests
 	$(SKIPCHECK)
 
 unit-buildkit: deps-up $(BIN)/gotestsum ## the unit tests of the image builder (root)
@@ -164,12 +175,12 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-compat full-https full-workloads full-storage full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
-full: deps-full ## run test, lint, e2e, vuln, interop, interop-29, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
+full: deps-full ## run test, unit-slow, lint, e2e, vuln, interop, interop-29, the full-* targets, first-day, race, race-swarm, sim, sim-releases, sim-volumes, sim-teams and soak, with a new seed; takes hours (root)
 	$(MAKE) --keep-going $(FULL)
 
 .PHONY: list-full

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 const results = `{"Action":"skip","Package":"github.com/skep-dev/skep/cmd/none"}
@@ -28,17 +30,44 @@ func TestRun(t *testing.T) {
 		{"truncated results", "", `{"Action":`, "unexpected EOF"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			files := []string{filepath.Join(t.TempDir(), "list"), filepath.Join(t.TempDir(), "results")}
-			for i, text := range []string{c.list, c.results} {
-				if err := os.WriteFile(files[i], []byte(text), 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
-			err := run(files)
+			_, err := check(t, c.list, c.results)
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got error %v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+// check runs the command on a list and results, and returns what it prints.
+func check(t *testing.T, list, results string, flags ...string) (string, error) {
+	t.Helper()
+	files := []string{filepath.Join(t.TempDir(), "list"), filepath.Join(t.TempDir(), "results")}
+	for i, text := range []string{list, results} {
+		if err := os.WriteFile(files[i], []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var out strings.Builder
+	err := run(append(flags, files...), &out)
+	return out.String(), err
+}
+
+func TestShortTier(t *testing.T) {
+	skipsSlow := strings.Replace(results, "no ESP", slow.Reason, 1)
+	if out, err := check(t, "", skipsSlow, "-short"); err != nil || out != "" {
+		t.Errorf("a slow test that is skipped: got %q, %v", out, err)
+	}
+	if _, err := check(t, "", skipsSlow); err == nil {
+		t.Error("the slow tier may skip a slow test")
+	}
+	if _, err := check(t, "", results, "-short"); err == nil {
+		t.Error("the short tier may skip any test")
+	}
+	const runsSlow = `{"Action":"pass","Package":"a","Test":"TestFast","Elapsed":1}
+{"Action":"pass","Package":"a","Test":"TestWaits/long","Elapsed":10}
+{"Action":"pass","Package":"a","Test":"TestWaits","Elapsed":11}`
+	if out, err := check(t, "", runsSlow, "-short"); err != nil || !strings.HasSuffix(out, ":\n  10.0 s  a TestWaits/long\n") {
+		t.Errorf("a slow test that has run: got %q, %v", out, err)
 	}
 }
 
