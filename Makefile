@@ -135,7 +135,10 @@ unit: deps-unit build $(BIN)/gotestsum ## both tiers of the unit, property and g
 	$(UNITTEST) -run '$(RUN)' $(UNIT)
 	$(SKIPCHECK)
 
-unit-short: deps-unit build $(BIN)/gotestsum ## the short tier: without the slow tests, and with short runs of the randomized ones (root)
+# With -short, rapid divides its checks by five and its steps by two. The slow tier does not repeat its tests.
+unit-short: export RAPID_CHECKS := 500
+unit-short: export RAPID_STEPS := 60
+unit-short: deps-unit build $(BIN)/gotestsum ## the short tier: without the slow tests, and with short simulations (root)
 	$(UNITTEST) -short $(UNIT)
 	$(SKIPCHECK)
 

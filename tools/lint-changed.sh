@@ -28,8 +28,8 @@ if has '^(\.golangci\.yml|tools/golangci-lint/)'; then
 else
 	for module in . buildkit examples/dns-job; do lint_go "$module" || status=1; done
 fi
-if has '(^|/)go\.(mod|sum)$'; then targets+=(tidy); fi
-if has '\.sh$|^(\.ci|packaging)/'; then targets+=(lint-shell); fi
+if has '\.go$|(^|/)go\.(mod|sum)$'; then targets+=(tidy); fi
+if has '\.sh$|^packaging/|(^|/)[^./]+$'; then targets+=(lint-shell); fi
 if has '\.js$|^tools/eslint'; then targets+=(lint-js); fi
 if has '^\.github/'; then targets+=(lint-workflows); fi
 [ ${#targets[@]} -eq 0 ] || make --keep-going "${targets[@]}" || status=1

@@ -51,7 +51,7 @@ func TestVersion(t *testing.T) {
 		v, err := semver.NewVersion(got.version)
 		if err != nil {
 			t.Errorf("%s: %s: %v", name, got.version, err)
-		} else if v.PreRelease != "" || v.LessThan(*semver.New(version)) {
+		} else if v.PreRelease != semver.New(version).PreRelease || v.LessThan(*semver.New(version)) {
 			t.Errorf("%s: %s comes before %s", name, got.version, version)
 		}
 	}

@@ -36,7 +36,6 @@ func oracle(from time.Time, local []time.Time, hourly bool, match func(local tim
 }
 
 func TestCalendar(t *testing.T) {
-	slow.Skip(t)
 	t.Parallel()
 	at := func(hour, minute int) func(time.Time) bool {
 		return func(l time.Time) bool { return l.Hour() == hour && l.Minute() == minute }
@@ -55,7 +54,8 @@ func TestCalendar(t *testing.T) {
 		{"@hourly", true, func(l time.Time) bool { return l.Minute() == 0 }},
 		{"15,45 * * * sat,sun", true, func(l time.Time) bool { return l.Minute()%30 == 15 && l.Weekday()%6 == 0 }},
 	}
-	for _, name := range []string{"Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "America/Santiago"} {
+	zones := []string{"Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "America/Santiago"}
+	for _, name := range slow.Pick(zones, zones[:1]) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			// A leap year that zone files describe by a rule rather than by a list of transitions.

@@ -15,7 +15,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 func need(t *testing.T, programs ...string) {
@@ -85,7 +84,6 @@ func serveREST(t *testing.T, args ...string) string {
 }
 
 func TestREST(t *testing.T) {
-	slow.Skip(t)
 	t.Parallel()
 	need(t, "rclone")
 	const password = "hidden:/@%"

@@ -175,7 +175,6 @@ func BenchmarkPause(b *testing.B) {
 
 // The copies that a restore keeps inside a mounted disk are not the volume's data.
 func TestStashIsLeftOut(t *testing.T) {
-	slow.Skip(t)
 	c, e := newCall(t, 1)
 	e.before, e.after = func(int) {}, func(int) {}
 	must(t, os.Mkdir(filepath.Join(e.dir, "data", "_data", runtime.StashDir), 0o700))
