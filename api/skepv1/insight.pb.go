@@ -1525,7 +1525,11 @@ type Problem struct {
 	// The text without the consequences. Empty from managers before 0.12.0.
 	Cause string `protobuf:"bytes,9,opt,name=cause,proto3" json:"cause,omitempty"`
 	// The change that plausibly caused the problem; unset if there is none.
-	Change        *ProblemChange `protobuf:"bytes,10,opt,name=change,proto3" json:"change,omitempty"`
+	Change *ProblemChange `protobuf:"bytes,10,opt,name=change,proto3" json:"change,omitempty"`
+	// For storage: the ways to end the problem, those that keep the most data first. Text and cause include them.
+	Remedies []*Remedy `protobuf:"bytes,11,rep,name=remedies,proto3" json:"remedies,omitempty"`
+	// The cause without the remedies; empty if there are none.
+	Summary       string `protobuf:"bytes,12,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1628,6 +1632,20 @@ func (x *Problem) GetChange() *ProblemChange {
 		return x.Change
 	}
 	return nil
+}
+
+func (x *Problem) GetRemedies() []*Remedy {
+	if x != nil {
+		return x.Remedies
+	}
+	return nil
+}
+
+func (x *Problem) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
 }
 
 // ProblemChange is the revision of a service that plausibly caused a problem.
@@ -2261,7 +2279,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x14skep/v1/routes.proto\"\xbe\x05\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x16skep/v1/remedies.proto\x1a\x14skep/v1/routes.proto\"\xbe\x05\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -2398,7 +2416,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06Quorum\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
-	"\x06needed\x18\x03 \x01(\rR\x06needed\"\xd2\x02\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\"\x99\x03\n" +
 	"\aProblem\x12-\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x11.skep.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -2410,7 +2428,9 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\fconsequences\x18\b \x03(\v2\x10.skep.v1.ProblemR\fconsequences\x12\x14\n" +
 	"\x05cause\x18\t \x01(\tR\x05cause\x12.\n" +
 	"\x06change\x18\n" +
-	" \x01(\v2\x16.skep.v1.ProblemChangeR\x06change\"\xc2\x01\n" +
+	" \x01(\v2\x16.skep.v1.ProblemChangeR\x06change\x12+\n" +
+	"\bremedies\x18\v \x03(\v2\x0f.skep.v1.RemedyR\bremedies\x12\x18\n" +
+	"\asummary\x18\f \x01(\tR\asummary\"\xc2\x01\n" +
 	"\rProblemChange\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
@@ -2539,10 +2559,11 @@ var file_skep_v1_insight_proto_goTypes = []any{
 	nil,                               // 32: skep.v1.Observations.ScalingEntry
 	(*timestamppb.Timestamp)(nil),     // 33: google.protobuf.Timestamp
 	(*PathFault)(nil),                 // 34: skep.v1.PathFault
-	(*ListRoutesRequest)(nil),         // 35: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),       // 36: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),        // 37: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),      // 38: skep.v1.ExplainRouteResponse
+	(*Remedy)(nil),                    // 35: skep.v1.Remedy
+	(*ListRoutesRequest)(nil),         // 36: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),       // 37: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),        // 38: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),      // 39: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
 	33, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
@@ -2578,32 +2599,33 @@ var file_skep_v1_insight_proto_depIdxs = []int32{
 	33, // 30: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
 	20, // 31: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
 	21, // 32: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	33, // 33: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	33, // 34: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	27, // 35: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
-	2,  // 36: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	33, // 37: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	33, // 38: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	11, // 39: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	12, // 40: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	17, // 41: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	25, // 42: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
-	35, // 43: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	36, // 44: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 45: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	7,  // 46: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	13, // 47: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	18, // 48: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	26, // 49: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
-	37, // 50: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	38, // 51: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	6,  // 52: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	8,  // 53: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	47, // [47:54] is the sub-list for method output_type
-	40, // [40:47] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	35, // 33: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
+	33, // 34: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	33, // 35: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	27, // 36: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
+	2,  // 37: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	33, // 38: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	33, // 39: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	11, // 40: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	12, // 41: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	17, // 42: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	25, // 43: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
+	36, // 44: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	37, // 45: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 46: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	7,  // 47: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	13, // 48: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	18, // 49: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	26, // 50: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
+	38, // 51: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	39, // 52: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	6,  // 53: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	8,  // 54: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	48, // [48:55] is the sub-list for method output_type
+	41, // [41:48] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2613,6 +2635,7 @@ func file_skep_v1_insight_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_network_proto_init()
+	file_skep_v1_remedies_proto_init()
 	file_skep_v1_routes_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1024,6 +1024,8 @@ type RolloutProgress struct {
 	RollbackWarnings []string `protobuf:"bytes,25,rep,name=rollback_warnings,json=rollbackWarnings,proto3" json:"rollback_warnings,omitempty"`
 	// True if the service is healthy, and each of its tasks has served for the monitor period.
 	StayedUp bool `protobuf:"varint,26,opt,name=stayed_up,json=stayedUp,proto3" json:"stayed_up,omitempty"`
+	// Why a task cannot start until a user has decided about its data, with the choices; empty if no task waits for that.
+	NeedsChoice string `protobuf:"bytes,27,opt,name=needs_choice,json=needsChoice,proto3" json:"needs_choice,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1211,6 +1213,13 @@ func (x *RolloutProgress) GetStayedUp() bool {
 		return x.StayedUp
 	}
 	return false
+}
+
+func (x *RolloutProgress) GetNeedsChoice() string {
+	if x != nil {
+		return x.NeedsChoice
+	}
+	return ""
 }
 
 func (x *RolloutProgress) GetJob() bool {
@@ -1469,7 +1478,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xc7\a\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xea\a\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1492,7 +1501,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\bstarting\x18\x17 \x01(\rR\bstarting\x12\x1a\n" +
 	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12+\n" +
 	"\x11rollback_warnings\x18\x19 \x03(\tR\x10rollbackWarnings\x12\x1b\n" +
-	"\tstayed_up\x18\x1a \x01(\bR\bstayedUp\x12\x10\n" +
+	"\tstayed_up\x18\x1a \x01(\bR\bstayedUp\x12!\n" +
+	"\fneeds_choice\x18\x1b \x01(\tR\vneedsChoice\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +

@@ -29,7 +29,7 @@ type VolumeTransfer_Kind int32
 const (
 	// The new copy comes from the source node.
 	VolumeTransfer_MOVE VolumeTransfer_Kind = 0
-	// It comes from a backup.
+	// It comes from a backup, or from a standby that was kept.
 	VolumeTransfer_RESTORE VolumeTransfer_Kind = 1
 	// It is the copy that an earlier transfer replaced.
 	VolumeTransfer_REVERT VolumeTransfer_Kind = 2
@@ -239,9 +239,12 @@ type VolumeTransfer struct {
 	Warnings []string `protobuf:"bytes,25,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Only in that response, and unset if the leader is older than 0.27.0.
 	SinceBackup *ChangesSinceBackup `protobuf:"bytes,26,opt,name=since_backup,json=sinceBackup,proto3" json:"since_backup,omitempty"`
-	// For a failover: the standby, and whether a user has confirmed that the node of the old copy is off.
-	Standby       *StandbyLocator `protobuf:"bytes,27,opt,name=standby,proto3" json:"standby,omitempty"`
-	NodeIsOff     bool            `protobuf:"varint,28,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
+	// For a failover, or the restore of a kept standby: the standby. For a failover: whether a user has confirmed that the node
+	// of the old copy is off.
+	Standby   *StandbyLocator `protobuf:"bytes,27,opt,name=standby,proto3" json:"standby,omitempty"`
+	NodeIsOff bool            `protobuf:"varint,28,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
+	// Only in the response that plans or starts a failover, and unset if the leader is older than 1.1.0.
+	Verification  *StandbyVerification `protobuf:"bytes,29,opt,name=verification,proto3" json:"verification,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,6 +475,13 @@ func (x *VolumeTransfer) GetNodeIsOff() bool {
 	return false
 }
 
+func (x *VolumeTransfer) GetVerification() *StandbyVerification {
+	if x != nil {
+		return x.Verification
+	}
+	return nil
+}
+
 // StandbyLocator identifies a standby copy.
 type StandbyLocator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -554,7 +564,11 @@ type Standby struct {
 	// Why the last round failed; empty if it did not.
 	Error string `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`
 	// Why the node could not fetch the images of the services.
-	ImageError    string `protobuf:"bytes,11,opt,name=image_error,json=imageError,proto3" json:"image_error,omitempty"`
+	ImageError string `protobuf:"bytes,11,opt,name=image_error,json=imageError,proto3" json:"image_error,omitempty"`
+	// The number of files in the volumes, if checking them for changes took most of that pause; otherwise 0.
+	CheckedFiles uint64 `protobuf:"varint,12,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
+	// The size of its one copy, once it is kept as the last copy of its data; absent until its node has measured that.
+	KeptBytes     *uint64 `protobuf:"varint,16,opt,name=kept_bytes,json=keptBytes,proto3,oneof" json:"kept_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -666,15 +680,31 @@ func (x *Standby) GetImageError() string {
 	return ""
 }
 
+func (x *Standby) GetCheckedFiles() uint64 {
+	if x != nil {
+		return x.CheckedFiles
+	}
+	return 0
+}
+
+func (x *Standby) GetKeptBytes() uint64 {
+	if x != nil && x.KeptBytes != nil {
+		return *x.KeptBytes
+	}
+	return 0
+}
+
 // StandbySeal describes the complete copy of a standby. Its node stores it in the file "seal".
 type StandbySeal struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Directory uint32                 `protobuf:"varint,1,opt,name=directory,proto3" json:"directory,omitempty"`
 	Time      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// With the IDs of the source's copies in old_id.
-	Volumes       []*TransferredVolume `protobuf:"bytes,3,rep,name=volumes,proto3" json:"volumes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Volumes []*TransferredVolume `protobuf:"bytes,3,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// Only on the node: the hash of each volume's TreeManifest, by its name. Empty if the node was older than 1.1.0.
+	ManifestHashes map[string][]byte `protobuf:"bytes,4,rep,name=manifest_hashes,json=manifestHashes,proto3" json:"manifest_hashes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StandbySeal) Reset() {
@@ -728,6 +758,13 @@ func (x *StandbySeal) GetVolumes() []*TransferredVolume {
 	return nil
 }
 
+func (x *StandbySeal) GetManifestHashes() map[string][]byte {
+	if x != nil {
+		return x.ManifestHashes
+	}
+	return nil
+}
+
 type FailOverVolumeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in VolumeSelector.
@@ -735,7 +772,9 @@ type FailOverVolumeRequest struct {
 	// True if the user has made sure that nothing runs on the node of the volume.
 	NodeIsOff bool `protobuf:"varint,2,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
 	// If true, the failover is checked and returned, but not started.
-	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// True if the user accepts a copy with damaged files. It needs no feature level: an older leader accepts any copy.
+	AcceptDamage  bool `protobuf:"varint,4,opt,name=accept_damage,json=acceptDamage,proto3" json:"accept_damage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -791,6 +830,76 @@ func (x *FailOverVolumeRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *FailOverVolumeRequest) GetAcceptDamage() bool {
+	if x != nil {
+		return x.AcceptDamage
+	}
+	return false
+}
+
+type KeptStandbySelector struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of one of its volumes, or its ID.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, the request is checked and returned, but nothing is changed.
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// For RecoverStandby: as in FailOverVolumeRequest.
+	AcceptDamage  bool `protobuf:"varint,3,opt,name=accept_damage,json=acceptDamage,proto3" json:"accept_damage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptStandbySelector) Reset() {
+	*x = KeptStandbySelector{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptStandbySelector) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptStandbySelector) ProtoMessage() {}
+
+func (x *KeptStandbySelector) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptStandbySelector.ProtoReflect.Descriptor instead.
+func (*KeptStandbySelector) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *KeptStandbySelector) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KeptStandbySelector) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *KeptStandbySelector) GetAcceptDamage() bool {
+	if x != nil {
+		return x.AcceptDamage
+	}
+	return false
+}
+
 // ChangesSinceBackup lists what has happened in a stack that the data of a backup does not reflect.
 type ChangesSinceBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -804,7 +913,7 @@ type ChangesSinceBackup struct {
 
 func (x *ChangesSinceBackup) Reset() {
 	*x = ChangesSinceBackup{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +925,7 @@ func (x *ChangesSinceBackup) String() string {
 func (*ChangesSinceBackup) ProtoMessage() {}
 
 func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +938,7 @@ func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesSinceBackup.ProtoReflect.Descriptor instead.
 func (*ChangesSinceBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ChangesSinceBackup) GetSecrets() []*StackChange {
@@ -858,7 +967,7 @@ type StackChange struct {
 
 func (x *StackChange) Reset() {
 	*x = StackChange{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +979,7 @@ func (x *StackChange) String() string {
 func (*StackChange) ProtoMessage() {}
 
 func (x *StackChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +992,7 @@ func (x *StackChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackChange.ProtoReflect.Descriptor instead.
 func (*StackChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StackChange) GetName() string {
@@ -911,7 +1020,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -923,7 +1032,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -936,7 +1045,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Slot) GetService() string {
@@ -961,14 +1070,16 @@ type TransferredVolume struct {
 	NewId  string            `protobuf:"bytes,3,opt,name=new_id,json=newId,proto3" json:"new_id,omitempty"`
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// For a restore: the name of the volume in the backup.
-	BackupName    string `protobuf:"bytes,5,opt,name=backup_name,json=backupName,proto3" json:"backup_name,omitempty"`
+	BackupName string `protobuf:"bytes,5,opt,name=backup_name,json=backupName,proto3" json:"backup_name,omitempty"`
+	// In the record of a standby: the ID of the copy that has taken over the data of old_id, by a move or a failover.
+	SuccessorId   string `protobuf:"bytes,6,opt,name=successor_id,json=successorId,proto3" json:"successor_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransferredVolume) Reset() {
 	*x = TransferredVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -980,7 +1091,7 @@ func (x *TransferredVolume) String() string {
 func (*TransferredVolume) ProtoMessage() {}
 
 func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -993,7 +1104,7 @@ func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferredVolume.ProtoReflect.Descriptor instead.
 func (*TransferredVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferredVolume) GetName() string {
@@ -1031,6 +1142,13 @@ func (x *TransferredVolume) GetBackupName() string {
 	return ""
 }
 
+func (x *TransferredVolume) GetSuccessorId() string {
+	if x != nil {
+		return x.SuccessorId
+	}
+	return ""
+}
+
 // BackupLocator identifies one backup.
 type BackupLocator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1049,7 +1167,7 @@ type BackupLocator struct {
 
 func (x *BackupLocator) Reset() {
 	*x = BackupLocator{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1061,7 +1179,7 @@ func (x *BackupLocator) String() string {
 func (*BackupLocator) ProtoMessage() {}
 
 func (x *BackupLocator) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1074,7 +1192,7 @@ func (x *BackupLocator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupLocator.ProtoReflect.Descriptor instead.
 func (*BackupLocator) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BackupLocator) GetTarget() string {
@@ -1122,7 +1240,7 @@ type VolumeSelector struct {
 
 func (x *VolumeSelector) Reset() {
 	*x = VolumeSelector{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1252,7 @@ func (x *VolumeSelector) String() string {
 func (*VolumeSelector) ProtoMessage() {}
 
 func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1265,7 @@ func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSelector.ProtoReflect.Descriptor instead.
 func (*VolumeSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VolumeSelector) GetName() string {
@@ -1173,7 +1291,7 @@ type MoveVolumeRequest struct {
 
 func (x *MoveVolumeRequest) Reset() {
 	*x = MoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1185,7 +1303,7 @@ func (x *MoveVolumeRequest) String() string {
 func (*MoveVolumeRequest) ProtoMessage() {}
 
 func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1198,7 +1316,7 @@ func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*MoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MoveVolumeRequest) GetName() string {
@@ -1237,7 +1355,7 @@ type ListTransfersRequest struct {
 
 func (x *ListTransfersRequest) Reset() {
 	*x = ListTransfersRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1367,7 @@ func (x *ListTransfersRequest) String() string {
 func (*ListTransfersRequest) ProtoMessage() {}
 
 func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1380,7 @@ func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersRequest.ProtoReflect.Descriptor instead.
 func (*ListTransfersRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
 }
 
 type ListTransfersResponse struct {
@@ -1274,7 +1392,7 @@ type ListTransfersResponse struct {
 
 func (x *ListTransfersResponse) Reset() {
 	*x = ListTransfersResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1404,7 @@ func (x *ListTransfersResponse) String() string {
 func (*ListTransfersResponse) ProtoMessage() {}
 
 func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1417,7 @@ func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersResponse.ProtoReflect.Descriptor instead.
 func (*ListTransfersResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTransfersResponse) GetTransfers() []*VolumeTransfer {
@@ -1317,7 +1435,7 @@ type ListNodeVolumesRequest struct {
 
 func (x *ListNodeVolumesRequest) Reset() {
 	*x = ListNodeVolumesRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1329,7 +1447,7 @@ func (x *ListNodeVolumesRequest) String() string {
 func (*ListNodeVolumesRequest) ProtoMessage() {}
 
 func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1342,7 +1460,7 @@ func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{15}
 }
 
 type ListNodeVolumesResponse struct {
@@ -1356,7 +1474,7 @@ type ListNodeVolumesResponse struct {
 
 func (x *ListNodeVolumesResponse) Reset() {
 	*x = ListNodeVolumesResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[15]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1486,7 @@ func (x *ListNodeVolumesResponse) String() string {
 func (*ListNodeVolumesResponse) ProtoMessage() {}
 
 func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[15]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1499,7 @@ func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListNodeVolumesResponse) GetVolumes() []*NodeVolume {
@@ -1412,7 +1530,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[16]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1542,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[16]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1555,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RemoveVolumeRequest) GetName() string {
@@ -1475,7 +1593,7 @@ type RemoveVolumeResponse struct {
 
 func (x *RemoveVolumeResponse) Reset() {
 	*x = RemoveVolumeResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[17]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1605,7 @@ func (x *RemoveVolumeResponse) String() string {
 func (*RemoveVolumeResponse) ProtoMessage() {}
 
 func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[17]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1618,7 @@ func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveVolumeResponse) GetCopies() []*NodeVolume {
@@ -1553,7 +1671,7 @@ type NodeVolume struct {
 
 func (x *NodeVolume) Reset() {
 	*x = NodeVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[18]
+	mi := &file_skep_v1_transfers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1683,7 @@ func (x *NodeVolume) String() string {
 func (*NodeVolume) ProtoMessage() {}
 
 func (x *NodeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[18]
+	mi := &file_skep_v1_transfers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1696,7 @@ func (x *NodeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVolume.ProtoReflect.Descriptor instead.
 func (*NodeVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NodeVolume) GetName() string {
@@ -1672,11 +1790,100 @@ func (x *NodeVolume) GetFreeBytes() uint64 {
 	return 0
 }
 
+// StandbyVerification is the result of comparing a standby copy with the checksums that were stored with it.
+type StandbyVerification struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of files and directories, and of those whose name and size were checked.
+	Files        uint64 `protobuf:"varint,1,opt,name=files,proto3" json:"files,omitempty"`
+	CheckedFiles uint64 `protobuf:"varint,2,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
+	// The size of the contents without holes, and how much of that was read and found intact.
+	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	VerifiedBytes uint64 `protobuf:"varint,4,opt,name=verified_bytes,json=verifiedBytes,proto3" json:"verified_bytes,omitempty"`
+	// The files that are changed, missing, unreadable or unexpected, as VOLUME/PATH; at most 100 of each volume.
+	Damaged []string `protobuf:"bytes,5,rep,name=damaged,proto3" json:"damaged,omitempty"`
+	// Why the copy, or a volume of it, could not be verified; otherwise empty. The numbers leave such volumes out.
+	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StandbyVerification) Reset() {
+	*x = StandbyVerification{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyVerification) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyVerification) ProtoMessage() {}
+
+func (x *StandbyVerification) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyVerification.ProtoReflect.Descriptor instead.
+func (*StandbyVerification) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *StandbyVerification) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *StandbyVerification) GetCheckedFiles() uint64 {
+	if x != nil {
+		return x.CheckedFiles
+	}
+	return 0
+}
+
+func (x *StandbyVerification) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *StandbyVerification) GetVerifiedBytes() uint64 {
+	if x != nil {
+		return x.VerifiedBytes
+	}
+	return 0
+}
+
+func (x *StandbyVerification) GetDamaged() []string {
+	if x != nil {
+		return x.Damaged
+	}
+	return nil
+}
+
+func (x *StandbyVerification) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\n" +
-	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xf4\b\n" +
+	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb6\t\n" +
 	"\x0eVolumeTransfer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.skep.v1.VolumeTransfer.KindR\x04kind\x120\n" +
@@ -1709,7 +1916,8 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\bwarnings\x18\x19 \x03(\tR\bwarnings\x12>\n" +
 	"\fsince_backup\x18\x1a \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\x121\n" +
 	"\astandby\x18\x1b \x01(\v2\x17.skep.v1.StandbyLocatorR\astandby\x12\x1e\n" +
-	"\vnode_is_off\x18\x1c \x01(\bR\tnodeIsOff\"7\n" +
+	"\vnode_is_off\x18\x1c \x01(\bR\tnodeIsOff\x12@\n" +
+	"\fverification\x18\x1d \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\"7\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04MOVE\x10\x00\x12\v\n" +
 	"\aRESTORE\x10\x01\x12\n" +
@@ -1728,7 +1936,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x0eStandbyLocator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\rR\tdirectory\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\xab\x03\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x83\x04\n" +
 	"\aStandby\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.skep.v1.Standby.StateR\x05state\x12!\n" +
@@ -1743,20 +1951,33 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x05error\x18\n" +
 	" \x01(\tR\x05error\x12\x1f\n" +
 	"\vimage_error\x18\v \x01(\tR\n" +
-	"imageError\".\n" +
+	"imageError\x12#\n" +
+	"\rchecked_files\x18\f \x01(\x04R\fcheckedFiles\x12\"\n" +
+	"\n" +
+	"kept_bytes\x18\x10 \x01(\x04H\x00R\tkeptBytes\x88\x01\x01\".\n" +
 	"\x05State\x12\v\n" +
 	"\aCURRENT\x10\x00\x12\n" +
 	"\n" +
 	"\x06FORMER\x10\x01\x12\f\n" +
-	"\bDELETING\x10\x02\"\x91\x01\n" +
+	"\bDELETING\x10\x02B\r\n" +
+	"\v_kept_bytes\"\xa7\x02\n" +
 	"\vStandbySeal\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\rR\tdirectory\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x124\n" +
-	"\avolumes\x18\x03 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\"d\n" +
+	"\avolumes\x18\x03 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x12Q\n" +
+	"\x0fmanifest_hashes\x18\x04 \x03(\v2(.skep.v1.StandbySeal.ManifestHashesEntryR\x0emanifestHashes\x1aA\n" +
+	"\x13ManifestHashesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x89\x01\n" +
 	"\x15FailOverVolumeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\vnode_is_off\x18\x02 \x01(\bR\tnodeIsOff\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"n\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12#\n" +
+	"\raccept_damage\x18\x04 \x01(\bR\facceptDamage\"g\n" +
+	"\x13KeptStandbySelector\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12#\n" +
+	"\raccept_damage\x18\x03 \x01(\bR\facceptDamage\"n\n" +
 	"\x12ChangesSinceBackup\x12.\n" +
 	"\asecrets\x18\x01 \x03(\v2\x14.skep.v1.StackChangeR\asecrets\x12(\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x14.skep.v1.StackChangeR\x04jobs\"Q\n" +
@@ -1765,14 +1986,15 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"4\n" +
 	"\x04Slot\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
-	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xf1\x01\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\x94\x02\n" +
 	"\x11TransferredVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
 	"\x06old_id\x18\x02 \x01(\tR\x05oldId\x12\x15\n" +
 	"\x06new_id\x18\x03 \x01(\tR\x05newId\x12>\n" +
 	"\x06labels\x18\x04 \x03(\v2&.skep.v1.TransferredVolume.LabelsEntryR\x06labels\x12\x1f\n" +
 	"\vbackup_name\x18\x05 \x01(\tR\n" +
-	"backupName\x1a9\n" +
+	"backupName\x12!\n" +
+	"\fsuccessor_id\x18\x06 \x01(\tR\vsuccessorId\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
@@ -1826,7 +2048,14 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"free_bytes\x18\r \x01(\x04R\tfreeBytes\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xcf\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbd\x01\n" +
+	"\x13StandbyVerification\x12\x14\n" +
+	"\x05files\x18\x01 \x01(\x04R\x05files\x12#\n" +
+	"\rchecked_files\x18\x02 \x01(\x04R\fcheckedFiles\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12%\n" +
+	"\x0everified_bytes\x18\x04 \x01(\x04R\rverifiedBytes\x12\x18\n" +
+	"\adamaged\x18\x05 \x03(\tR\adamaged\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error2\x9c\a\n" +
 	"\tTransfers\x12\\\n" +
 	"\n" +
 	"MoveVolume\x12\x1a.skep.v1.MoveVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -1834,6 +2063,10 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\fRevertVolume\x12\x17.skep.v1.VolumeSelector\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12d\n" +
 	"\x0eFailOverVolume\x12\x1e.skep.v1.FailOverVolumeRequest\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12b\n" +
+	"\x0eRecoverStandby\x12\x1c.skep.v1.KeptStandbySelector\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12g\n" +
+	"\rRemoveStandby\x12\x1c.skep.v1.KeptStandbySelector\x1a\x1d.skep.v1.RemoveVolumeResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12]\n" +
 	"\x0eCancelTransfer\x12\x17.skep.v1.VolumeSelector\x1a\x17.skep.v1.VolumeTransfer\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12i\n" +
@@ -1857,7 +2090,7 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
@@ -1867,72 +2100,81 @@ var file_skep_v1_transfers_proto_goTypes = []any{
 	(*Standby)(nil),                 // 5: skep.v1.Standby
 	(*StandbySeal)(nil),             // 6: skep.v1.StandbySeal
 	(*FailOverVolumeRequest)(nil),   // 7: skep.v1.FailOverVolumeRequest
-	(*ChangesSinceBackup)(nil),      // 8: skep.v1.ChangesSinceBackup
-	(*StackChange)(nil),             // 9: skep.v1.StackChange
-	(*Slot)(nil),                    // 10: skep.v1.Slot
-	(*TransferredVolume)(nil),       // 11: skep.v1.TransferredVolume
-	(*BackupLocator)(nil),           // 12: skep.v1.BackupLocator
-	(*VolumeSelector)(nil),          // 13: skep.v1.VolumeSelector
-	(*MoveVolumeRequest)(nil),       // 14: skep.v1.MoveVolumeRequest
-	(*ListTransfersRequest)(nil),    // 15: skep.v1.ListTransfersRequest
-	(*ListTransfersResponse)(nil),   // 16: skep.v1.ListTransfersResponse
-	(*ListNodeVolumesRequest)(nil),  // 17: skep.v1.ListNodeVolumesRequest
-	(*ListNodeVolumesResponse)(nil), // 18: skep.v1.ListNodeVolumesResponse
-	(*RemoveVolumeRequest)(nil),     // 19: skep.v1.RemoveVolumeRequest
-	(*RemoveVolumeResponse)(nil),    // 20: skep.v1.RemoveVolumeResponse
-	(*NodeVolume)(nil),              // 21: skep.v1.NodeVolume
-	nil,                             // 22: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 23: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 24: google.protobuf.Timestamp
+	(*KeptStandbySelector)(nil),     // 8: skep.v1.KeptStandbySelector
+	(*ChangesSinceBackup)(nil),      // 9: skep.v1.ChangesSinceBackup
+	(*StackChange)(nil),             // 10: skep.v1.StackChange
+	(*Slot)(nil),                    // 11: skep.v1.Slot
+	(*TransferredVolume)(nil),       // 12: skep.v1.TransferredVolume
+	(*BackupLocator)(nil),           // 13: skep.v1.BackupLocator
+	(*VolumeSelector)(nil),          // 14: skep.v1.VolumeSelector
+	(*MoveVolumeRequest)(nil),       // 15: skep.v1.MoveVolumeRequest
+	(*ListTransfersRequest)(nil),    // 16: skep.v1.ListTransfersRequest
+	(*ListTransfersResponse)(nil),   // 17: skep.v1.ListTransfersResponse
+	(*ListNodeVolumesRequest)(nil),  // 18: skep.v1.ListNodeVolumesRequest
+	(*ListNodeVolumesResponse)(nil), // 19: skep.v1.ListNodeVolumesResponse
+	(*RemoveVolumeRequest)(nil),     // 20: skep.v1.RemoveVolumeRequest
+	(*RemoveVolumeResponse)(nil),    // 21: skep.v1.RemoveVolumeResponse
+	(*NodeVolume)(nil),              // 22: skep.v1.NodeVolume
+	(*StandbyVerification)(nil),     // 23: skep.v1.StandbyVerification
+	nil,                             // 24: skep.v1.StandbySeal.ManifestHashesEntry
+	nil,                             // 25: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 26: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
 	1,  // 1: skep.v1.VolumeTransfer.step:type_name -> skep.v1.VolumeTransfer.Step
-	10, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
-	11, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
-	12, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	24, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	24, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	24, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
-	8,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
+	11, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
+	12, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
+	13, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
+	27, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	27, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	27, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	9,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
 	4,  // 9: skep.v1.VolumeTransfer.standby:type_name -> skep.v1.StandbyLocator
-	24, // 10: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
-	2,  // 11: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
-	10, // 12: skep.v1.Standby.slot:type_name -> skep.v1.Slot
-	24, // 13: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
-	6,  // 14: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
-	24, // 15: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
-	11, // 16: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
-	9,  // 17: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
-	9,  // 18: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
-	24, // 19: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
-	22, // 20: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
-	10, // 21: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	24, // 22: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
-	3,  // 23: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	21, // 24: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	21, // 25: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
-	23, // 26: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	24, // 27: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	14, // 28: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	13, // 29: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	7,  // 30: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
-	13, // 31: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	15, // 32: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	17, // 33: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	19, // 34: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
-	3,  // 35: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 36: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 37: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 38: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	16, // 39: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	18, // 40: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	20, // 41: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	23, // 10: skep.v1.VolumeTransfer.verification:type_name -> skep.v1.StandbyVerification
+	27, // 11: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
+	2,  // 12: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
+	11, // 13: skep.v1.Standby.slot:type_name -> skep.v1.Slot
+	27, // 14: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
+	6,  // 15: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
+	27, // 16: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
+	12, // 17: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
+	24, // 18: skep.v1.StandbySeal.manifest_hashes:type_name -> skep.v1.StandbySeal.ManifestHashesEntry
+	10, // 19: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
+	10, // 20: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
+	27, // 21: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	25, // 22: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	11, // 23: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
+	27, // 24: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	3,  // 25: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
+	22, // 26: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	22, // 27: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
+	26, // 28: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	27, // 29: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	15, // 30: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	14, // 31: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	7,  // 32: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
+	8,  // 33: skep.v1.Transfers.RecoverStandby:input_type -> skep.v1.KeptStandbySelector
+	8,  // 34: skep.v1.Transfers.RemoveStandby:input_type -> skep.v1.KeptStandbySelector
+	14, // 35: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	16, // 36: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	18, // 37: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	20, // 38: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
+	3,  // 39: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 40: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 41: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 42: skep.v1.Transfers.RecoverStandby:output_type -> skep.v1.VolumeTransfer
+	21, // 43: skep.v1.Transfers.RemoveStandby:output_type -> skep.v1.RemoveVolumeResponse
+	3,  // 44: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	17, // 45: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	19, // 46: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	21, // 47: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
+	39, // [39:48] is the sub-list for method output_type
+	30, // [30:39] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -1941,13 +2183,14 @@ func file_skep_v1_transfers_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_transfers_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   21,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,8 @@ const (
 	Transfers_MoveVolume_FullMethodName      = "/skep.v1.Transfers/MoveVolume"
 	Transfers_RevertVolume_FullMethodName    = "/skep.v1.Transfers/RevertVolume"
 	Transfers_FailOverVolume_FullMethodName  = "/skep.v1.Transfers/FailOverVolume"
+	Transfers_RecoverStandby_FullMethodName  = "/skep.v1.Transfers/RecoverStandby"
+	Transfers_RemoveStandby_FullMethodName   = "/skep.v1.Transfers/RemoveStandby"
 	Transfers_CancelTransfer_FullMethodName  = "/skep.v1.Transfers/CancelTransfer"
 	Transfers_ListTransfers_FullMethodName   = "/skep.v1.Transfers/ListTransfers"
 	Transfers_ListNodeVolumes_FullMethodName = "/skep.v1.Transfers/ListNodeVolumes"
@@ -42,6 +44,10 @@ type TransfersClient interface {
 	RevertVolume(ctx context.Context, in *VolumeSelector, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// FailOverVolume starts to replace the volumes of a lost node with their standby copy.
 	FailOverVolume(ctx context.Context, in *FailOverVolumeRequest, opts ...grpc.CallOption) (*VolumeTransfer, error)
+	// RecoverStandby starts to replace volumes with a standby copy that was kept as the last one of their earlier data.
+	RecoverStandby(ctx context.Context, in *KeptStandbySelector, opts ...grpc.CallOption) (*VolumeTransfer, error)
+	// RemoveStandby deletes such a standby copy.
+	RemoveStandby(ctx context.Context, in *KeptStandbySelector, opts ...grpc.CallOption) (*RemoveVolumeResponse, error)
 	// CancelTransfer cancels the transfer of a volume, unless it has completed.
 	CancelTransfer(ctx context.Context, in *VolumeSelector, opts ...grpc.CallOption) (*VolumeTransfer, error)
 	// ListTransfers returns the transfers that are in progress or ended recently, oldest first.
@@ -84,6 +90,26 @@ func (c *transfersClient) FailOverVolume(ctx context.Context, in *FailOverVolume
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VolumeTransfer)
 	err := c.cc.Invoke(ctx, Transfers_FailOverVolume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transfersClient) RecoverStandby(ctx context.Context, in *KeptStandbySelector, opts ...grpc.CallOption) (*VolumeTransfer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VolumeTransfer)
+	err := c.cc.Invoke(ctx, Transfers_RecoverStandby_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *transfersClient) RemoveStandby(ctx context.Context, in *KeptStandbySelector, opts ...grpc.CallOption) (*RemoveVolumeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveVolumeResponse)
+	err := c.cc.Invoke(ctx, Transfers_RemoveStandby_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +168,10 @@ type TransfersServer interface {
 	RevertVolume(context.Context, *VolumeSelector) (*VolumeTransfer, error)
 	// FailOverVolume starts to replace the volumes of a lost node with their standby copy.
 	FailOverVolume(context.Context, *FailOverVolumeRequest) (*VolumeTransfer, error)
+	// RecoverStandby starts to replace volumes with a standby copy that was kept as the last one of their earlier data.
+	RecoverStandby(context.Context, *KeptStandbySelector) (*VolumeTransfer, error)
+	// RemoveStandby deletes such a standby copy.
+	RemoveStandby(context.Context, *KeptStandbySelector) (*RemoveVolumeResponse, error)
 	// CancelTransfer cancels the transfer of a volume, unless it has completed.
 	CancelTransfer(context.Context, *VolumeSelector) (*VolumeTransfer, error)
 	// ListTransfers returns the transfers that are in progress or ended recently, oldest first.
@@ -168,6 +198,12 @@ func (UnimplementedTransfersServer) RevertVolume(context.Context, *VolumeSelecto
 }
 func (UnimplementedTransfersServer) FailOverVolume(context.Context, *FailOverVolumeRequest) (*VolumeTransfer, error) {
 	return nil, status.Error(codes.Unimplemented, "method FailOverVolume not implemented")
+}
+func (UnimplementedTransfersServer) RecoverStandby(context.Context, *KeptStandbySelector) (*VolumeTransfer, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecoverStandby not implemented")
+}
+func (UnimplementedTransfersServer) RemoveStandby(context.Context, *KeptStandbySelector) (*RemoveVolumeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveStandby not implemented")
 }
 func (UnimplementedTransfersServer) CancelTransfer(context.Context, *VolumeSelector) (*VolumeTransfer, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelTransfer not implemented")
@@ -252,6 +288,42 @@ func _Transfers_FailOverVolume_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TransfersServer).FailOverVolume(ctx, req.(*FailOverVolumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Transfers_RecoverStandby_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeptStandbySelector)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).RecoverStandby(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_RecoverStandby_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).RecoverStandby(ctx, req.(*KeptStandbySelector))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Transfers_RemoveStandby_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeptStandbySelector)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransfersServer).RemoveStandby(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transfers_RemoveStandby_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransfersServer).RemoveStandby(ctx, req.(*KeptStandbySelector))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -346,6 +418,14 @@ var Transfers_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FailOverVolume",
 			Handler:    _Transfers_FailOverVolume_Handler,
+		},
+		{
+			MethodName: "RecoverStandby",
+			Handler:    _Transfers_RecoverStandby_Handler,
+		},
+		{
+			MethodName: "RemoveStandby",
+			Handler:    _Transfers_RemoveStandby_Handler,
 		},
 		{
 			MethodName: "CancelTransfer",

@@ -34,10 +34,16 @@ type BackupTarget struct {
 	Secret string `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
 	// An age identity, from which the passwords of the repositories are derived. Users are never sent it.
 	RecoveryKey string `protobuf:"bytes,4,opt,name=recovery_key,json=recoveryKey,proto3" json:"recovery_key,omitempty"`
-	// True if the swarm's own daily backups are copied to the target.
+	// True if the swarm's own backups are copied to the target.
 	Swarm bool `protobuf:"varint,5,opt,name=swarm,proto3" json:"swarm,omitempty"`
 	// The last attempt at that.
-	SwarmCopy     *BackupResult `protobuf:"bytes,6,opt,name=swarm_copy,json=swarmCopy,proto3" json:"swarm_copy,omitempty"`
+	SwarmCopy *BackupResult `protobuf:"bytes,6,opt,name=swarm_copy,json=swarmCopy,proto3" json:"swarm_copy,omitempty"`
+	// When the last daily one that succeeded began. Absent if a version before 1.1.0 made it.
+	SwarmDailyAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=swarm_daily_at,json=swarmDailyAt,proto3" json:"swarm_daily_at,omitempty"`
+	// Identifies the versions of the secrets and stored variables in the last one that succeeded. It depends on no value.
+	SwarmInputs string `protobuf:"bytes,8,opt,name=swarm_inputs,json=swarmInputs,proto3" json:"swarm_inputs,omitempty"`
+	// Counts the requests of users for one. A request is served by the first attempt that begins after it.
+	SwarmRequests uint64 `protobuf:"varint,9,opt,name=swarm_requests,json=swarmRequests,proto3" json:"swarm_requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +118,27 @@ func (x *BackupTarget) GetSwarmCopy() *BackupResult {
 		return x.SwarmCopy
 	}
 	return nil
+}
+
+func (x *BackupTarget) GetSwarmDailyAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SwarmDailyAt
+	}
+	return nil
+}
+
+func (x *BackupTarget) GetSwarmInputs() string {
+	if x != nil {
+		return x.SwarmInputs
+	}
+	return ""
+}
+
+func (x *BackupTarget) GetSwarmRequests() uint64 {
+	if x != nil {
+		return x.SwarmRequests
+	}
+	return 0
 }
 
 type AddBackupTargetRequest struct {
@@ -283,6 +310,42 @@ func (x *ListBackupTargetsResponse) GetTargets() []*BackupTarget {
 	return nil
 }
 
+type RequestSwarmBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestSwarmBackupRequest) Reset() {
+	*x = RequestSwarmBackupRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestSwarmBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestSwarmBackupRequest) ProtoMessage() {}
+
+func (x *RequestSwarmBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestSwarmBackupRequest.ProtoReflect.Descriptor instead.
+func (*RequestSwarmBackupRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{5}
+}
+
 type RemoveBackupTargetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -292,7 +355,7 @@ type RemoveBackupTargetRequest struct {
 
 func (x *RemoveBackupTargetRequest) Reset() {
 	*x = RemoveBackupTargetRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -304,7 +367,7 @@ func (x *RemoveBackupTargetRequest) String() string {
 func (*RemoveBackupTargetRequest) ProtoMessage() {}
 
 func (x *RemoveBackupTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[5]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -317,7 +380,7 @@ func (x *RemoveBackupTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveBackupTargetRequest.ProtoReflect.Descriptor instead.
 func (*RemoveBackupTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RemoveBackupTargetRequest) GetName() string {
@@ -367,7 +430,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +442,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[6]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +455,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BackupStatus) GetSlot() *Slot {
@@ -552,7 +615,7 @@ type BackupResult struct {
 
 func (x *BackupResult) Reset() {
 	*x = BackupResult{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -564,7 +627,7 @@ func (x *BackupResult) String() string {
 func (*BackupResult) ProtoMessage() {}
 
 func (x *BackupResult) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[7]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -577,7 +640,7 @@ func (x *BackupResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResult.ProtoReflect.Descriptor instead.
 func (*BackupResult) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BackupResult) GetNumber() uint64 {
@@ -712,7 +775,7 @@ type VolumeBackup struct {
 
 func (x *VolumeBackup) Reset() {
 	*x = VolumeBackup{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +787,7 @@ func (x *VolumeBackup) String() string {
 func (*VolumeBackup) ProtoMessage() {}
 
 func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[8]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +800,7 @@ func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeBackup.ProtoReflect.Descriptor instead.
 func (*VolumeBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *VolumeBackup) GetSnapshot() string {
@@ -851,7 +914,7 @@ type RequestBackupRequest struct {
 
 func (x *RequestBackupRequest) Reset() {
 	*x = RequestBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +926,7 @@ func (x *RequestBackupRequest) String() string {
 func (*RequestBackupRequest) ProtoMessage() {}
 
 func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[9]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +939,7 @@ func (x *RequestBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestBackupRequest.ProtoReflect.Descriptor instead.
 func (*RequestBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RequestBackupRequest) GetName() string {
@@ -910,7 +973,7 @@ type CancelBackupRequest struct {
 
 func (x *CancelBackupRequest) Reset() {
 	*x = CancelBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +985,7 @@ func (x *CancelBackupRequest) String() string {
 func (*CancelBackupRequest) ProtoMessage() {}
 
 func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[10]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +998,7 @@ func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupRequest.ProtoReflect.Descriptor instead.
 func (*CancelBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelBackupRequest) GetName() string {
@@ -956,7 +1019,7 @@ type CancelBackupResponse struct {
 
 func (x *CancelBackupResponse) Reset() {
 	*x = CancelBackupResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1031,7 @@ func (x *CancelBackupResponse) String() string {
 func (*CancelBackupResponse) ProtoMessage() {}
 
 func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1044,7 @@ func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupResponse.ProtoReflect.Descriptor instead.
 func (*CancelBackupResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelBackupResponse) GetSlot() *Slot {
@@ -1006,7 +1069,7 @@ type ListBackupStatusRequest struct {
 
 func (x *ListBackupStatusRequest) Reset() {
 	*x = ListBackupStatusRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1081,7 @@ func (x *ListBackupStatusRequest) String() string {
 func (*ListBackupStatusRequest) ProtoMessage() {}
 
 func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1094,7 @@ func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
 }
 
 type ListBackupStatusResponse struct {
@@ -1043,7 +1106,7 @@ type ListBackupStatusResponse struct {
 
 func (x *ListBackupStatusResponse) Reset() {
 	*x = ListBackupStatusResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1055,7 +1118,7 @@ func (x *ListBackupStatusResponse) String() string {
 func (*ListBackupStatusResponse) ProtoMessage() {}
 
 func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1068,7 +1131,7 @@ func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListBackupStatusResponse) GetSlots() []*BackupStatus {
@@ -1093,7 +1156,7 @@ type BackupSelector struct {
 
 func (x *BackupSelector) Reset() {
 	*x = BackupSelector{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1168,7 @@ func (x *BackupSelector) String() string {
 func (*BackupSelector) ProtoMessage() {}
 
 func (x *BackupSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1181,7 @@ func (x *BackupSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSelector.ProtoReflect.Descriptor instead.
 func (*BackupSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupSelector) GetName() string {
@@ -1156,14 +1219,16 @@ type ListVolumeBackupsResponse struct {
 	// Oldest first.
 	Backups []*VolumeBackup `protobuf:"bytes,3,rep,name=backups,proto3" json:"backups,omitempty"`
 	// True if the leader refuses to choose a backup that may lack the data of another swarm. Those before 0.27.0 do not.
-	ChecksOrigin  bool `protobuf:"varint,4,opt,name=checks_origin,json=checksOrigin,proto3" json:"checks_origin,omitempty"`
+	ChecksOrigin bool `protobuf:"varint,4,opt,name=checks_origin,json=checksOrigin,proto3" json:"checks_origin,omitempty"`
+	// Absent unless the swarm's state was restored from a backup, by version 1.1.0 or later.
+	RestoredState *RestoredState `protobuf:"bytes,5,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVolumeBackupsResponse) Reset() {
 	*x = ListVolumeBackupsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1240,7 @@ func (x *ListVolumeBackupsResponse) String() string {
 func (*ListVolumeBackupsResponse) ProtoMessage() {}
 
 func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1253,7 @@ func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVolumeBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListVolumeBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListVolumeBackupsResponse) GetSlot() *Slot {
@@ -1219,6 +1284,67 @@ func (x *ListVolumeBackupsResponse) GetChecksOrigin() bool {
 	return false
 }
 
+func (x *ListVolumeBackupsResponse) GetRestoredState() *RestoredState {
+	if x != nil {
+		return x.RestoredState
+	}
+	return nil
+}
+
+// RestoredState is the payload of the resource of kind skep.restored-state. It describes the last restore of the swarm's state.
+type RestoredState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the backup was made, and when it was restored. The swarm does not know the changes in between.
+	SavedAt       *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=saved_at,json=savedAt,proto3" json:"saved_at,omitempty"`
+	RestoredAt    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=restored_at,json=restoredAt,proto3" json:"restored_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredState) Reset() {
+	*x = RestoredState{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredState) ProtoMessage() {}
+
+func (x *RestoredState) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredState.ProtoReflect.Descriptor instead.
+func (*RestoredState) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RestoredState) GetSavedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.SavedAt
+	}
+	return nil
+}
+
+func (x *RestoredState) GetRestoredAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RestoredAt
+	}
+	return nil
+}
+
 type RestoreVolumeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Backup *BackupSelector        `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
@@ -1233,7 +1359,7 @@ type RestoreVolumeRequest struct {
 
 func (x *RestoreVolumeRequest) Reset() {
 	*x = RestoreVolumeRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1371,7 @@ func (x *RestoreVolumeRequest) String() string {
 func (*RestoreVolumeRequest) ProtoMessage() {}
 
 func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1384,7 @@ func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RestoreVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RestoreVolumeRequest) GetBackup() *BackupSelector {
@@ -1298,7 +1424,7 @@ type DumpPart struct {
 
 func (x *DumpPart) Reset() {
 	*x = DumpPart{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1310,7 +1436,7 @@ func (x *DumpPart) String() string {
 func (*DumpPart) ProtoMessage() {}
 
 func (x *DumpPart) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1323,7 +1449,7 @@ func (x *DumpPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpPart.ProtoReflect.Descriptor instead.
 func (*DumpPart) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DumpPart) GetData() []byte {
@@ -1349,7 +1475,7 @@ type VolumeOverview struct {
 
 func (x *VolumeOverview) Reset() {
 	*x = VolumeOverview{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1361,7 +1487,7 @@ func (x *VolumeOverview) String() string {
 func (*VolumeOverview) ProtoMessage() {}
 
 func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1374,7 +1500,7 @@ func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeOverview.ProtoReflect.Descriptor instead.
 func (*VolumeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *VolumeOverview) GetSlots() []*SlotVolumes {
@@ -1423,7 +1549,7 @@ var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xcf\x01\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xdb\x02\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
@@ -1431,14 +1557,18 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\frecovery_key\x18\x04 \x01(\tB\x03\x80\x01\x01R\vrecoveryKey\x12\x14\n" +
 	"\x05swarm\x18\x05 \x01(\bR\x05swarm\x124\n" +
 	"\n" +
-	"swarm_copy\x18\x06 \x01(\v2\x15.skep.v1.BackupResultR\tswarmCopy\"G\n" +
+	"swarm_copy\x18\x06 \x01(\v2\x15.skep.v1.BackupResultR\tswarmCopy\x12@\n" +
+	"\x0eswarm_daily_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fswarmDailyAt\x12!\n" +
+	"\fswarm_inputs\x18\b \x01(\tR\vswarmInputs\x12%\n" +
+	"\x0eswarm_requests\x18\t \x01(\x04R\rswarmRequests\"G\n" +
 	"\x16AddBackupTargetRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.BackupTargetR\x06target\"5\n" +
 	"\x17AddBackupTargetResponse\x12\x1a\n" +
 	"\bwarnings\x18\x01 \x03(\tR\bwarnings\"\x1a\n" +
 	"\x18ListBackupTargetsRequest\"L\n" +
 	"\x19ListBackupTargetsResponse\x12/\n" +
-	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"/\n" +
+	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"\x1b\n" +
+	"\x19RequestSwarmBackupRequest\"/\n" +
 	"\x19RemoveBackupTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xac\x06\n" +
 	"\fBackupStatus\x12!\n" +
@@ -1516,12 +1646,17 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12*\n" +
-	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xac\x01\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xeb\x01\n" +
 	"\x19ListVolumeBackupsResponse\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12/\n" +
 	"\abackups\x18\x03 \x03(\v2\x15.skep.v1.VolumeBackupR\abackups\x12#\n" +
-	"\rchecks_origin\x18\x04 \x01(\bR\fchecksOrigin\"\x84\x01\n" +
+	"\rchecks_origin\x18\x04 \x01(\bR\fchecksOrigin\x12=\n" +
+	"\x0erestored_state\x18\x05 \x01(\v2\x16.skep.v1.RestoredStateR\rrestoredState\"\x83\x01\n" +
+	"\rRestoredState\x125\n" +
+	"\bsaved_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\asavedAt\x12;\n" +
+	"\vrestored_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"restoredAt\"\x84\x01\n" +
 	"\x14RestoreVolumeRequest\x12/\n" +
 	"\x06backup\x18\x01 \x01(\v2\x17.skep.v1.BackupSelectorR\x06backup\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x0e\n" +
@@ -1535,13 +1670,15 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\ttransfers\x18\x03 \x03(\v2\x17.skep.v1.VolumeTransferR\ttransfers\x12/\n" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
-	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies2\xc3\a\n" +
+	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies2\xba\b\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
 	"\x11ListBackupTargets\x12!.skep.v1.ListBackupTargetsRequest\x1a\".skep.v1.ListBackupTargetsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12h\n" +
 	"\x12RemoveBackupTarget\x12\".skep.v1.RemoveBackupTargetRequest\x1a\x15.skep.v1.BackupTarget\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12u\n" +
+	"\x12RequestSwarmBackup\x12\".skep.v1.RequestSwarmBackupRequest\x1a\".skep.v1.ListBackupTargetsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12`\n" +
 	"\rRequestBackup\x12\x1d.skep.v1.RequestBackupRequest\x1a\x15.skep.v1.BackupStatus\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12f\n" +
@@ -1568,86 +1705,94 @@ func file_skep_v1_volumebackups_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumebackups_proto_rawDescData
 }
 
-var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupTarget)(nil),              // 0: skep.v1.BackupTarget
 	(*AddBackupTargetRequest)(nil),    // 1: skep.v1.AddBackupTargetRequest
 	(*AddBackupTargetResponse)(nil),   // 2: skep.v1.AddBackupTargetResponse
 	(*ListBackupTargetsRequest)(nil),  // 3: skep.v1.ListBackupTargetsRequest
 	(*ListBackupTargetsResponse)(nil), // 4: skep.v1.ListBackupTargetsResponse
-	(*RemoveBackupTargetRequest)(nil), // 5: skep.v1.RemoveBackupTargetRequest
-	(*BackupStatus)(nil),              // 6: skep.v1.BackupStatus
-	(*BackupResult)(nil),              // 7: skep.v1.BackupResult
-	(*VolumeBackup)(nil),              // 8: skep.v1.VolumeBackup
-	(*RequestBackupRequest)(nil),      // 9: skep.v1.RequestBackupRequest
-	(*CancelBackupRequest)(nil),       // 10: skep.v1.CancelBackupRequest
-	(*CancelBackupResponse)(nil),      // 11: skep.v1.CancelBackupResponse
-	(*ListBackupStatusRequest)(nil),   // 12: skep.v1.ListBackupStatusRequest
-	(*ListBackupStatusResponse)(nil),  // 13: skep.v1.ListBackupStatusResponse
-	(*BackupSelector)(nil),            // 14: skep.v1.BackupSelector
-	(*ListVolumeBackupsResponse)(nil), // 15: skep.v1.ListVolumeBackupsResponse
-	(*RestoreVolumeRequest)(nil),      // 16: skep.v1.RestoreVolumeRequest
-	(*DumpPart)(nil),                  // 17: skep.v1.DumpPart
-	(*VolumeOverview)(nil),            // 18: skep.v1.VolumeOverview
-	(*Slot)(nil),                      // 19: skep.v1.Slot
-	(*timestamppb.Timestamp)(nil),     // 20: google.protobuf.Timestamp
-	(*SlotVolumes)(nil),               // 21: skep.v1.SlotVolumes
-	(*NodeVolume)(nil),                // 22: skep.v1.NodeVolume
-	(*VolumeTransfer)(nil),            // 23: skep.v1.VolumeTransfer
-	(*ListedCopy)(nil),                // 24: skep.v1.ListedCopy
+	(*RequestSwarmBackupRequest)(nil), // 5: skep.v1.RequestSwarmBackupRequest
+	(*RemoveBackupTargetRequest)(nil), // 6: skep.v1.RemoveBackupTargetRequest
+	(*BackupStatus)(nil),              // 7: skep.v1.BackupStatus
+	(*BackupResult)(nil),              // 8: skep.v1.BackupResult
+	(*VolumeBackup)(nil),              // 9: skep.v1.VolumeBackup
+	(*RequestBackupRequest)(nil),      // 10: skep.v1.RequestBackupRequest
+	(*CancelBackupRequest)(nil),       // 11: skep.v1.CancelBackupRequest
+	(*CancelBackupResponse)(nil),      // 12: skep.v1.CancelBackupResponse
+	(*ListBackupStatusRequest)(nil),   // 13: skep.v1.ListBackupStatusRequest
+	(*ListBackupStatusResponse)(nil),  // 14: skep.v1.ListBackupStatusResponse
+	(*BackupSelector)(nil),            // 15: skep.v1.BackupSelector
+	(*ListVolumeBackupsResponse)(nil), // 16: skep.v1.ListVolumeBackupsResponse
+	(*RestoredState)(nil),             // 17: skep.v1.RestoredState
+	(*RestoreVolumeRequest)(nil),      // 18: skep.v1.RestoreVolumeRequest
+	(*DumpPart)(nil),                  // 19: skep.v1.DumpPart
+	(*VolumeOverview)(nil),            // 20: skep.v1.VolumeOverview
+	(*timestamppb.Timestamp)(nil),     // 21: google.protobuf.Timestamp
+	(*Slot)(nil),                      // 22: skep.v1.Slot
+	(*SlotVolumes)(nil),               // 23: skep.v1.SlotVolumes
+	(*NodeVolume)(nil),                // 24: skep.v1.NodeVolume
+	(*VolumeTransfer)(nil),            // 25: skep.v1.VolumeTransfer
+	(*ListedCopy)(nil),                // 26: skep.v1.ListedCopy
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
-	7,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
-	0,  // 1: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
-	0,  // 2: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
-	19, // 3: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
-	20, // 4: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
-	7,  // 5: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
-	7,  // 6: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
-	7,  // 7: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
-	7,  // 8: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
-	20, // 9: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
-	20, // 10: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
-	7,  // 11: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
-	7,  // 12: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
-	20, // 13: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
-	20, // 14: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	20, // 15: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	20, // 16: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	19, // 17: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
-	6,  // 18: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	20, // 19: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	19, // 20: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	8,  // 21: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	14, // 22: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	21, // 23: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	22, // 24: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	23, // 25: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	6,  // 26: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	24, // 27: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
-	1,  // 28: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 29: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	5,  // 30: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	9,  // 31: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	10, // 32: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	12, // 33: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	14, // 34: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	16, // 35: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	14, // 36: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 37: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 38: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 39: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	6,  // 40: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	11, // 41: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	13, // 42: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	15, // 43: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	23, // 44: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	17, // 45: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	37, // [37:46] is the sub-list for method output_type
-	28, // [28:37] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	8,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
+	21, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
+	0,  // 2: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
+	0,  // 3: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
+	22, // 4: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
+	21, // 5: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
+	8,  // 6: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
+	8,  // 7: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
+	8,  // 8: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
+	8,  // 9: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
+	21, // 10: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
+	21, // 11: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
+	8,  // 12: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
+	8,  // 13: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
+	21, // 14: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
+	21, // 15: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	21, // 16: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	21, // 17: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	22, // 18: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
+	7,  // 19: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	21, // 20: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	22, // 21: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	9,  // 22: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	17, // 23: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
+	21, // 24: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
+	21, // 25: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
+	15, // 26: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	23, // 27: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	24, // 28: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	25, // 29: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	7,  // 30: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	26, // 31: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
+	1,  // 32: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 33: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	6,  // 34: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	5,  // 35: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
+	10, // 36: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	11, // 37: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	13, // 38: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	15, // 39: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	18, // 40: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	15, // 41: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 42: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 43: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 44: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	4,  // 45: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	7,  // 46: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	12, // 47: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	14, // 48: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	16, // 49: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	25, // 50: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	19, // 51: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	42, // [42:52] is the sub-list for method output_type
+	32, // [32:42] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }
@@ -1664,7 +1809,7 @@ func file_skep_v1_volumebackups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumebackups_proto_rawDesc), len(file_skep_v1_volumebackups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	VolumeBackups_AddBackupTarget_FullMethodName    = "/skep.v1.VolumeBackups/AddBackupTarget"
 	VolumeBackups_ListBackupTargets_FullMethodName  = "/skep.v1.VolumeBackups/ListBackupTargets"
 	VolumeBackups_RemoveBackupTarget_FullMethodName = "/skep.v1.VolumeBackups/RemoveBackupTarget"
+	VolumeBackups_RequestSwarmBackup_FullMethodName = "/skep.v1.VolumeBackups/RequestSwarmBackup"
 	VolumeBackups_RequestBackup_FullMethodName      = "/skep.v1.VolumeBackups/RequestBackup"
 	VolumeBackups_CancelBackup_FullMethodName       = "/skep.v1.VolumeBackups/CancelBackup"
 	VolumeBackups_ListBackupStatus_FullMethodName   = "/skep.v1.VolumeBackups/ListBackupStatus"
@@ -42,6 +43,8 @@ type VolumeBackupsClient interface {
 	ListBackupTargets(ctx context.Context, in *ListBackupTargetsRequest, opts ...grpc.CallOption) (*ListBackupTargetsResponse, error)
 	// RemoveBackupTarget removes a target that no service uses. Its backups stay.
 	RemoveBackupTarget(ctx context.Context, in *RemoveBackupTargetRequest, opts ...grpc.CallOption) (*BackupTarget, error)
+	// RequestSwarmBackup asks for a backup of the swarm's state on each target that stores those, and returns these targets.
+	RequestSwarmBackup(ctx context.Context, in *RequestSwarmBackupRequest, opts ...grpc.CallOption) (*ListBackupTargetsResponse, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(ctx context.Context, in *RequestBackupRequest, opts ...grpc.CallOption) (*BackupStatus, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
@@ -88,6 +91,16 @@ func (c *volumeBackupsClient) RemoveBackupTarget(ctx context.Context, in *Remove
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupTarget)
 	err := c.cc.Invoke(ctx, VolumeBackups_RemoveBackupTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) RequestSwarmBackup(ctx context.Context, in *RequestSwarmBackupRequest, opts ...grpc.CallOption) (*ListBackupTargetsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBackupTargetsResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_RequestSwarmBackup_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -173,6 +186,8 @@ type VolumeBackupsServer interface {
 	ListBackupTargets(context.Context, *ListBackupTargetsRequest) (*ListBackupTargetsResponse, error)
 	// RemoveBackupTarget removes a target that no service uses. Its backups stay.
 	RemoveBackupTarget(context.Context, *RemoveBackupTargetRequest) (*BackupTarget, error)
+	// RequestSwarmBackup asks for a backup of the swarm's state on each target that stores those, and returns these targets.
+	RequestSwarmBackup(context.Context, *RequestSwarmBackupRequest) (*ListBackupTargetsResponse, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
@@ -203,6 +218,9 @@ func (UnimplementedVolumeBackupsServer) ListBackupTargets(context.Context, *List
 }
 func (UnimplementedVolumeBackupsServer) RemoveBackupTarget(context.Context, *RemoveBackupTargetRequest) (*BackupTarget, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveBackupTarget not implemented")
+}
+func (UnimplementedVolumeBackupsServer) RequestSwarmBackup(context.Context, *RequestSwarmBackupRequest) (*ListBackupTargetsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequestSwarmBackup not implemented")
 }
 func (UnimplementedVolumeBackupsServer) RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method RequestBackup not implemented")
@@ -293,6 +311,24 @@ func _VolumeBackups_RemoveBackupTarget_Handler(srv interface{}, ctx context.Cont
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(VolumeBackupsServer).RemoveBackupTarget(ctx, req.(*RemoveBackupTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_RequestSwarmBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequestSwarmBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).RequestSwarmBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_RequestSwarmBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).RequestSwarmBackup(ctx, req.(*RequestSwarmBackupRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -416,6 +452,10 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveBackupTarget",
 			Handler:    _VolumeBackups_RemoveBackupTarget_Handler,
+		},
+		{
+			MethodName: "RequestSwarmBackup",
+			Handler:    _VolumeBackups_RequestSwarmBackup_Handler,
 		},
 		{
 			MethodName: "RequestBackup",

@@ -76,6 +76,8 @@ const (
 	VolumeCall_CAPTURE VolumeCall_Action = 23
 	// Makes the directory that the open RECEIVE or AWAIT calls of transfer have written the standby's complete copy.
 	VolumeCall_SEAL VolumeCall_Action = 24
+	// Deletes the unsealed directory of the standby whose ID is that of transfer. Without a seal, it does nothing.
+	VolumeCall_TRIM_STANDBY VolumeCall_Action = 25
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -106,6 +108,7 @@ var (
 		22: "DESCRIBE_STANDBY",
 		23: "CAPTURE",
 		24: "SEAL",
+		25: "TRIM_STANDBY",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -133,6 +136,7 @@ var (
 		"DESCRIBE_STANDBY":   22,
 		"CAPTURE":            23,
 		"SEAL":               24,
+		"TRIM_STANDBY":       25,
 	}
 )
 
@@ -354,7 +358,9 @@ type VolumeCall struct {
 	// For a round of PUSH: the limit in bytes per second; 0 for none.
 	Rate uint64 `protobuf:"varint,11,opt,name=rate,proto3" json:"rate,omitempty"`
 	// For CAPTURE: for how long containers may be paused.
-	PauseMillis   uint64 `protobuf:"varint,12,opt,name=pause_millis,json=pauseMillis,proto3" json:"pause_millis,omitempty"`
+	PauseMillis uint64 `protobuf:"varint,12,opt,name=pause_millis,json=pauseMillis,proto3" json:"pause_millis,omitempty"`
+	// For DESCRIBE_STANDBY: true if the node must also verify the sealed copy of the volumes of transfer.
+	Verify        bool `protobuf:"varint,13,opt,name=verify,proto3" json:"verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +479,13 @@ func (x *VolumeCall) GetPauseMillis() uint64 {
 	return 0
 }
 
+func (x *VolumeCall) GetVerify() bool {
+	if x != nil {
+		return x.Verify
+	}
+	return false
+}
+
 type VolumeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Volumes []*NodeVolume          `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
@@ -505,7 +518,11 @@ type VolumeReply struct {
 	// For CAPTURE: true if there were changes, which the next round of each call sends. paused_millis is set too.
 	Captured bool `protobuf:"varint,17,opt,name=captured,proto3" json:"captured,omitempty"`
 	// If the order has report_output: the call fails next, and this part of its error quotes the output of a command.
-	Output        string `protobuf:"bytes,18,opt,name=output,proto3" json:"output,omitempty"`
+	Output string `protobuf:"bytes,18,opt,name=output,proto3" json:"output,omitempty"`
+	// For DESCRIBE_STANDBY with verify; absent if the node is older than 1.1.0.
+	Verification *StandbyVerification `protobuf:"bytes,19,opt,name=verification,proto3" json:"verification,omitempty"`
+	// For CAPTURE: as in Standby.
+	CheckedFiles  uint64 `protobuf:"varint,20,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +681,20 @@ func (x *VolumeReply) GetOutput() string {
 		return x.Output
 	}
 	return ""
+}
+
+func (x *VolumeReply) GetVerification() *StandbyVerification {
+	if x != nil {
+		return x.Verification
+	}
+	return nil
+}
+
+func (x *VolumeReply) GetCheckedFiles() uint64 {
+	if x != nil {
+		return x.CheckedFiles
+	}
+	return 0
 }
 
 // BackupRepository is what a node needs to open a restic repository.
@@ -1151,6 +1182,141 @@ func (x *ExtendedAttribute) GetValue() []byte {
 	return nil
 }
 
+// TreeManifest lists what a copy of a directory tree must contain. The node of a standby stores one for each volume.
+type TreeManifest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sorted by path.
+	Entries       []*ManifestEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeManifest) Reset() {
+	*x = TreeManifest{}
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeManifest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeManifest) ProtoMessage() {}
+
+func (x *TreeManifest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeManifest.ProtoReflect.Descriptor instead.
+func (*TreeManifest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TreeManifest) GetEntries() []*ManifestEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+type ManifestEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Relative to the root, which is ".".
+	Path []byte `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// The file type, as in stat(2); 0 for the second and later names of a file.
+	Type uint32 `protobuf:"varint,2,opt,name=type,proto3" json:"type,omitempty"`
+	// The size of a regular file.
+	Size int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
+	// The target of a symbolic link, or the first name of a file with several.
+	Target []byte `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`
+	// The numbers of the blocks that are not holes, in ascending order, and 16 bytes of hash for each.
+	Blocks        []uint64 `protobuf:"varint,5,rep,packed,name=blocks,proto3" json:"blocks,omitempty"`
+	Hashes        []byte   `protobuf:"bytes,6,opt,name=hashes,proto3" json:"hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ManifestEntry) Reset() {
+	*x = ManifestEntry{}
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ManifestEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ManifestEntry) ProtoMessage() {}
+
+func (x *ManifestEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumecalls_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ManifestEntry.ProtoReflect.Descriptor instead.
+func (*ManifestEntry) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumecalls_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ManifestEntry) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *ManifestEntry) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *ManifestEntry) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *ManifestEntry) GetTarget() []byte {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *ManifestEntry) GetBlocks() []uint64 {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+func (x *ManifestEntry) GetHashes() []byte {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
 var File_skep_v1_volumecalls_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumecalls_proto_rawDesc = "" +
@@ -1162,7 +1328,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xff\x05\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xa9\x06\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1179,7 +1345,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x04peer\x18\n" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
 	"\x04rate\x18\v \x01(\x04R\x04rate\x12!\n" +
-	"\fpause_millis\x18\f \x01(\x04R\vpauseMillis\"\xca\x02\n" +
+	"\fpause_millis\x18\f \x01(\x04R\vpauseMillis\x12\x16\n" +
+	"\x06verify\x18\r \x01(\bR\x06verify\"\xdc\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1211,7 +1378,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06REMOVE\x10\x15\x12\x14\n" +
 	"\x10DESCRIBE_STANDBY\x10\x16\x12\v\n" +
 	"\aCAPTURE\x10\x17\x12\b\n" +
-	"\x04SEAL\x10\x18\"\xc8\x04\n" +
+	"\x04SEAL\x10\x18\x12\x10\n" +
+	"\fTRIM_STANDBY\x10\x19\"\xaf\x05\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1233,7 +1401,9 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x05paths\x18\x0f \x03(\tR\x05paths\x12(\n" +
 	"\x04seal\x18\x10 \x01(\v2\x14.skep.v1.StandbySealR\x04seal\x12\x1a\n" +
 	"\bcaptured\x18\x11 \x01(\bR\bcaptured\x12\x1b\n" +
-	"\x06output\x18\x12 \x01(\tB\x03\x80\x01\x01R\x06output\"\xcc\x01\n" +
+	"\x06output\x18\x12 \x01(\tB\x03\x80\x01\x01R\x06output\x12@\n" +
+	"\fverification\x18\x13 \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\x12#\n" +
+	"\rchecked_files\x18\x14 \x01(\x04R\fcheckedFiles\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
@@ -1291,7 +1461,16 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	" \x03(\v2\x1a.skep.v1.ExtendedAttributeR\x06xattrs\"=\n" +
 	"\x11ExtendedAttribute\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value2l\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"@\n" +
+	"\fTreeManifest\x120\n" +
+	"\aentries\x18\x01 \x03(\v2\x16.skep.v1.ManifestEntryR\aentries\"\x93\x01\n" +
+	"\rManifestEntry\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\fR\x04path\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\rR\x04type\x12\x12\n" +
+	"\x04size\x18\x03 \x01(\x03R\x04size\x12\x16\n" +
+	"\x06target\x18\x04 \x01(\fR\x06target\x12\x16\n" +
+	"\x06blocks\x18\x05 \x03(\x04R\x06blocks\x12\x16\n" +
+	"\x06hashes\x18\x06 \x01(\fR\x06hashes2l\n" +
 	"\vVolumePeers\x12]\n" +
 	"\x04Push\x12\x14.skep.v1.VolumeFrame\x1a\x14.skep.v1.VolumeFrame\"%ʮ\xee\x98\x02\x1f\n" +
 	"\fswarm-worker\n" +
@@ -1310,51 +1489,56 @@ func file_skep_v1_volumecalls_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_volumecalls_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_skep_v1_volumecalls_proto_goTypes = []any{
-	(VolumeCall_Action)(0),    // 0: skep.v1.VolumeCall.Action
-	(TreeMessage_Type)(0),     // 1: skep.v1.TreeMessage.Type
-	(*VolumeFrame)(nil),       // 2: skep.v1.VolumeFrame
-	(*VolumePeer)(nil),        // 3: skep.v1.VolumePeer
-	(*VolumeCall)(nil),        // 4: skep.v1.VolumeCall
-	(*VolumeReply)(nil),       // 5: skep.v1.VolumeReply
-	(*BackupRepository)(nil),  // 6: skep.v1.BackupRepository
-	(*BackupOrder)(nil),       // 7: skep.v1.BackupOrder
-	(*TreeMessage)(nil),       // 8: skep.v1.TreeMessage
-	(*TreeAttributes)(nil),    // 9: skep.v1.TreeAttributes
-	(*ExtendedAttribute)(nil), // 10: skep.v1.ExtendedAttribute
-	nil,                       // 11: skep.v1.BackupOrder.LabelsEntry
-	(*VolumeTransfer)(nil),    // 12: skep.v1.VolumeTransfer
-	(*NodeVolume)(nil),        // 13: skep.v1.NodeVolume
-	(*VolumeBackup)(nil),      // 14: skep.v1.VolumeBackup
-	(*AnonymousVolume)(nil),   // 15: skep.v1.AnonymousVolume
-	(*StandbySeal)(nil),       // 16: skep.v1.StandbySeal
-	(*Slot)(nil),              // 17: skep.v1.Slot
-	(*TransferredVolume)(nil), // 18: skep.v1.TransferredVolume
+	(VolumeCall_Action)(0),      // 0: skep.v1.VolumeCall.Action
+	(TreeMessage_Type)(0),       // 1: skep.v1.TreeMessage.Type
+	(*VolumeFrame)(nil),         // 2: skep.v1.VolumeFrame
+	(*VolumePeer)(nil),          // 3: skep.v1.VolumePeer
+	(*VolumeCall)(nil),          // 4: skep.v1.VolumeCall
+	(*VolumeReply)(nil),         // 5: skep.v1.VolumeReply
+	(*BackupRepository)(nil),    // 6: skep.v1.BackupRepository
+	(*BackupOrder)(nil),         // 7: skep.v1.BackupOrder
+	(*TreeMessage)(nil),         // 8: skep.v1.TreeMessage
+	(*TreeAttributes)(nil),      // 9: skep.v1.TreeAttributes
+	(*ExtendedAttribute)(nil),   // 10: skep.v1.ExtendedAttribute
+	(*TreeManifest)(nil),        // 11: skep.v1.TreeManifest
+	(*ManifestEntry)(nil),       // 12: skep.v1.ManifestEntry
+	nil,                         // 13: skep.v1.BackupOrder.LabelsEntry
+	(*VolumeTransfer)(nil),      // 14: skep.v1.VolumeTransfer
+	(*NodeVolume)(nil),          // 15: skep.v1.NodeVolume
+	(*VolumeBackup)(nil),        // 16: skep.v1.VolumeBackup
+	(*AnonymousVolume)(nil),     // 17: skep.v1.AnonymousVolume
+	(*StandbySeal)(nil),         // 18: skep.v1.StandbySeal
+	(*StandbyVerification)(nil), // 19: skep.v1.StandbyVerification
+	(*Slot)(nil),                // 20: skep.v1.Slot
+	(*TransferredVolume)(nil),   // 21: skep.v1.TransferredVolume
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
-	12, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
+	14, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
 	6,  // 2: skep.v1.VolumeCall.repository:type_name -> skep.v1.BackupRepository
 	7,  // 3: skep.v1.VolumeCall.backup:type_name -> skep.v1.BackupOrder
 	3,  // 4: skep.v1.VolumeCall.peer:type_name -> skep.v1.VolumePeer
-	13, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
-	14, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
-	15, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
-	16, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
-	17, // 9: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	18, // 10: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	11, // 11: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	1,  // 12: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	9,  // 13: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	10, // 14: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	2,  // 15: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
-	2,  // 16: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
-	16, // [16:17] is the sub-list for method output_type
-	15, // [15:16] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	15, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
+	16, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
+	17, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
+	18, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
+	19, // 9: skep.v1.VolumeReply.verification:type_name -> skep.v1.StandbyVerification
+	20, // 10: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	21, // 11: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	13, // 12: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	1,  // 13: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 14: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 15: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	12, // 16: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
+	2,  // 17: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 18: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	18, // [18:19] is the sub-list for method output_type
+	17, // [17:18] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }
@@ -1372,7 +1556,7 @@ func file_skep_v1_volumecalls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumecalls_proto_rawDesc), len(file_skep_v1_volumecalls_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -39,6 +39,9 @@ type VolumeRecord struct {
 	HomeNodeId *string `protobuf:"bytes,4,opt,name=home_node_id,json=homeNodeId,proto3,oneof" json:"home_node_id,omitempty"`
 	// The IDs of the copies that a failover has replaced. No task starts on one until a user assigns it.
 	SupersededIds []string `protobuf:"bytes,5,rep,name=superseded_ids,json=supersededIds,proto3" json:"superseded_ids,omitempty"`
+	// The names of the volumes that had the data of a protected task which started on this one when it was new and empty.
+	// Only status reads them.
+	Predecessors  []string `protobuf:"bytes,6,rep,name=predecessors,proto3" json:"predecessors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -104,6 +107,13 @@ func (x *VolumeRecord) GetHomeNodeId() string {
 func (x *VolumeRecord) GetSupersededIds() []string {
 	if x != nil {
 		return x.SupersededIds
+	}
+	return nil
+}
+
+func (x *VolumeRecord) GetPredecessors() []string {
+	if x != nil {
+		return x.Predecessors
 	}
 	return nil
 }
@@ -681,14 +691,15 @@ var File_skep_v1_volumerecords_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumerecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xdb\x01\n" +
+	"\x1bskep/v1/volumerecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17skep/v1/transfers.proto\"\xff\x01\n" +
 	"\fVolumeRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06copies\x18\x02 \x03(\v2\x15.skep.v1.RecordedCopyR\x06copies\x12)\n" +
 	"\x05users\x18\x03 \x03(\v2\x13.skep.v1.VolumeUserR\x05users\x12%\n" +
 	"\fhome_node_id\x18\x04 \x01(\tH\x00R\n" +
 	"homeNodeId\x88\x01\x01\x12%\n" +
-	"\x0esuperseded_ids\x18\x05 \x03(\tR\rsupersededIdsB\x0f\n" +
+	"\x0esuperseded_ids\x18\x05 \x03(\tR\rsupersededIds\x12\"\n" +
+	"\fpredecessors\x18\x06 \x03(\tR\fpredecessorsB\x0f\n" +
 	"\r_home_node_id\"\xe9\x02\n" +
 	"\fRecordedCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +

@@ -458,7 +458,9 @@ type SlotVolumesResponse struct {
 	// After AssignVolumes: the other replicas that now use the node too, as SERVICE.SLOT.
 	Switched []string `protobuf:"bytes,13,rep,name=switched,proto3" json:"switched,omitempty"`
 	// After AssignVolumes: the replicas that keep the former home as a separate copy.
-	Separated     []string `protobuf:"bytes,14,rep,name=separated,proto3" json:"separated,omitempty"`
+	Separated []string `protobuf:"bytes,14,rep,name=separated,proto3" json:"separated,omitempty"`
+	// After AssignVolumes and ReleaseVolumes: the standby copies that are now kept, because of ignore_standby.
+	Kept          []*ListedCopy `protobuf:"bytes,15,rep,name=kept,proto3" json:"kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -535,6 +537,13 @@ func (x *SlotVolumesResponse) GetSeparated() []string {
 	return nil
 }
 
+func (x *SlotVolumesResponse) GetKept() []*ListedCopy {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
 // ListedCopy is a local volume on one node.
 type ListedCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -557,8 +566,12 @@ type ListedCopy struct {
 	// For a standby copy: it has all writes from before this time.
 	CopiedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
 	// For how long its last round paused the writers, and the file data that it sent for all volumes.
-	PausedMillis  uint64 `protobuf:"varint,12,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
-	CopiedBytes   uint64 `protobuf:"varint,13,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	PausedMillis uint64 `protobuf:"varint,12,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
+	CopiedBytes  uint64 `protobuf:"varint,13,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
+	// The ID of a standby that is kept as the last copy of data that no replica uses any more; otherwise empty.
+	KeptId string `protobuf:"bytes,14,opt,name=kept_id,json=keptId,proto3" json:"kept_id,omitempty"`
+	// The size of all its volumes; absent if that is not known.
+	KeptBytes     *uint64 `protobuf:"varint,15,opt,name=kept_bytes,json=keptBytes,proto3,oneof" json:"kept_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -684,6 +697,20 @@ func (x *ListedCopy) GetCopiedBytes() uint64 {
 	return 0
 }
 
+func (x *ListedCopy) GetKeptId() string {
+	if x != nil {
+		return x.KeptId
+	}
+	return ""
+}
+
+func (x *ListedCopy) GetKeptBytes() uint64 {
+	if x != nil && x.KeptBytes != nil {
+		return *x.KeptBytes
+	}
+	return 0
+}
+
 // CopyConsumer is a replica that uses a copy, or has used it last.
 type CopyConsumer struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -777,7 +804,9 @@ type SlotSelector struct {
 	// The name of a service, which may have been removed.
 	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
 	// Absent for all slots.
-	Slot          *uint64 `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
+	Slot *uint64 `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"`
+	// For AssignVolumes and ReleaseVolumes: proceed although a standby is the last reachable copy of the data. It is kept.
+	IgnoreStandby bool `protobuf:"varint,3,opt,name=ignore_standby,json=ignoreStandby,proto3" json:"ignore_standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -824,6 +853,13 @@ func (x *SlotSelector) GetSlot() uint64 {
 		return *x.Slot
 	}
 	return 0
+}
+
+func (x *SlotSelector) GetIgnoreStandby() bool {
+	if x != nil {
+		return x.IgnoreStandby
+	}
+	return false
 }
 
 type AssignVolumesRequest struct {
@@ -1263,7 +1299,7 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x05empty\x18\x04 \x01(\bR\x05empty\x12\x15\n" +
 	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"2\n" +
 	"\x16ListSlotVolumesRequest\x12\x18\n" +
-	"\aservice\x18\x01 \x01(\tR\aservice\"\xfa\x01\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\"\xa3\x02\n" +
 	"\x13SlotVolumesResponse\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12'\n" +
 	"\x0fdismissed_paths\x18\n" +
@@ -1271,7 +1307,8 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	"\x0fdismissed_binds\x18\v \x03(\tR\x0edismissedBinds\x12+\n" +
 	"\x06copies\x18\f \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12\x1a\n" +
 	"\bswitched\x18\r \x03(\tR\bswitched\x12\x1c\n" +
-	"\tseparated\x18\x0e \x03(\tR\tseparated\"\x97\x04\n" +
+	"\tseparated\x18\x0e \x03(\tR\tseparated\x12'\n" +
+	"\x04kept\x18\x0f \x03(\v2\x13.skep.v1.ListedCopyR\x04kept\"\xe3\x04\n" +
 	"\n" +
 	"ListedCopy\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x17\n" +
@@ -1287,23 +1324,28 @@ const file_skep_v1_volumes_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\x127\n" +
 	"\tcopied_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\bcopiedAt\x12#\n" +
 	"\rpaused_millis\x18\f \x01(\x04R\fpausedMillis\x12!\n" +
-	"\fcopied_bytes\x18\r \x01(\x04R\vcopiedBytes\"7\n" +
+	"\fcopied_bytes\x18\r \x01(\x04R\vcopiedBytes\x12\x17\n" +
+	"\akept_id\x18\x0e \x01(\tR\x06keptId\x12\"\n" +
+	"\n" +
+	"kept_bytes\x18\x0f \x01(\x04H\x00R\tkeptBytes\x88\x01\x01\"7\n" +
 	"\x04Role\x12\n" +
 	"\n" +
 	"\x06UNUSED\x10\x00\x12\b\n" +
 	"\x04HOME\x10\x01\x12\f\n" +
 	"\bSEPARATE\x10\x02\x12\v\n" +
-	"\aSTANDBY\x10\x03\"\xc8\x01\n" +
+	"\aSTANDBY\x10\x03B\r\n" +
+	"\v_kept_bytes\"\xc8\x01\n" +
 	"\fCopyConsumer\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\x04R\x04slot\x12\x1b\n" +
 	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x1c\n" +
 	"\tprotected\x18\x04 \x01(\bR\tprotected\x127\n" +
 	"\x18waits_after_node_removal\x18\x05 \x01(\bR\x15waitsAfterNodeRemoval\x12\x16\n" +
-	"\x06former\x18\x06 \x01(\bR\x06former\"J\n" +
+	"\x06former\x18\x06 \x01(\bR\x06former\"q\n" +
 	"\fSlotSelector\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
-	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01B\a\n" +
+	"\x04slot\x18\x02 \x01(\x04H\x00R\x04slot\x88\x01\x01\x12%\n" +
+	"\x0eignore_standby\x18\x03 \x01(\bR\rignoreStandbyB\a\n" +
 	"\x05_slot\"]\n" +
 	"\x14AssignVolumesRequest\x121\n" +
 	"\bselector\x18\x01 \x01(\v2\x15.skep.v1.SlotSelectorR\bselector\x12\x12\n" +
@@ -1396,36 +1438,37 @@ var file_skep_v1_volumes_proto_depIdxs = []int32{
 	17, // 5: skep.v1.VolumeCopy.left_at:type_name -> google.protobuf.Timestamp
 	1,  // 6: skep.v1.SlotVolumesResponse.slots:type_name -> skep.v1.SlotVolumes
 	6,  // 7: skep.v1.SlotVolumesResponse.copies:type_name -> skep.v1.ListedCopy
-	0,  // 8: skep.v1.ListedCopy.role:type_name -> skep.v1.ListedCopy.Role
-	7,  // 9: skep.v1.ListedCopy.consumers:type_name -> skep.v1.CopyConsumer
-	17, // 10: skep.v1.ListedCopy.left_at:type_name -> google.protobuf.Timestamp
-	17, // 11: skep.v1.ListedCopy.copied_at:type_name -> google.protobuf.Timestamp
-	8,  // 12: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
-	3,  // 13: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	3,  // 14: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
-	4,  // 15: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
-	9,  // 16: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
-	8,  // 17: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
-	8,  // 18: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
-	14, // 19: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
-	15, // 20: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
-	10, // 21: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
-	18, // 22: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
-	12, // 23: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
-	5,  // 24: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 25: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 26: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
-	5,  // 27: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
-	16, // 28: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	16, // 29: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
-	11, // 30: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
-	19, // 31: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
-	13, // 32: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	6,  // 8: skep.v1.SlotVolumesResponse.kept:type_name -> skep.v1.ListedCopy
+	0,  // 9: skep.v1.ListedCopy.role:type_name -> skep.v1.ListedCopy.Role
+	7,  // 10: skep.v1.ListedCopy.consumers:type_name -> skep.v1.CopyConsumer
+	17, // 11: skep.v1.ListedCopy.left_at:type_name -> google.protobuf.Timestamp
+	17, // 12: skep.v1.ListedCopy.copied_at:type_name -> google.protobuf.Timestamp
+	8,  // 13: skep.v1.AssignVolumesRequest.selector:type_name -> skep.v1.SlotSelector
+	3,  // 14: skep.v1.ClaimVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	3,  // 15: skep.v1.ReportVolumesRequest.volumes:type_name -> skep.v1.LocalVolume
+	4,  // 16: skep.v1.Volumes.ListSlotVolumes:input_type -> skep.v1.ListSlotVolumesRequest
+	9,  // 17: skep.v1.Volumes.AssignVolumes:input_type -> skep.v1.AssignVolumesRequest
+	8,  // 18: skep.v1.Volumes.ReleaseVolumes:input_type -> skep.v1.SlotSelector
+	8,  // 19: skep.v1.Volumes.DismissVolumes:input_type -> skep.v1.SlotSelector
+	14, // 20: skep.v1.Volumes.GetVolumeProtection:input_type -> skep.v1.GetVolumeProtectionRequest
+	15, // 21: skep.v1.Volumes.SetVolumeProtection:input_type -> skep.v1.SetVolumeProtectionRequest
+	10, // 22: skep.v1.NodeVolumes.ClaimVolumes:input_type -> skep.v1.ClaimVolumesRequest
+	18, // 23: skep.v1.NodeVolumes.ClaimDirectories:input_type -> skep.v1.ClaimDirectoriesRequest
+	12, // 24: skep.v1.NodeVolumes.ReportVolumes:input_type -> skep.v1.ReportVolumesRequest
+	5,  // 25: skep.v1.Volumes.ListSlotVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 26: skep.v1.Volumes.AssignVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 27: skep.v1.Volumes.ReleaseVolumes:output_type -> skep.v1.SlotVolumesResponse
+	5,  // 28: skep.v1.Volumes.DismissVolumes:output_type -> skep.v1.SlotVolumesResponse
+	16, // 29: skep.v1.Volumes.GetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	16, // 30: skep.v1.Volumes.SetVolumeProtection:output_type -> skep.v1.VolumeProtection
+	11, // 31: skep.v1.NodeVolumes.ClaimVolumes:output_type -> skep.v1.ClaimVolumesResponse
+	19, // 32: skep.v1.NodeVolumes.ClaimDirectories:output_type -> skep.v1.ClaimDirectoriesResponse
+	13, // 33: skep.v1.NodeVolumes.ReportVolumes:output_type -> skep.v1.ReportVolumesResponse
+	25, // [25:34] is the sub-list for method output_type
+	16, // [16:25] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumes_proto_init() }
@@ -1435,6 +1478,7 @@ func file_skep_v1_volumes_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_hostpaths_proto_init()
+	file_skep_v1_volumes_proto_msgTypes[5].OneofWrappers = []any{}
 	file_skep_v1_volumes_proto_msgTypes[7].OneofWrappers = []any{}
 	file_skep_v1_volumes_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}

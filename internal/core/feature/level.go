@@ -61,9 +61,11 @@ const (
 	LevelSignIn Level = 19
 	// LevelStandby adds standby copies of volumes, and failovers to them.
 	LevelStandby Level = 20
+	// LevelSafeguards has all that version 1.1 adds, such as standbys that are kept as the last copy of their data.
+	LevelSafeguards Level = 21
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelStandby
+	LevelNewest = LevelSafeguards
 )
 
 // LevelSpec lists what a level introduces.
@@ -103,7 +105,7 @@ func Levels() []LevelSpec {
 		{Level: LevelBase, Kinds: []string{
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			model.RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
-			model.EndedDeploymentsKind, model.VolumeSettingsKind, model.DismissedPathsKind,
+			model.EndedDeploymentsKind, model.VolumeSettingsKind, model.DismissedPathsKind, model.RestoredStateKind,
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{model.LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{model.ConsentKind, "skep.images", "skep.registry-login"}},
@@ -158,6 +160,10 @@ func Levels() []LevelSpec {
 		},
 		{Level: LevelStandby, Since: "0.30.0", Kinds: []string{model.StandbyKind}, Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.superseded_ids", "skep.v1.VolumeTransfer.standby", "skep.v1.VolumeTransfer.node_is_off",
+		}},
+		{Level: LevelSafeguards, Since: "1.1.0", Settings: []protoreflect.FullName{
+			"skep.v1.SlotSelector.ignore_standby", "skep.v1.Standby.checked_files", "skep.v1.VolumeRecord.predecessors",
+			"skep.v1.BackupTarget.swarm_requests",
 		}},
 	}
 }

@@ -42,6 +42,8 @@ const (
 	VolumeSettingsKind = "skep.volume-settings"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.
 	DismissedPathsKind = "skep.dismissed-paths"
+	// RestoredStateKind is the kind of the resource that says when the swarm's state was restored, and how old it was.
+	RestoredStateKind = "skep.restored-state"
 	// SlotVolumesKind is the kind of the resources that record the volumes of a service's slot below LevelVolumes.
 	SlotVolumesKind = "skep.volumes"
 	// PolicyKind is the kind and name of the resource that holds teams, their rules, and the rules that only warn.
