@@ -27,11 +27,13 @@ func (a *Agent) serveStandby(ctx context.Context, call *skepv1.VolumeCall) (_ *s
 	switch call.GetAction() {
 	case skepv1.VolumeCall_CAPTURE:
 		volumes := quiesce.Volumes{Engine: engine, Names: transfers.Names(t), Locks: &a.pauses}
-		reply.Captured, err = engine.CaptureVolumes(ctx, t, func(ctx context.Context, read func(context.Context) error) error {
+		var capture runtime.Capture
+		capture, err = engine.CaptureVolumes(ctx, t, func(ctx context.Context, read func(context.Context) error) error {
 			paused, err := volumes.Pause(ctx, time.Duration(call.GetPauseMillis())*time.Millisecond, read)
 			reply.PausedMillis = uint64(paused.Milliseconds())
 			return err
 		})
+		reply.Captured, reply.CheckedFiles = capture.Changed, capture.CheckedFiles
 	case skepv1.VolumeCall_SEAL:
 		err = engine.SealStandby(ctx, t)
 	default:

@@ -37,12 +37,20 @@ type VolumeTransfers interface { //nolint:interfacebloat // one method for each 
 type Standbys interface {
 	// DescribeStandby returns the seal of a standby, or nil, and the space that its two directories may use.
 	DescribeStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, room uint64, _ error)
-	// CaptureVolumes reads what the senders have not sent yet, for their next round. If there is nothing, it returns false
-	// without calling pause.
-	CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pause PauseFunc) (captured bool, _ error)
+	// CaptureVolumes reads what the senders have not sent yet, for their next round. If there is nothing, it does not
+	// call pause.
+	CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pause PauseFunc) (Capture, error)
 	// SealStandby makes the directory of a round the complete copy. It fails unless all its receivers are connected, and
 	// have completed their last round.
 	SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
+}
+
+// Capture is the result of Standbys.CaptureVolumes.
+type Capture struct {
+	// Changed is true if the senders have changes for their next round.
+	Changed bool
+	// CheckedFiles is the number of files in the volumes, if checking them took most of the pause; otherwise 0.
+	CheckedFiles uint64
 }
 
 // PauseFunc calls read while nothing writes to some volumes.

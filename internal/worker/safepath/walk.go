@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"iter"
 	"os"
 	"path"
 	"slices"
@@ -27,33 +28,56 @@ type Entry struct {
 // Walk visits a tree in sorted order, directories first, and follows no symbolic link. It skips entries that vanish, and
 // the content of a directory for which visit returns [fs.SkipDir].
 func Walk(ctx context.Context, root string, visit func(*Entry) error) error {
+	return walker{list: (*Entry).Names, visit: visit}.walkRoot(ctx, root)
+}
+
+// WalkPaths is like [Walk], but visits only the root and some paths, which must include their ancestors. It lists no
+// directory.
+func WalkPaths(ctx context.Context, root string, paths iter.Seq[string], visit func(*Entry) error) error {
+	names := map[string][]string{} // by directory
+	for _, at := range slices.Sorted(paths) {
+		if dir := path.Dir(at); at != "." {
+			names[dir] = append(names[dir], path.Base(at))
+		}
+	}
+	list := func(dir *Entry) ([]string, error) { return names[dir.Path], nil }
+	return walker{list: list, visit: visit}.walkRoot(ctx, root)
+}
+
+// WalkFD is like [Walk] for a root that is open.
+func WalkFD(ctx context.Context, fd int, visit func(*Entry) error) error {
+	return walker{list: (*Entry).Names, visit: visit}.walk(ctx, &Entry{FD: fd, Path: "."}, 0)
+}
+
+// walker visits the entries that list returns for each directory.
+type walker struct {
+	list  func(dir *Entry) ([]string, error)
+	visit func(*Entry) error
+}
+
+func (w walker) walkRoot(ctx context.Context, root string) error {
 	fd, err := unix.Open(root, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return &fs.PathError{Op: "open", Path: root, Err: err}
 	}
 	defer func() { _ = unix.Close(fd) }() // a path only
-	return WalkFD(ctx, fd, visit)
+	return w.walk(ctx, &Entry{FD: fd, Path: "."}, 0)
 }
 
-// WalkFD is like [Walk] for a root that is open.
-func WalkFD(ctx context.Context, fd int, visit func(*Entry) error) error {
-	return walk(ctx, &Entry{FD: fd, Path: "."}, 0, visit)
-}
-
-func walk(ctx context.Context, e *Entry, depth int, visit func(*Entry) error) error {
+func (w walker) walk(ctx context.Context, e *Entry, depth int) error {
 	if depth > MaxDepth {
 		return fmt.Errorf("directories are nested more than %d deep", MaxDepth)
 	}
 	if err := errors.Join(ctx.Err(), unix.Fstat(e.FD, &e.Stat)); err != nil {
 		return err
 	}
-	switch err := visit(e); {
+	switch err := w.visit(e); {
 	case errors.Is(err, fs.SkipDir):
 		return nil
 	case err != nil || !e.Is(unix.S_IFDIR):
 		return err
 	}
-	names, err := e.names()
+	names, err := w.list(e)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
 		return fmt.Errorf("list %q: %w", e.Path, err)
 	}
@@ -65,7 +89,7 @@ func walk(ctx context.Context, e *Entry, depth int, visit func(*Entry) error) er
 		} else if err != nil {
 			return fmt.Errorf("open %q: %w", child.Path, err)
 		}
-		if err := errors.Join(walk(ctx, child, depth+1, visit), unix.Close(child.FD)); err != nil {
+		if err := errors.Join(w.walk(ctx, child, depth+1), unix.Close(child.FD)); err != nil {
 			return err
 		}
 	}
@@ -97,7 +121,8 @@ func (e *Entry) Readlink() (string, error) {
 	return string(target[:n]), nil
 }
 
-func (e *Entry) names() ([]string, error) {
+// Names lists a directory in sorted order.
+func (e *Entry) Names() ([]string, error) {
 	dir, err := e.Open()
 	if err != nil {
 		return nil, err

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
+	"math"
 	"os"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 // This file lets a Sender read a round at one time, and send it later.
@@ -53,9 +56,26 @@ func (s *Sender) Capture(ctx context.Context, dir string, reserve uint64) error 
 	}
 	s.captured = f
 	if s.failure = os.Remove(f.Name()); s.failure == nil {
-		s.failure = s.writeRound(ctx, volumecall.New(reservingFile{f, reserve}))
+		s.failure = s.writeChanges(ctx, volumecall.New(reservingFile{f, reserve}), s.walkChanged)
 	}
 	return s.failure
+}
+
+// walkChanged is a walkFunc for a tree without writers. It leaves out the entries that sendFile would skip, which is
+// several times faster than opening each. It visits all files with several names, because any name may be the first now.
+func (s *Sender) walkChanged(ctx context.Context, dir string, visit func(*file) error) error {
+	changed, err := findChanges(ctx, dir, math.MaxInt, func(path string, stat *unix.Stat_t) bool {
+		e, hasLinks := s.index[path], stat.Mode&unix.S_IFMT != unix.S_IFDIR && stat.Nlink > 1
+		if e == nil || hasLinks || e.stamp != stampOf(stat) {
+			return false
+		}
+		e.round = s.round // no other goroutine has this entry
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	return safepath.WalkPaths(ctx, dir, maps.Keys(changed), withLinks(visit))
 }
 
 // checkIdle returns an error unless the sender has sent a round, and all that it has read.
@@ -68,6 +88,9 @@ func (s *Sender) checkIdle() error {
 
 func (s *Sender) sendCaptured(conn *volumecall.Conn) error {
 	defer s.dropCaptured()
+	if err := s.endRound(); err != nil { // only now, because its digest covers all files, and would lengthen a pause
+		return err
+	}
 	if _, err := s.captured.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -77,6 +100,13 @@ func (s *Sender) sendCaptured(conn *volumecall.Conn) error {
 func (s *Sender) dropCaptured() {
 	_ = s.captured.Close() // it has no name, and may be nil
 	s.captured = nil
+}
+
+// Files returns the number of files and directories in the tree, as of the last round.
+func (s *Sender) Files() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.index)
 }
 
 // BusyFiles returns the sizes of the files that each round must read, because they have changed recently, by path.

@@ -24,41 +24,42 @@ const (
 
 var errChanged = errors.New("too many files have changed")
 
-// scan finds the entries of a tree that have changed since a checkpoint. It needs one system call for each file.
+// scan finds the entries of a tree that have changed. It needs one system call for each file.
 type scan struct {
-	since Checkpoint
-	limit int
-	slots chan struct{} // has an element for each extra goroutine
+	unchanged func(path string, stat *unix.Stat_t) bool
+	limit     int
+	slots     chan struct{} // has an element for each extra goroutine
 
 	mu      sync.Mutex
 	changed map[string]bool
 }
 
-// changes returns the paths of the entries of a tree that may have changed since the checkpoint, and of their
-// ancestors. The root, which may be a file, is ".". It fails with errChanged if there are more than limit.
+// changes is findChanges for the entries that may have changed since the checkpoint.
 func (c Checkpoint) changes(ctx context.Context, root string, limit int) (map[string]bool, error) {
-	s := &scan{since: c, limit: limit, slots: make(chan struct{}, scanners-1), changed: map[string]bool{}}
-	return s.changed, s.entry(ctx, unix.AT_FDCWD, root, "", 0)
+	return findChanges(ctx, root, limit, func(_ string, stat *unix.Stat_t) bool { return c.predates(stat) })
 }
 
-// entry examines an entry of the directory with the path dir, and what is below it. dir is "" for the root.
-func (s *scan) entry(ctx context.Context, parent int, name, dir string, depth int) error {
+// findChanges returns the paths of the entries of a tree that unchanged rejects or that vanish, and of their ancestors.
+// The root, which may be a file, is ".". It fails with errChanged if there are more than limit. unchanged is called
+// concurrently, once for each entry.
+func findChanges(ctx context.Context, root string, limit int, unchanged func(string, *unix.Stat_t) bool) (map[string]bool, error) {
+	s := &scan{unchanged: unchanged, limit: limit, slots: make(chan struct{}, scanners-1), changed: map[string]bool{}}
+	return s.changed, s.entry(ctx, unix.AT_FDCWD, root, ".", 0)
+}
+
+// entry examines the entry of a directory that has the path at, and what is below it.
+func (s *scan) entry(ctx context.Context, parent int, name, at string, depth int) error {
 	var stat unix.Stat_t
 	if err := unix.Fstatat(parent, name, &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return fmt.Errorf("examine %q: %w", name, err)
 	}
-	isDir, changed := stat.Mode&unix.S_IFMT == unix.S_IFDIR, !s.since.predates(&stat)
-	if !isDir && !changed {
-		return nil
-	}
-	at := "."
-	if dir != "" {
-		at = path.Join(dir, name)
+	if !s.unchanged(at, &stat) {
+		if err := s.add(at); err != nil {
+			return err
+		}
 	}
 	switch {
-	case changed && !s.add(at):
-		return errChanged
-	case !isDir:
+	case stat.Mode&unix.S_IFMT != unix.S_IFDIR:
 		return nil
 	case depth > safepath.MaxDepth:
 		return fmt.Errorf("directories are nested more than %d deep", safepath.MaxDepth)
@@ -83,7 +84,10 @@ func (s *scan) entries(ctx context.Context, fd int, names []string, dir string, 
 		examine := func() error {
 			err := ctx.Err()
 			for i := 0; err == nil && i < len(batch); i++ {
-				err = s.entry(ctx, fd, batch[i], dir, depth)
+				at := path.Join(dir, batch[i])
+				if err = s.entry(ctx, fd, batch[i], at, depth); errors.Is(err, unix.ENOENT) {
+					err = s.add(at)
+				}
 			}
 			return err
 		}
@@ -103,12 +107,15 @@ func (s *scan) entries(ctx context.Context, fd int, names []string, dir string, 
 	return group.Wait()
 }
 
-// add records a change, and reports whether their number is within the limit.
-func (s *scan) add(at string) bool {
+// add records a change. It fails with errChanged if their number exceeds the limit.
+func (s *scan) add(at string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ; !s.changed[at]; at = path.Dir(at) {
 		s.changed[at] = true
 	}
-	return len(s.changed) <= s.limit
+	if len(s.changed) > s.limit {
+		return errChanged
+	}
+	return nil
 }

@@ -39,7 +39,9 @@ type stamp struct {
 	ctime unix.Timespec
 }
 
-func (f *file) stamp() stamp { return stamp{inode{f.Stat.Dev, f.Stat.Ino}, f.Stat.Size, f.Stat.Ctim} }
+func stampOf(stat *unix.Stat_t) stamp { return stamp{inode{stat.Dev, stat.Ino}, stat.Size, stat.Ctim} }
+
+func (f *file) stamp() stamp { return stampOf(&f.Stat) }
 
 // kind returns the file type; zero for a hard link and for nil.
 func (e *entry) kind() uint32 {

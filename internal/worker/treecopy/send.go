@@ -95,14 +95,21 @@ func (s *Sender) sendChanges(ctx context.Context, conn *volumecall.Conn) (err er
 	if s.checkpoint, err = NewCheckpoint(s.dir); err != nil {
 		return err
 	}
-	return s.writeRound(ctx, conn)
+	if err := s.writeChanges(ctx, conn, walk); err != nil {
+		return err
+	}
+	return s.endRound()
 }
 
-// writeRound writes what has changed to out, and updates the index.
-func (s *Sender) writeRound(ctx context.Context, out *volumecall.Conn) error {
+// A walkFunc visits the entries of a tree in the order of walk.
+type walkFunc func(ctx context.Context, dir string, visit func(*file) error) error
+
+// writeChanges begins a round, writes what has changed to out, and updates the index. An entry counts as removed unless
+// walkTree visits it, or sets its round.
+func (s *Sender) writeChanges(ctx context.Context, out *volumecall.Conn, walkTree walkFunc) error {
 	s.out = out
 	s.round++
-	if err := walk(ctx, s.dir, func(f *file) error { return s.sendFile(ctx, f) }); err != nil {
+	if err := walkTree(ctx, s.dir, func(f *file) error { return s.sendFile(ctx, f) }); err != nil {
 		return err
 	}
 	var gone []string
@@ -118,9 +125,10 @@ func (s *Sender) writeRound(ctx context.Context, out *volumecall.Conn) error {
 			return err
 		}
 	}
-	if err := s.check(); err != nil {
-		return err
-	}
+	return s.check()
+}
+
+func (s *Sender) endRound() error {
 	return s.out.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: s.index.digest()})
 }
 

@@ -52,22 +52,21 @@ func shell(t *testing.T, dir, script string) string {
 
 // session is one connection between a sender and a receiver.
 type session struct {
-	relay volumecall.Relay
-	group sync.WaitGroup
-	errs  [2]error
+	sender *treecopy.Sender
+	relay  volumecall.Relay
+	group  sync.WaitGroup
+	errs   [2]error
 }
 
 func connect(t *testing.T, from, to string) *session {
 	t.Helper()
-	s := new(session)
+	s := &session{sender: treecopy.NewSender(from, func() error { return nil })}
 	serve := func(i int, f func(*volumecall.Conn) error) *volumecall.Conn {
 		near, far := net.Pipe()
 		s.group.Go(func() { s.errs[i] = errors.Join(f(volumecall.New(far)), far.Close()) })
 		return volumecall.New(near)
 	}
-	s.relay.From = serve(0, func(c *volumecall.Conn) error {
-		return treecopy.NewSender(from, func() error { return nil }).Serve(t.Context(), c)
-	})
+	s.relay.From = serve(0, func(c *volumecall.Conn) error { return s.sender.Serve(t.Context(), c) })
 	s.relay.To = serve(1, func(c *volumecall.Conn) error {
 		return treecopy.Receive(t.Context(), c, to, 0, func(bool) error { return nil })
 	})

@@ -28,8 +28,13 @@ type inode struct{ device, number uint64 }
 
 // walk is [safepath.Walk], and also finds hard links.
 func walk(ctx context.Context, dir string, visit func(*file) error) error {
+	return safepath.Walk(ctx, dir, withLinks(visit))
+}
+
+// withLinks returns the visitor of one walk, which finds the hard links among the entries that it meets.
+func withLinks(visit func(*file) error) func(*safepath.Entry) error {
 	first := map[inode]string{}
-	return safepath.Walk(ctx, dir, func(e *safepath.Entry) error {
+	return func(e *safepath.Entry) error {
 		f := &file{Entry: e}
 		if key := (inode{f.Stat.Dev, f.Stat.Ino}); !f.Is(unix.S_IFDIR) && f.Stat.Nlink > 1 {
 			if f.link = first[key]; f.link == "" {
@@ -37,7 +42,7 @@ func walk(ctx context.Context, dir string, visit func(*file) error) error {
 			}
 		}
 		return visit(f)
-	})
+	}
 }
 
 // attributes returns everything about a file but its content.

@@ -22,33 +22,41 @@ import (
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
-// maxBusyFiles is how many files the error of a slow capture names.
-const maxBusyFiles = 3
+const (
+	// maxBusyFiles is how many files the error of a slow capture names.
+	maxBusyFiles = 3
+	// Checking a file for changes takes about as long as reading bytesPerCheck. Fewer than manyFiles fit into any pause.
+	bytesPerCheck = 8 << 10
+	manyFiles     = 10_000
+)
 
 // CaptureVolumes implements runtime.Standbys.
-func (s *Store) CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pause runtime.PauseFunc) (captured bool, err error) {
+func (s *Store) CaptureVolumes(ctx context.Context, t *skepv1.VolumeTransfer, pause runtime.PauseFunc) (_ runtime.Capture, err error) {
 	senders, idle := map[string]*treecopy.Sender{}, true
 	for _, v := range t.GetVolumes() {
 		found, _ := s.senders.Load(v.GetNewId())
 		sender, ok := found.(*treecopy.Sender)
 		if !ok {
-			return false, model.Errorf(model.Unavailable, "the copy of volume %s was interrupted", v.GetName())
+			return runtime.Capture{}, model.Errorf(model.Unavailable, "the copy of volume %s was interrupted", v.GetName())
 		}
 		if senders[v.GetName()] = sender; idle {
 			if idle, err = sender.Unchanged(ctx); err != nil {
-				return false, err
+				return runtime.Capture{}, err
 			}
 		}
 	}
 	if idle {
-		return false, nil
+		return runtime.Capture{}, nil
 	}
 	err = s.capture(ctx, senders, pause)
+	result, load := runtime.Capture{Changed: true}, workloadOf(senders)
 	if errors.Is(err, quiesce.ErrLimit) {
-		err = model.Errorf(model.Precondition, "the volumes are too large or busy to be read within the pause limit%s: raise %s, or %s",
-			busyFiles(senders), volumespec.StandbyPauseLabel, volumespec.ReplicationAdvice)
+		return result, load.limitError()
 	}
-	return true, err
+	if load.hasManyFiles() {
+		result.CheckedFiles = load.files
+	}
+	return result, err
 }
 
 func (s *Store) capture(ctx context.Context, senders map[string]*treecopy.Sender, pause runtime.PauseFunc) error {
@@ -70,14 +78,46 @@ func (s *Store) capture(ctx context.Context, senders map[string]*treecopy.Sender
 	})
 }
 
-// busyFiles names the largest files that change, in parentheses after a space. senders are by volume.
-func busyFiles(senders map[string]*treecopy.Sender) string {
-	sizes := map[string]int64{}
+// workload is what a capture has to examine.
+type workload struct {
+	files uint64
+	// busy has the sizes of the files that keep changing, by VOLUME/PATH.
+	busy map[string]int64
+}
+
+// workloadOf measures the volumes of some senders, which are by volume.
+func workloadOf(senders map[string]*treecopy.Sender) workload {
+	w := workload{busy: map[string]int64{}}
 	for volume, sender := range senders {
+		w.files += uint64(sender.Files())
 		for file, size := range sender.BusyFiles() {
-			sizes[path.Join(volume, file)] = size
+			w.busy[path.Join(volume, file)] = size
 		}
 	}
+	return w
+}
+
+// hasManyFiles reports whether checking all files takes longer than reading the busy ones.
+func (w workload) hasManyFiles() bool {
+	var bytes uint64
+	for _, size := range w.busy {
+		bytes += uint64(size)
+	}
+	return w.files >= manyFiles && w.files*bytesPerCheck > bytes
+}
+
+// limitError explains why the capture has reached the pause limit.
+func (w workload) limitError() error {
+	if w.hasManyFiles() {
+		return model.Errorf(model.Precondition, "the volumes have %d files, too many to check for changes within the pause limit: "+
+			"raise %s, or keep fewer files in them", w.files, volumespec.StandbyPauseLabel)
+	}
+	return model.Errorf(model.Precondition, "the volumes are too large or busy to be read within the pause limit%s: raise %s, or %s",
+		busyFiles(w.busy), volumespec.StandbyPauseLabel, volumespec.ReplicationAdvice)
+}
+
+// busyFiles names the largest of some files, in parentheses after a space.
+func busyFiles(sizes map[string]int64) string {
 	if len(sizes) == 0 {
 		return ""
 	}

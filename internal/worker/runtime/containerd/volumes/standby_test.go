@@ -121,12 +121,12 @@ func (r *standbyRig) finishRound(ctx context.Context) error {
 	r.clock++
 	call := r.calls[r.next]
 	call.Standby.Time = timestamppb.New(time.Unix(r.clock, 0))
-	captured, err := r.from.CaptureVolumes(ctx, call, func(ctx context.Context, read func(context.Context) error) error {
+	capture, err := r.from.CaptureVolumes(ctx, call, func(ctx context.Context, read func(context.Context) error) error {
 		r.pauses++
 		r.onPause()
 		return read(ctx)
 	})
-	if err == nil && captured {
+	if err == nil && capture.Changed {
 		err = r.pass(ctx)
 	}
 	if err == nil {
