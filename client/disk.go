@@ -11,6 +11,9 @@ type NodeDisk struct {
 
 	Size int64 `json:"size"`
 	Free int64 `json:"free"`
+	// VolumeDiskSize and VolumeDiskFree are set if the directory of the volumes is on another file system.
+	VolumeDiskSize int64 `json:"volume_disk_size,omitempty"`
+	VolumeDiskFree int64 `json:"volume_disk_free,omitempty"`
 	// Images, BuildCache, Volumes and Containers are what these use. Containers includes their logs.
 	Images     int64 `json:"images"`
 	BuildCache int64 `json:"build_cache"`

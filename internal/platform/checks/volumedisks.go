@@ -1,6 +1,8 @@
 package checks
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -48,6 +50,21 @@ func (v *VolumeDisks) Shortage(dir, dataDir string) string {
 		d.shortage, d.checked = found, time.Now()
 	}()
 	return d.shortage
+}
+
+// VolumeSpace returns the check for free space in the directory of all volumes, if that is not on the disk of the data
+// directory.
+func VolumeSpace(dir, dataDir string) Check {
+	return Check{
+		Name: "volumes", For: "space for volumes", Lost: "writes to volumes and standby copies fail or soon will",
+		Remedy: "delete files or unused volumes, or enlarge the disk", Fresh: 30 * time.Second,
+		Probe: func(context.Context) error {
+			if shortage := volumeShortage(dir, dataDir); shortage != "" {
+				return errors.New(shortage + " on the disk of " + dir)
+			}
+			return nil
+		},
+	}
 }
 
 // volumeShortage has no absolute minimum, unlike isLittle: a volume's disk may be small on purpose.

@@ -37,4 +37,10 @@ func TestVolumeDisks(t *testing.T) {
 		want(disks, root, "little space is left")
 		want(new(VolumeDisks), dir, "") // Space reports the disk of the data directory
 	})
+	if err := VolumeSpace(dir, root).Probe(t.Context()); err == nil || err.Error() != "little space is left on the disk of "+dir {
+		t.Errorf("the check of a full directory of volumes: %v", err)
+	}
+	if err := VolumeSpace(root, root).Probe(t.Context()); err != nil {
+		t.Error(err)
+	}
 }

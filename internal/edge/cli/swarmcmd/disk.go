@@ -83,6 +83,10 @@ func printDisks(a *cmdutil.App, disks []skepclient.NodeDisk) error {
 		if d.Error != "" {
 			a.Infof("warning: %s", d.Error)
 		}
+		if d.VolumeDiskSize > 0 {
+			a.Infof("%s: the volumes are on a separate disk of %s, with %s free", d.Hostname, cmdutil.ByteSize(d.VolumeDiskSize),
+				cmdutil.ByteSize(d.VolumeDiskFree))
+		}
 	}
 	return nil
 }

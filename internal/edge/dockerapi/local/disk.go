@@ -1,6 +1,7 @@
 package local
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -70,6 +71,7 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 		return fmt.Errorf("measure %s: %w", a.cfg.DataRoot, err)
 	}
 	disk.Size, disk.Free = int64(fs.Blocks)*fs.Bsize, int64(fs.Bavail)*fs.Bsize
+	disk.VolumeDiskSize, disk.VolumeDiskFree = separateDisk(filepath.Join(a.cfg.DataRoot, "volumes"), a.cfg.DataRoot)
 	images, err := a.imageUsage(r)
 	if err != nil {
 		return err
@@ -92,6 +94,16 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 		disk.Reclaimable += int64(bytes)
 	}
 	return httpapi.WriteJSON(w, http.StatusOK, []client.NodeDisk{disk})
+}
+
+// separateDisk returns the size and the free space of the file system of dir, or zeros if that is the one of dataRoot.
+func separateDisk(dir, dataRoot string) (size, free int64) {
+	var own, root unix.Stat_t
+	var fs unix.Statfs_t
+	if errors.Join(unix.Stat(dir, &own), unix.Stat(dataRoot, &root), unix.Statfs(dir, &fs)) != nil || own.Dev == root.Dev {
+		return 0, 0
+	}
+	return int64(fs.Blocks) * fs.Bsize, int64(fs.Bavail) * fs.Bsize
 }
 
 // containerBytes returns the size of what containers have written to their own file systems and logs.
