@@ -77,6 +77,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stopAudit()
 	if cfg.Machine != nil {
 		cfg.Machine.Add(checks.Space(cfg.DataRoot, cfg.Log))
+		cfg.Machine.Add(volumeChecks(&cfg)...)
 		group.Go(func() error { return cfg.Machine.Run(ctx) })
 	}
 	cfg.trust = new(agent.Trust)

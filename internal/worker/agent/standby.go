@@ -17,7 +17,7 @@ type standbyEngine interface {
 	quiesce.Engine
 }
 
-// serveStandby serves the volume calls that only the rounds of standby copies use.
+// serveStandby serves the volume calls that only standby copies use.
 func (a *Agent) serveStandby(ctx context.Context, call *skepv1.VolumeCall) (_ *skepv1.VolumeReply, err error) {
 	engine, ok := a.cfg.Engine.(standbyEngine)
 	if !ok {
@@ -36,8 +36,13 @@ func (a *Agent) serveStandby(ctx context.Context, call *skepv1.VolumeCall) (_ *s
 		reply.Captured, reply.CheckedFiles = capture.Changed, capture.CheckedFiles
 	case skepv1.VolumeCall_SEAL:
 		err = engine.SealStandby(ctx, t)
+	case skepv1.VolumeCall_TRIM_STANDBY:
+		err = engine.TrimStandby(ctx, t)
 	default:
 		reply.Seal, reply.FreeBytes, err = engine.DescribeStandby(ctx, t)
+		if err == nil && call.GetVerify() {
+			reply.Verification, err = engine.VerifyStandby(ctx, t)
+		}
 	}
 	return reply, err
 }

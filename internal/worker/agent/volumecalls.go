@@ -70,7 +70,7 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		err = engine.PurgeTransfer(ctx, t)
 	case skepv1.VolumeCall_REMOVE:
 		err = a.removeVolumes(ctx, call.GetNames())
-	case skepv1.VolumeCall_DESCRIBE_STANDBY, skepv1.VolumeCall_CAPTURE, skepv1.VolumeCall_SEAL:
+	case skepv1.VolumeCall_DESCRIBE_STANDBY, skepv1.VolumeCall_CAPTURE, skepv1.VolumeCall_SEAL, skepv1.VolumeCall_TRIM_STANDBY:
 		reply, err = a.serveStandby(ctx, call)
 	default:
 		reply, err = a.serveBackup(ctx, conn, call)

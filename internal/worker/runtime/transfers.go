@@ -43,6 +43,14 @@ type Standbys interface {
 	// SealStandby makes the directory of a round the complete copy. It fails unless all its receivers are connected, and
 	// have completed their last round.
 	SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
+	// VerifyStandby compares the sealed copies of a failover's volumes with their checksums, for a limited time. The result
+	// includes the damage that was found earlier.
+	VerifyStandby(ctx context.Context, t *skepv1.VolumeTransfer) (*skepv1.StandbyVerification, error)
+	// DamagedStandbys returns the directories of the standbys whose sealed copy is known to be damaged.
+	DamagedStandbys() []string
+	// TrimStandby deletes the unsealed directory of the standby that has the ID of t, once its receivers have ended. It does
+	// nothing unless there is a sealed copy.
+	TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 }
 
 // Capture is the result of Standbys.CaptureVolumes.

@@ -12,9 +12,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
-// readBlocks calls take with each block of a regular file that is not a hole, in order. buf has the size of a block, and
-// holds its data during the call. extents are pairs of an offset and a length.
-func (f *file) readBlocks(ctx context.Context, buf []byte, take func(b block, extents []uint32) error) error {
+// readBlocks calls take with each block of a regular file that is not a hole, in order, from the number first. buf has
+// the size of a block, and holds its data during the call. extents are pairs of an offset and a length.
+func (f *file) readBlocks(ctx context.Context, first uint64, buf []byte, take func(b block, extents []uint32) error) error {
 	if f.Stat.Size == 0 {
 		return nil
 	}
@@ -23,7 +23,8 @@ func (f *file) readBlocks(ctx context.Context, buf []byte, take func(b block, ex
 		return fmt.Errorf("open %q: %w", f.Path, err)
 	}
 	defer func() { _ = in.Close() }() // only read from
-	var start, end int64              // the next range of data
+
+	start, end := int64(0), int64(first)*volumecall.BlockSize // the next range of data
 	advance := func() (err error) {
 		if start, err = in.Seek(end, unix.SEEK_DATA); err == nil {
 			end, err = in.Seek(start, unix.SEEK_HOLE)

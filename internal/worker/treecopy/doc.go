@@ -5,6 +5,8 @@
 // A Sender and Receive each keep an index of the copy in memory, for one connection. A new connection begins with the
 // receiver's index, which it builds from its disk, so an interrupted copy continues.
 //
+// The receiver's index can be stored as a Manifest, against which the copy is verified later.
+//
 // Neither side trusts its input. A container may change the source tree at any time, so the sender follows no links. The
 // receiver writes only into directories that it has created itself.
 package treecopy

@@ -14,10 +14,17 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
 
+// Hooks tell the owner of a copy when it changes. Both are required, and their errors end the copy.
+type Hooks struct {
+	// Begin is called before the first change of a round.
+	Begin func() error
+	// Complete is called when a round is verified and on disk. Any goroutine may call manifest until the next Begin returns.
+	Complete func(manifest ManifestFunc) error
+}
+
 // Receive serves the receiver's side of a copy into dir until the connection ends. The directory must exist, and have no
-// other writer. complete is called with true when a round is verified and on disk, and with false before the next change.
-// It fails with an error of kind Exhausted when less than reserve bytes are free.
-func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uint64, complete func(bool) error) error {
+// other writer. It fails with an error of kind Exhausted when less than reserve bytes are free.
+func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uint64, hooks Hooks) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -35,7 +42,7 @@ func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uin
 			return err
 		}
 		if !changing {
-			if err := complete(false); err != nil {
+			if err := hooks.Begin(); err != nil {
 				return err
 			}
 		}
@@ -43,7 +50,7 @@ func Receive(ctx context.Context, conn *volumecall.Conn, dir string, reserve uin
 		if changing {
 			err = w.apply(conn, m)
 		} else if err = w.endRound(ctx); err == nil {
-			if err = complete(true); err == nil {
+			if err = hooks.Complete(w.index.manifest); err == nil {
 				err = conn.Send(&skepv1.TreeMessage{Type: skepv1.TreeMessage_END, Hash: w.index.digest()})
 			}
 		}
@@ -66,7 +73,7 @@ func (w *writer) list(ctx context.Context, conn *volumecall.Conn) error {
 		if err != nil || e.kind() != unix.S_IFREG {
 			return err
 		}
-		return f.readBlocks(ctx, w.buf, func(b block, _ []uint32) error {
+		return f.readBlocks(ctx, 0, w.buf, func(b block, _ []uint32) error {
 			e.blocks = append(e.blocks, b)
 			return conn.Queue(&skepv1.TreeMessage{Type: skepv1.TreeMessage_HASH, Block: b.number, Hash: b.hash[:]})
 		})

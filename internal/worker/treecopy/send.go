@@ -53,7 +53,7 @@ func (s *Sender) Serve(ctx context.Context, conn *volumecall.Conn) error {
 		case kind == skepv1.TreeMessage_ENTRY:
 			last = &entry{attrs: m.GetAttributes()}
 			listed[string(m.GetPath())] = last
-		case kind == skepv1.TreeMessage_HASH && last != nil && len(m.GetHash()) == len(block{}.hash):
+		case kind == skepv1.TreeMessage_HASH && last != nil && len(m.GetHash()) == hashSize:
 			last.setBlock(block{m.GetBlock(), [16]byte(m.GetHash())})
 		case kind == skepv1.TreeMessage_ROUND:
 			if err := s.sendRound(ctx, conn, listed); err != nil {
@@ -191,7 +191,7 @@ func (s *Sender) sendBlocks(ctx context.Context, f *file, e *entry, begin func()
 		}
 		return nil
 	}
-	err := f.readBlocks(ctx, s.buf, func(b block, extents []uint32) error {
+	err := f.readBlocks(ctx, 0, s.buf, func(b block, extents []uint32) error {
 		if err := holesBefore(b.number); err != nil {
 			return err
 		}

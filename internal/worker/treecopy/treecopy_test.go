@@ -56,6 +56,8 @@ type session struct {
 	relay  volumecall.Relay
 	group  sync.WaitGroup
 	errs   [2]error
+	// manifest is that of the last round.
+	manifest []byte
 }
 
 func connect(t *testing.T, from, to string) *session {
@@ -68,7 +70,10 @@ func connect(t *testing.T, from, to string) *session {
 	}
 	s.relay.From = serve(0, func(c *volumecall.Conn) error { return s.sender.Serve(t.Context(), c) })
 	s.relay.To = serve(1, func(c *volumecall.Conn) error {
-		return treecopy.Receive(t.Context(), c, to, 0, func(bool) error { return nil })
+		return treecopy.Receive(t.Context(), c, to, 0, treecopy.Hooks{
+			Begin:    func() error { return nil },
+			Complete: func(manifest treecopy.ManifestFunc) (err error) { s.manifest, err = manifest(); return err },
+		})
 	})
 	t.Cleanup(func() { _ = s.close() })
 	return s
@@ -133,6 +138,7 @@ func TestEveryKindOfFile(t *testing.T) {
 		t.Errorf("sent %d bytes for one changed block", n)
 	}
 	same(t, from, to)
+	s.wantDamage(t, to)
 	must(t, s.close())
 	if n := connect(t, from, to).round(t); n != 0 {
 		t.Errorf("a new connection sent %d bytes again", n)
@@ -233,6 +239,7 @@ func TestRandomChanges(t *testing.T) {
 		}
 		s.round(t)
 		same(t, from, to)
+		s.wantDamage(t, to)
 		must(t, root.Close())
 	}
 }

@@ -85,7 +85,10 @@ func (r *rig) serve(ctx context.Context, leader *volumecall.Conn) error {
 	}
 	if call.GetAction() == skepv1.VolumeCall_AWAIT {
 		return r.server.Await(ctx, call.GetPeer(), func() error { return leader.Send(new(skepv1.VolumeReply)) }, func(c *volumecall.Conn) error {
-			return treecopy.Receive(ctx, c, r.to, 0, func(bool) error { return r.receiveErr })
+			return treecopy.Receive(ctx, c, r.to, 0, treecopy.Hooks{
+				Begin:    func() error { return r.receiveErr },
+				Complete: func(treecopy.ManifestFunc) error { return r.receiveErr },
+			})
 		})
 	}
 	return volumepeer.Push(ctx, leader, r.conn, call.GetPeer().GetTicket()+r.ticket, func(ctx context.Context, c *volumecall.Conn) error {

@@ -439,6 +439,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return e.freeSpace(ctx) })
 	g.Go(func() error { return e.images.RemoveUnused(ctx) })
 	g.Go(func() error { return e.images.KeepInventory(ctx) })
+	g.Go(func() error { return e.volumes.ScrubStandbys(ctx) })
 	<-ctx.Done()
 	err := g.Wait()
 	return errors.Join(err, e.Close())

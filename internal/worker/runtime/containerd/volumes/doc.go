@@ -11,6 +11,9 @@
 // and removals away from it, and describe.go and contents.go answer the leader and the backups. room.go lets a volume
 // leave a full disk. owndisk.go and stash.go replace a volume that has a file system of its own.
 //
+// Standby copies: capture.go reads the source, standby.go receives and seals, and trim.go deletes the unsealed directory.
+// manifests.go stores checksums and damage, which scrub.go finds in the background and verify.go before a failover.
+//
 // The volumes of plugins have records and directories too: drivers.go creates, finds and removes them, and
 // drivermount.go mounts them.
 package volumes

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
@@ -28,6 +28,7 @@ import (
 //	.transfers/ID/0/NAME
 //	.transfers/ID/1/NAME
 //	.transfers/ID/seal     a skepv1.StandbySeal
+//	.transfers/ID/checks   see manifests.go
 //
 // Nothing writes to the sealed directory. Store.transferring has a lock for the seal, and one for each volume's directory,
 // which its receiver holds while it is connected.
@@ -47,7 +48,7 @@ func (s *Store) standbyDir(t *skepv1.VolumeTransfer) string {
 
 // standbyCopy returns the copy of a volume in one of a standby's directories, or that directory for "".
 func (s *Store) standbyCopy(t *skepv1.VolumeTransfer, directory uint32, name string) string {
-	return filepath.Join(s.standbyDir(t), strconv.Itoa(int(directory)), name)
+	return volumeCopy{s.standbyDir(t), directory, name}.dir()
 }
 
 // checkStandby checks the parts of a transfer that become paths.
@@ -63,15 +64,15 @@ func checkStandby(t *skepv1.VolumeTransfer) error {
 	return nil
 }
 
-// readSeal returns the seal of a standby, or nil if it has none.
-func (s *Store) readSeal(t *skepv1.VolumeTransfer) (seal *skepv1.StandbySeal, _ error) {
-	data, err := os.ReadFile(filepath.Join(s.standbyDir(t), sealFile))
+// readSeal returns the seal in the directory of a standby, or nil if it has none.
+func readSeal(standby string) (seal *skepv1.StandbySeal, _ error) {
+	data, err := os.ReadFile(filepath.Join(standby, sealFile))
 	if err == nil {
 		seal = new(skepv1.StandbySeal)
 		err = proto.Unmarshal(data, seal)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the state of the standby copy in %s: %w", s.standbyDir(t), err)
+		return nil, fmt.Errorf("read the state of the standby copy in %s: %w", standby, err)
 	}
 	return seal, nil
 }
@@ -88,7 +89,7 @@ func (s *Store) DescribeStandby(ctx context.Context, t *skepv1.VolumeTransfer) (
 	if err := checkStandby(t); err != nil {
 		return nil, 0, err
 	}
-	seal, err := s.readSeal(t)
+	seal, err := readSeal(s.standbyDir(t))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -106,13 +107,21 @@ func (s *Store) DescribeStandby(ctx context.Context, t *skepv1.VolumeTransfer) (
 	return seal, room - min(room, reserve), err
 }
 
+// receivedRound is the last round of a connected receiver, if that has completed.
+type receivedRound struct {
+	newID string
+	// manifest may be called under the lock of the seal, without which the receiver begins no change.
+	manifest treecopy.ManifestFunc
+}
+
 // receiveStandby is ReceiveVolume for the rounds of a standby.
 func (s *Store) receiveStandby(ctx context.Context, t *skepv1.VolumeTransfer, conn *volumecall.Conn) error {
 	if err := checkStandby(t); err != nil {
 		return err
 	}
 	v := t.GetVolumes()[0]
-	dir := s.standbyCopy(t, t.GetStandby().GetDirectory(), v.GetName())
+	c := volumeCopy{s.standbyDir(t), t.GetStandby().GetDirectory(), v.GetName()}
+	dir := c.dir()
 	unlock, err := s.transferring.Lock(ctx, dir)
 	if err != nil {
 		return err
@@ -123,18 +132,21 @@ func (s *Store) receiveStandby(ctx context.Context, t *skepv1.VolumeTransfer, co
 	if err := errors.Join(err, s.beginChange(ctx, t, dir)); err != nil {
 		return err
 	}
-	if err := s.makeHidden(filepath.Join(dir, "_data")); err != nil {
+	if err := s.makeHidden(c.data()); err != nil {
 		return err
 	}
-	err = treecopy.Receive(ctx, conn, filepath.Join(dir, "_data"), reserve, func(complete bool) error {
-		if !complete {
-			return s.wrote(s.beginChange(ctx, t, dir))
-		}
-		s.received.Store(dir, v.GetNewId())
-		return s.wrote(nil)
+	if err := c.discardDamage(); err != nil {
+		return err
+	}
+	err = treecopy.Receive(ctx, conn, c.data(), reserve, treecopy.Hooks{
+		Begin: func() error { return s.wrote(cmp.Or(s.beginChange(ctx, t, dir), c.checkUndamaged())) },
+		Complete: func(manifest treecopy.ManifestFunc) error {
+			s.received.Store(dir, receivedRound{v.GetNewId(), manifest})
+			return s.wrote(nil)
+		},
 	})
 	if model.KindOf(err) == model.Exhausted && s.beginChange(ctx, t, dir) == nil { // the partial copy only takes space
-		return errors.Join(err, os.RemoveAll(dir))
+		return errors.Join(err, c.remove())
 	}
 	return err
 }
@@ -147,7 +159,7 @@ func (s *Store) beginChange(ctx context.Context, t *skepv1.VolumeTransfer, dir s
 	}
 	defer unlock()
 	s.received.Delete(dir)
-	switch seal, err := s.readSeal(t); {
+	switch seal, err := readSeal(s.standbyDir(t)); {
 	case err != nil || seal == nil:
 		return err
 	case seal.GetDirectory() == t.GetStandby().GetDirectory():
@@ -167,10 +179,18 @@ func (s *Store) SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 		return err
 	}
 	defer unlock()
-	seal := &skepv1.StandbySeal{Directory: t.GetStandby().GetDirectory(), Time: t.GetStandby().GetTime(), Volumes: t.GetVolumes()}
+	seal := &skepv1.StandbySeal{
+		Directory: t.GetStandby().GetDirectory(), Time: t.GetStandby().GetTime(), Volumes: t.GetVolumes(), ManifestHashes: map[string][]byte{},
+	}
 	for _, v := range t.GetVolumes() {
-		if id, _ := s.received.Load(s.standbyCopy(t, seal.GetDirectory(), v.GetName())); id != v.GetNewId() {
+		c := volumeCopy{s.standbyDir(t), seal.GetDirectory(), v.GetName()}
+		found, _ := s.received.Load(c.dir())
+		round, isComplete := found.(receivedRound)
+		if !isComplete || round.newID != v.GetNewId() {
 			return model.Errorf(model.Unavailable, "the copy of volume %s was interrupted", v.GetName())
+		}
+		if seal.ManifestHashes[v.GetName()], err = s.writeManifest(c, round.manifest); err != nil {
+			return err
 		}
 	}
 	data, err := proto.Marshal(seal)
@@ -179,6 +199,10 @@ func (s *Store) SealStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 	}
 	if err := s.wrote(atomicfile.Write(filepath.Join(s.standbyDir(t), sealFile), data, 0o600)); err != nil {
 		return err
+	}
+	select {
+	case s.sealed <- struct{}{}:
+	default: // already signaled
 	}
 	return s.dropUnsealed(t)
 }
@@ -189,7 +213,7 @@ func (s *Store) dropUnsealed(t *skepv1.VolumeTransfer) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if !slices.Contains(transfers.Names(t), e.Name()) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+			err = errors.Join(err, volumeCopy{s.standbyDir(t), t.GetStandby().GetDirectory(), e.Name()}.remove())
 		}
 	}
 	return err
@@ -204,21 +228,11 @@ func (s *Store) lockSealed(ctx context.Context, t *skepv1.VolumeTransfer) (_ *sk
 	if err := checkStandby(t); err != nil {
 		return nil, nil, err
 	}
-	var dirs []string
-	for _, name := range transfers.Names(t) {
-		dirs = append(dirs, s.standbyCopy(t, 0, name), s.standbyCopy(t, 1, name))
-	}
-	unlockDirs, err := s.transferring.LockAll(ctx, dirs)
+	unlock, err := s.lockStandby(ctx, s.standbyDir(t), transfers.Names(t))
 	if err != nil {
 		return nil, nil, err
 	}
-	unlockSeal, err := s.transferring.Lock(ctx, s.standbyDir(t)) // last, as in a receiver
-	if err != nil {
-		unlockDirs()
-		return nil, nil, err
-	}
-	unlock = func() { unlockSeal(); unlockDirs() }
-	seal, err := s.readSeal(t)
+	seal, err := readSeal(s.standbyDir(t))
 	if err == nil && !transfers.Covers(seal, t) {
 		err = model.Errorf(model.NotFound, "node %s has no complete standby copy of these volumes", t.GetTo())
 	}
@@ -229,4 +243,22 @@ func (s *Store) lockSealed(ctx context.Context, t *skepv1.VolumeTransfer) (_ *sk
 	t = proto.CloneOf(t)
 	t.Standby.Directory = seal.GetDirectory()
 	return t, unlock, nil
+}
+
+// lockStandby waits until the copies of some volumes have no receivers, and locks them and the seal.
+func (s *Store) lockStandby(ctx context.Context, standby string, names []string) (unlock func(), _ error) {
+	var dirs []string
+	for _, name := range names {
+		dirs = append(dirs, volumeCopy{standby, 0, name}.dir(), volumeCopy{standby, 1, name}.dir())
+	}
+	unlockDirs, err := s.transferring.LockAll(ctx, dirs)
+	if err != nil {
+		return nil, err
+	}
+	unlockSeal, err := s.transferring.Lock(ctx, standby) // last, as in a receiver
+	if err != nil {
+		unlockDirs()
+		return nil, err
+	}
+	return func() { unlockSeal(); unlockDirs() }, nil
 }

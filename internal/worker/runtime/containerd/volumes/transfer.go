@@ -147,11 +147,11 @@ func (s *Store) ReceiveVolume(ctx context.Context, t *skepv1.VolumeTransfer, con
 		if err := s.makeHidden(filepath.Join(dir, "_data")); err != nil {
 			return err
 		}
-		return treecopy.Receive(ctx, conn, filepath.Join(dir, "_data"), 0, func(complete bool) error {
-			if !complete {
+		return treecopy.Receive(ctx, conn, filepath.Join(dir, "_data"), 0, treecopy.Hooks{
+			Begin: func() error {
 				return errors.Join(s.checkVacant(t, v.GetName()), os.RemoveAll(filepath.Join(dir, idFile)))
-			}
-			return writeID(dir, v.GetNewId())
+			},
+			Complete: func(treecopy.ManifestFunc) error { return writeID(dir, v.GetNewId()) },
 		})
 	})
 }

@@ -82,7 +82,9 @@ type Store struct {
 	transferring keyed.Locks // by transfer and volume
 	undone       sync.Map    // the IDs of the transfers that were undone
 	senders      sync.Map    // the connected *treecopy.Sender of a volume, by its new ID
-	received     sync.Map    // the new ID whose connected receiver has completed a round, by the standby's directory
+	received     sync.Map    // a receivedRound, by the directory of the copy
+
+	sealed chan struct{} // has a value when a standby was sealed
 
 	afterWrite func() error // nil except in tests
 }
@@ -110,7 +112,7 @@ func lost(name string, created time.Time) *record {
 func Open(cfg Config) (*Store, error) {
 	s := &Store{
 		cfg: cfg, all: map[string]*record{}, claims: map[string][]string{}, busy: map[string]*operation{},
-		leftBehind: map[string]string{}, lookup: resolve,
+		leftBehind: map[string]string{}, lookup: resolve, sealed: make(chan struct{}, 1),
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o711); err != nil {
 		return nil, fmt.Errorf("make directory of volumes: %w", err)

@@ -1,0 +1,46 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// TrimStandby implements runtime.Standbys.
+func (s *Store) TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error {
+	if !validID.MatchString(t.GetId()) {
+		return model.Errorf(model.Invalid, "invalid ID of a standby copy")
+	}
+	standby := filepath.Join(s.cfg.Dir, transfersDir, t.GetId())
+	var names []string
+	for directory := range uint32(2) {
+		entries, err := os.ReadDir(volumeCopy{standby: standby, directory: directory}.dir())
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		for _, e := range entries {
+			names = append(names, e.Name())
+		}
+	}
+	unlock, err := s.lockStandby(ctx, standby, names)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	seal, err := readSeal(standby)
+	if err != nil || len(sealedCopies(standby, seal)) == 0 { // then the other directory may have the only data
+		return err
+	}
+	for _, name := range names { // only those whose receivers are locked out
+		if err := (volumeCopy{standby, 1 - seal.GetDirectory(), name}).remove(); err != nil {
+			return err
+		}
+	}
+	_ = os.Remove(volumeCopy{standby: standby, directory: 1 - seal.GetDirectory()}.dir()) // it may be gone already
+	return nil
+}
