@@ -27,7 +27,7 @@ func (m *Mover) FailOverVolume(ctx context.Context, req *skepv1.FailOverVolumeRe
 			return nil, model.Errorf(model.Precondition, "%v, and has the standby copy: bring it back", err)
 		}
 		t.NodeIsOff = req.GetNodeIsOff()
-		return m.Start(ctx, s, t, "", req.GetDryRun())
+		return m.startVerified(ctx, s, t, req)
 	})
 }
 

@@ -18,6 +18,9 @@ func volumeFailoverCommand(a *cmdutil.App) *cobra.Command {
 of the replica fail over together, with all services that use them. What was written after the copy was
 made is not in it; --plan shows its time.
 
+The command first checks the names and sizes of the files in the copy, and reads their contents for up to
+10 seconds. It refuses a copy that is damaged, unless you add --accept-damage.
+
 A node that is only cut off still runs its tasks, even after skep nodes rm. So power it off first, and
 confirm that with --node-is-off. Services with the label skep.fence need no confirmation once their
 leases have expired.
@@ -32,6 +35,7 @@ If the node returns, its data is kept, and no task starts on it unless you run s
 		},
 	}
 	c.Flags().BoolVar(&req.NodeIsOff, "node-is-off", false, "confirm that the volume's node is powered off")
+	c.Flags().BoolVar(&req.AcceptDamage, "accept-damage", false, "use the copy even if files in it are damaged")
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show the copy and the tasks, and change nothing")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
 	return c

@@ -165,7 +165,8 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 	if err != nil {
 		return fmt.Errorf("wait for the %s, which goes on: %w", transfers.Title(t), err)
 	}
-	t.Warnings, t.SinceBackup = started.GetWarnings(), started.GetSinceBackup() // only the first response has them
+	// Only the first response has these.
+	t.Warnings, t.SinceBackup, t.Verification = started.GetWarnings(), started.GetSinceBackup(), started.GetVerification()
 	return errors.Join(a.PrintResponse(t, nil), transferOutcome(a, t))
 }
 
@@ -192,6 +193,7 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
 	} else if transfers.IsFailover(t) {
 		a.Infof("replicas that fail over: %s", cmdutil.ListSome(slots))
+		a.Infof("%s", strings.Join(describeVerification(t.GetVerification()), "\n"))
 	}
 }
 
