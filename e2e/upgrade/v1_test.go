@@ -23,7 +23,7 @@ func TestFromV1(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
 	u.LoadImages(t)
-	scenarios := []v1Scenario{newDamagedCheckout(t, u)}
+	scenarios := []v1Scenario{newDamagedCheckout(t, u), newOldStandby(t, u)} // the last one kills w1
 
 	u.upgradeNode("m1")
 	u.lead("m1")

@@ -1,0 +1,69 @@
+package upgrade
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
+)
+
+// oldStandby has two services on w1. The standby of "unverified" is on m2, and is last written by the old program. That of
+// "verified" is on m1, which is upgraded first.
+type oldStandby struct{ u *upgrade }
+
+var standbyTime = regexp.MustCompile(`standby\s+copy\s+on\s+node\s+\w+\s+from\s+(\S+);`)
+
+func newOldStandby(t *testing.T, u *upgrade) oldStandby {
+	t.Helper()
+	s := oldStandby{u}
+	for service, other := range map[string]string{"unverified": "m1", "verified": "m2"} {
+		u.CreateService(t, "m1", service, strings.Fields("--mount source="+service+",target=/data --constraint node.role==worker"))
+		u.ExecInTask(t, "m1", service, "sh", "-c", "echo entry >/data/file")
+		u.Docker(t, "m1", strings.Fields("service update -d --no-resolve-image --label-add skep.standby=5s --constraint-rm node.role==worker "+
+			"--constraint-add node.hostname!=m3 --constraint-add node.hostname!="+other+" "+service)...)
+	}
+	s.wantRounds(t)
+	return s
+}
+
+// wantRounds waits until both services have a copy that is newer than the call.
+func (s oldStandby) wantRounds(t *testing.T) {
+	t.Helper()
+	since := time.Now()
+	for _, service := range []string{"unverified", "verified"} {
+		harness.Eventually(t, time.Minute, service+" has a new standby copy", func() error {
+			out, err := s.u.Skep(t, "m1", "explain", service)
+			if found := standbyTime.FindStringSubmatch(out); found != nil {
+				if at, _ := time.Parse(time.RFC3339, found[1]); at.After(since) {
+					return nil
+				}
+			}
+			return harness.Unexpected(out, err)
+		})
+	}
+}
+
+// mixed checks that rounds continue between old and new nodes.
+func (s oldStandby) mixed(t *testing.T) {
+	s.wantRounds(t)
+	// Rounds do not resume while a standalone container mounts the volume, so m2 keeps the seal of the old program.
+	s.u.Docker(t, "w1", "create", "-v", "unverified:/data", testimage.V1)
+}
+
+// upgraded kills w1, and leaves it down.
+func (s oldStandby) upgraded(t *testing.T) {
+	s.u.Dev(t, "kill", "w1", "--containers")
+	s.u.WantProblem(t, "m1", time.Minute, "--node-is-off")
+	for service, want := range map[string]string{
+		"unverified": "warning: the copy is not verified: the copy was made by a version of Skep before 1.1.0",
+		"verified":   "2 of 2 files, and 6B of 6B",
+	} {
+		s.u.wantSkep("m1", "volume failover "+service+" --node-is-off", want)
+		if got := s.u.ExecInTask(t, "m1", service, "cat", "/data/file"); strings.TrimSpace(got) != "entry" {
+			t.Errorf("volume %s has %q", service, got)
+		}
+	}
+}
