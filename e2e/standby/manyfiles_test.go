@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -54,9 +55,11 @@ func TestManyFiles(t *testing.T) {
 		}
 	}
 	r.setOtherWorkers(t, "active")
+	var pauses []time.Duration
 	for round := range 5 {
 		since := time.Now()
 		pause, gap := r.wantRound(t, db, since), r.longestGap(t, db, since)
+		pauses = append(pauses, pause)
 		if t.Logf("round %d: paused for %s, longest gap between writes %s", round+1, pause, gap); pause == 0 || pause > 2*time.Second {
 			t.Error("the pause is not within its limit")
 		}
@@ -65,10 +68,14 @@ func TestManyFiles(t *testing.T) {
 		t.Error("a round has reached the pause limit")
 	}
 
-	r.update(t, db, "--label-add", "skep.standby.pause=200ms")
-	r.WantProblem(t, "m1", 5*time.Minute, "files, too many to check", "raise skep.standby.pause")
-	r.update(t, db, "--label-add", "skep.standby.pause=2s")
-	r.wantRound(t, db, time.Now())
+	if slices.Min(pauses) > 200*time.Millisecond {
+		r.update(t, db, "--label-add", "skep.standby.pause=200ms")
+		r.WantProblem(t, "m1", 5*time.Minute, "files, too many to check", "raise skep.standby.pause")
+		r.update(t, db, "--label-add", "skep.standby.pause=2s")
+		r.wantRound(t, db, time.Now())
+	} else {
+		t.Log("this machine is too fast to exceed the lowest pause limit")
+	}
 
 	r.Dev(t, "kill", "w1", "--containers")
 	r.WantProblem(t, "m1", time.Minute, "--node-is-off")
