@@ -30,8 +30,8 @@ paths need a running task, and what you write there is lost when that is replace
 If DESTINATION is a directory, SOURCE is copied into it; otherwise it becomes the name of the copy. A
 SOURCE that ends in /. stands for the content of the directory. Existing files are replaced, and symbolic
 links are copied as links. With - as the local side, the command reads or writes a tar archive.
-As with docker cp, extended attributes other than capabilities are not copied, and the holes of sparse
-files take up space on this computer.
+Extended attributes other than capabilities are not copied, and the holes of sparse files take up space on
+this computer.
 
 Files in a volume get the owner of their directory, and others the user of the task. The command needs
 the permission of skep exec, on every service that mounts the volume.`,
