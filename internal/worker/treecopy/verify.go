@@ -172,7 +172,7 @@ func (v *verifier) reportUnlisted(dir *file) error {
 	return nil
 }
 
-// compareBlocks reads the rest of a regular file. A hole equals zeros, because a file system may store either as the other.
+// compareBlocks reads the rest of a regular file. A hole equals zeros: a file system may store either as the other.
 func (v *verifier) compareBlocks(ctx context.Context, f *file, e *skepv1.ManifestEntry) error {
 	if v.Uncached && e.GetSize() > 0 {
 		f.dropCache()

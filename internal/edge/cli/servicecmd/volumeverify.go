@@ -7,11 +7,11 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
-// describeVerification returns the lines that say how much of its standby copy a failover has verified. v is nil if the
-// leader does not verify.
+// describeVerification returns the lines that say how much of its standby copy a failover has verified. v is nil if an
+// older leader has not verified it, or an older manager has dropped the result.
 func describeVerification(v *skepv1.StandbyVerification) (lines []string) {
 	if v == nil {
-		return []string{"warning: the copy is not verified: the leader runs a version of Skep before 1.1.0"}
+		return []string{"warning: the copy may be unverified: a manager runs a version of Skep before 1.1.0"}
 	}
 	if v.GetFiles() > 0 {
 		lines = append(lines, fmt.Sprintf("verified the names and sizes of %d of %d files, and %s of %s of their contents",
