@@ -53,3 +53,33 @@ func TestVolumeID(t *testing.T) {
 		t.Errorf("a volume on shared storage has the id %q", got)
 	}
 }
+
+func TestIDAfterLossOfData(t *testing.T) {
+	for name, c := range map[string]struct {
+		file    string // of the directory that comes back
+		keepsID bool
+	}{
+		"the disk is put back": {"table", true},
+		"an empty directory":   {},
+		"a new file system":    {file: lostAndFound},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			_, err := n.CreateVolume(t.Context(), volume.CreateRequest{Name: "data"})
+			succeed(t, err)
+			before, err := n.VolumeID(t.Context(), "data")
+			succeed(t, err)
+			succeed(t, os.RemoveAll(n.data("data")))
+			if n.checkData("data") == nil {
+				t.Fatal("a container may start without the directory")
+			}
+			succeed(t, os.MkdirAll(filepath.Join(n.data("data"), c.file), 0o700))
+			succeed(t, n.checkData("data"))
+			succeed(t, os.WriteFile(filepath.Join(n.data("data"), "written by the container"), nil, 0o600))
+			after, err := n.VolumeID(t.Context(), "data")
+			if err != nil || (after == before) != c.keepsID {
+				t.Errorf("the id was %q, and is %q, %v", before, after, err)
+			}
+		})
+	}
+}

@@ -28,8 +28,11 @@ func (s *Store) CheckMounts(mounts []Mount) error {
 // sign of data elsewhere.
 func (s *Store) checkData(name string) error {
 	dir := s.data(name)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return nil
+	s.identifying.Lock()
+	_, err := s.trackLoss(name)
+	s.identifying.Unlock()
+	if _, missing := os.Stat(dir); !errors.Is(missing, fs.ErrNotExist) {
+		return err
 	}
 	s.mu.Lock()
 	former := s.leftBehind[name]
@@ -43,6 +46,6 @@ func (s *Store) checkData(name string) error {
 				name, link, target)
 		}
 	}
-	return model.Errorf(model.Precondition, "the data of volume %s is missing: mount its disk or restore it; only if it is lost for good, "+
-		"start empty with `mkdir -p %s`", name, dir)
+	return model.Errorf(model.Precondition, "the data of volume %s is missing: mount its disk; only if it is lost for good, and there is "+
+		"no standby copy or backup, start empty with `mkdir -p %s`", name, dir)
 }
