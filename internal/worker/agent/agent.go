@@ -151,6 +151,8 @@ type Agent struct {
 	unpacking   atomic.Uint64
 	// pauses are the locks of package quiesce.
 	pauses keyed.Locks
+	// mustReportVolumes is set when the leader may not know the volumes although they are as last reported.
+	mustReportVolumes atomic.Bool
 
 	mu           sync.Mutex
 	conn         grpc.ClientConnInterface // of the current session, or nil

@@ -37,7 +37,10 @@ func (a *Agent) serveStandby(ctx context.Context, call *skepv1.VolumeCall) (_ *s
 	case skepv1.VolumeCall_SEAL:
 		err = engine.SealStandby(ctx, t)
 	case skepv1.VolumeCall_TRIM_STANDBY:
-		err = engine.TrimStandby(ctx, t)
+		if err = engine.TrimStandby(ctx, t); err == nil {
+			reply.Volumes = []*skepv1.NodeVolume{{}} // it stands for all volumes of the standby
+			reply.Seal, reply.Volumes[0].Bytes, err = engine.MeasureStandby(ctx, t)
+		}
 	default:
 		reply.Seal, reply.FreeBytes, err = engine.DescribeStandby(ctx, t)
 		if err == nil && call.GetVerify() {

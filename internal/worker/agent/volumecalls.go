@@ -60,6 +60,7 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		}
 	case skepv1.VolumeCall_UNLOCK:
 		err = engine.UnlockVolumes(ctx, call.GetNames())
+		a.mustReportVolumes.Store(true)
 	case skepv1.VolumeCall_INSTALL:
 		err = engine.InstallVolumes(ctx, t)
 	case skepv1.VolumeCall_RETIRE:

@@ -35,13 +35,16 @@ func (a *Agent) reportVolumes(ctx context.Context, conn grpc.ClientConnInterface
 	for retry := (backoff.Policy{First: volumesRetry, Max: describeEvery}); ; {
 		var again <-chan time.Time
 		var err error
+		if a.mustReportVolumes.Swap(false) {
+			sent = nil
+		}
 		if sent, err = a.sendVolumes(ctx, conn, sent); err != nil && ctx.Err() == nil {
 			a.cfg.Log.Warn("volumes not reported, trying again", slog.Any("error", err))
 		}
 		switch {
 		case sent == nil:
 			again, retry.First = time.After(retry.First), min(2*retry.First, retry.Max)
-		case slices.ContainsFunc(sent.GetVolumes(), (*skepv1.LocalVolume).GetEmpty): // no event tells of a first file
+		case len(sent.GetVolumes()) > 0: // no event reports a first file, or a directory that has vanished
 			again = time.After(describeEvery)
 		}
 		if err := backoff.Sleep(ctx, reportGap); err != nil {

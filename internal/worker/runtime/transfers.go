@@ -51,6 +51,8 @@ type Standbys interface {
 	// TrimStandby deletes the unsealed directory of the standby that has the ID of t, once its receivers have ended. It does
 	// nothing unless there is a sealed copy.
 	TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
+	// MeasureStandby returns the seal of that standby, or nil, and the disk space that it takes.
+	MeasureStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, bytes int64, _ error)
 }
 
 // Capture is the result of Standbys.CaptureVolumes.

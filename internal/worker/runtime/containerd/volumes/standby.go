@@ -219,10 +219,10 @@ func (s *Store) dropUnsealed(t *skepv1.VolumeTransfer) error {
 	return err
 }
 
-// lockSealed waits until no round can change a standby, and returns its failover with the sealed directory filled in.
+// lockSealed waits until no round can change a standby, and returns its transfer with the sealed directory filled in.
 // Other transfers are returned as they are.
 func (s *Store) lockSealed(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.VolumeTransfer, unlock func(), _ error) {
-	if !transfers.IsFailover(t) {
+	if !transfers.UsesStandby(t) {
 		return t, func() {}, nil
 	}
 	if err := checkStandby(t); err != nil {

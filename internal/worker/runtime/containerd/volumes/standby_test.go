@@ -372,3 +372,14 @@ func TestPartialFailover(t *testing.T) {
 		}
 	}
 }
+
+// The source of a recovery has no standby, and must still get its volumes back.
+func TestUndoUnlocksSourceOfRecovery(t *testing.T) {
+	r := newSealedRig(t)
+	r.disconnect()
+	r.Kind = skepv1.VolumeTransfer_RESTORE
+	succeed(t, errors.Join(r.lock(t.Context()), r.undo(t.Context())))
+	if got, err := r.from.start(t, "data"); err != nil || got != "old data" {
+		t.Errorf("a container finds %q, %v", got, err)
+	}
+}

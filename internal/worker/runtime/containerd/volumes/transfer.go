@@ -45,10 +45,10 @@ func (s *Store) oldDir(transfer, name string) string {
 
 // incoming returns the directory that becomes a volume when a transfer is installed.
 func (s *Store) incoming(t *skepv1.VolumeTransfer, name string) string {
-	switch t.GetKind() {
-	case skepv1.VolumeTransfer_REVERT:
+	switch {
+	case t.GetKind() == skepv1.VolumeTransfer_REVERT:
 		return s.oldDir(t.GetReverts(), name)
-	case skepv1.VolumeTransfer_FAILOVER:
+	case transfers.UsesStandby(t):
 		return s.standbyCopy(t, t.GetStandby().GetDirectory(), name)
 	default:
 		return s.newDir(t.GetId(), name)
@@ -242,7 +242,7 @@ func (s *Store) install(ctx context.Context, t *skepv1.VolumeTransfer, v *skepv1
 		return model.Errorf(model.Precondition, "the new copy of volume %s is not on the disk that is mounted for it at %s: unmount that",
 			name, s.data(name))
 	}
-	if t.GetKind() == skepv1.VolumeTransfer_REVERT || transfers.IsFailover(t) {
+	if t.GetKind() == skepv1.VolumeTransfer_REVERT || transfers.UsesStandby(t) {
 		if err := s.wrote(writeID(from, v.GetNewId())); err != nil {
 			return err
 		}
@@ -338,13 +338,16 @@ func (s *Store) register(name string, labels map[string]string) error {
 // UndoTransfer implements runtime.VolumeTransfers.
 func (s *Store) UndoTransfer(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	s.undone.Store(t.GetId(), true)
-	t, unlock, err := s.lockSealed(ctx, t)
-	if model.KindOf(err) == model.NotFound { // so nothing was installed
-		return nil
-	} else if err != nil {
+	sealed, unlock, err := s.lockSealed(ctx, t)
+	switch {
+	case err == nil:
+		defer unlock()
+		t = sealed
+	case model.KindOf(err) != model.NotFound:
 		return err
+	case !transfers.HasSource(t): // nothing was installed, and nothing locked
+		return nil
 	}
-	defer unlock()
 	err = s.eachLocked(ctx, t, s.withRoom(func(v *skepv1.TransferredVolume) (err error) {
 		if stashed(s.incoming(t, v.GetName())) {
 			err = s.undoOnDisk(t, v)

@@ -44,3 +44,17 @@ func (s *Store) TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 	_ = os.Remove(volumeCopy{standby: standby, directory: 1 - seal.GetDirectory()}.dir()) // it may be gone already
 	return nil
 }
+
+// MeasureStandby implements runtime.Standbys.
+func (s *Store) MeasureStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, bytes int64, _ error) {
+	if !validID.MatchString(t.GetId()) {
+		return nil, 0, model.Errorf(model.Invalid, "invalid ID of a standby copy")
+	}
+	standby := filepath.Join(s.cfg.Dir, transfersDir, t.GetId())
+	seal, err := readSeal(standby)
+	if err != nil || seal == nil {
+		return nil, 0, err
+	}
+	size, err := walkSize(ctx, standby, allocated)
+	return seal, size, err
+}
