@@ -367,7 +367,7 @@ fuzz: ## run every fuzz target for FUZZTIME (default 20s)
 .PHONY: generate
 generate: ## regenerate api from its .proto files, and the reference pages from the code
 	./api/generate.sh
-	$(GO) test -count=1 ./api ./internal/edge/skepapi ./internal/platform/policyfile -update
+	$(GO) test -count=1 ./api ./internal/edge/skepapi ./internal/platform/policyfile ./internal/core/problemcode -update
 	$(GO) test -count=1 ./internal/edge/cli $(addprefix ./internal/edge/cli/,daemonconfig policycmd) \
 		-run '^Test(Reference|RuleTable|ConfigurationPage|SampleFile)$$' -update
 

@@ -31,6 +31,16 @@ func (c *Client) FailOverVolume(ctx context.Context, req *skepv1.FailOverVolumeR
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/failover", nil, req))
 }
 
+// RecoverStandby starts to replace volumes with a standby copy that was kept as the last one of their earlier data.
+func (c *Client) RecoverStandby(ctx context.Context, req *skepv1.KeptStandbySelector) (*skepv1.VolumeTransfer, error) {
+	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/standby/recover", nil, req))
+}
+
+// RemoveStandby deletes a standby copy that was kept.
+func (c *Client) RemoveStandby(ctx context.Context, req *skepv1.KeptStandbySelector) (*skepv1.RemoveVolumeResponse, error) {
+	return call[skepv1.RemoveVolumeResponse](ctx, c, post("/volumes/standby/remove", nil, req))
+}
+
 // CancelTransfer cancels the move, restore or revert of a volume.
 func (c *Client) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) (*skepv1.VolumeTransfer, error) {
 	return call[skepv1.VolumeTransfer](ctx, c, post("/volumes/cancel", nil, req))

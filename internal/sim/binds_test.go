@@ -122,11 +122,11 @@ func TestBindDataLeftBehind(t *testing.T) {
 			w.createOn(home, binding("system", "/proc"))
 			w.createOn(home, binding("remote", dir+"-remote")) // which no node reports as local, like a path on NFS
 			home.powerOff()
-			w.await("status reports it", 3*time.Minute, w.names("service db uses "+dir, "earlier data on node m2", "bring that node back"))
+			w.await("status reports it", 3*time.Minute, w.names("service db uses "+dir, "earlier data on node m2", "bring node m2 back"))
 			home.start()
 			w.machines[0].halt()
 			w.machines[0].start()
-			w.await("a new leader reports it", time.Minute, w.names(dir, "To use that data, add", way))
+			w.await("a new leader reports it", time.Minute, w.names(dir, "To use that data, give", way))
 			if strings.Contains(way, "dismiss") {
 				w.check(w.volume("dismiss", "db"))
 			} else {

@@ -57,7 +57,8 @@ var volumeMutants = []mutant{
 	}},
 	{"state restore", "starts without", []edit{{"control/statebackup/volumes.go", "if to == feature.LevelVolumes {", "if false {"}}},
 	{"rename", "which was removed", []edit{{"core/volumes/claim.go", ", formerWriter(s, t))", ")"}}},
-	{"status", "copies of", []edit{{"core/volumes/findings.go", "slices.Concat(rs.splits(r), ", "slices.Concat("}}},
+	{"status", "copies of", []edit{{"core/volumes/findings.go", "rs.splits(r), rs.unused(r)", "rs.unused(r)"}}},
+	{"last copy", "has the last copy", []edit{{"core/standby/lastcopy.go", " || !model.NodeReady(s.Node(source.GetNodeId()))", " || !model.NodeReady(s.Node(b.GetNodeId()))"}}},
 	{"late backup", "is in no backup", []edit{{"core/health/backups.go", "case !late.IsZero():", "case false:"}}},
 }
 

@@ -256,7 +256,7 @@ func TestWipedVolumeIsNoticed(t *testing.T) {
 		}
 		wipe(w.createOn(home, database("db", volumespec.StayLabel)), "db")
 		w.stays("the database does not start", time.Minute, w.onlyOn("db", nil))
-		w.check(w.names("volume db on node m2 was deleted", "skep volume assign db.1 m2")())
+		w.check(w.names("node m2 no longer has the data of db.1", "skep volume assign db.1 m2")())
 		w.check(w.any("POST", "/skep/v1/volumes/assign", assignment("db", home), nil))
 		w.await("it starts on the volume that was accepted", 10*time.Second, w.onlyOn("db", home))
 		w.await("nothing is wrong", 10*time.Second, w.allClear)

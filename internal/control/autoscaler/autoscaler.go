@@ -23,7 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -91,10 +91,10 @@ func (a *Autoscaler) Statuses(now time.Time) map[string]*skepv1.ScaleStatus {
 	for id, d := range services {
 		s := &skepv1.ScaleStatus{Notes: d.plan.Notes()}
 		if text, lasted := d.plan.Blind(); text != "" {
-			s.ProblemCode, s.Problem, s.Since = health.ScaleNoMetrics, "it cannot be scaled, because "+text, timestamppb.New(now.Add(-lasted))
+			s.ProblemCode, s.Problem, s.Since = problemcode.ScaleNoMetrics, "it cannot be scaled, because "+text, timestamppb.New(now.Add(-lasted))
 		}
 		if d.refusal != "" {
-			s.ProblemCode, s.Problem = health.ScaleLimited, "it cannot grow with its load: "+d.refusal
+			s.ProblemCode, s.Problem = problemcode.ScaleLimited, "it cannot grow with its load: "+d.refusal
 			s.Since = timestamppb.New(now.Add(-time.Since(d.refused)))
 		}
 		out[id] = s

@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -166,13 +167,13 @@ func TestLimitsBind(t *testing.T) {
 		limit(3)
 		r.load(80, time.Minute)
 		r.want(3)
-		if text := r.problems(health.ScaleLimited); !strings.Contains(text, "service shop_web: it cannot grow with its load: the limit of stack shop") {
+		if text := r.problems(problemcode.ScaleLimited); !strings.Contains(text, "service shop_web: it cannot grow with its load: the limit of stack shop") {
 			r.Errorf("status reports %q", text)
 		}
 		limit(20)
 		r.load(80, time.Minute)
 		r.want(8)
-		if text := r.problems(health.ScaleLimited); text != "" {
+		if text := r.problems(problemcode.ScaleLimited); text != "" {
 			r.Errorf("status still reports %q", text)
 		}
 	})
@@ -186,7 +187,7 @@ func TestRulesBind(t *testing.T) {
 		})
 		r.load(80, time.Minute)
 		r.want(4)
-		if text := r.problems(health.ScaleLimited); !strings.Contains(text, "max-replicas") {
+		if text := r.problems(problemcode.ScaleLimited); !strings.Contains(text, "max-replicas") {
 			r.Errorf("status reports %q", text)
 		}
 	})

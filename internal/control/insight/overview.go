@@ -11,15 +11,16 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/signatures"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // adminProblems returns the problems that this package finds in addition to core/health, for the user that ctx names.
 func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
 	return slices.Concat(
-		health.Type{Code: "manager-too-old", Severity: health.Impaired, Kind: health.OfManagers}.Plain(featurelevel.Problems(s)...),
+		health.Type{Code: problemcode.ManagerTooOld, Severity: health.Impaired, Kind: health.OfManagers}.Plain(featurelevel.Problems(s)...),
 		signatures.Problems(s, s.Services()),
-		health.Type{Code: "user-certificate", Severity: health.Soon, Kind: health.OfSwarm}.Plain(accounts.Problems(ctx, s)...))
+		health.Type{Code: problemcode.UserCertificate, Severity: health.Soon, Kind: health.OfSwarm}.Plain(accounts.Problems(ctx, s)...))
 }
 
 // Overview summarizes one snapshot for the user that ctx names. Observed may be nil.
@@ -37,7 +38,7 @@ func (i *Server) Problems(ctx context.Context, s *store.Snapshot) []*skepv1.Prob
 	observed := i.observations()
 	return health.Evaluate(health.Input{
 		State: s, Members: i.members.Members(), Voters: i.members.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
-		AllNames: true, OmitOutput: true,
+		AllNames: true, OmitOutput: true, OmitNotes: true,
 	}, nowOf(observed)).GetDetails()
 }
 

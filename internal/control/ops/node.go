@@ -3,8 +3,6 @@ package ops
 import (
 	"context"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -12,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/volumeops"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -175,13 +173,7 @@ func (o *Ops) RemoveNode(ctx context.Context, req *api.RemoveNodeRequest) (*api.
 		if err := o.blacklist(tx, n); err != nil {
 			return err
 		}
-		if err := orphanTasks(tx, n.GetId()); err != nil {
-			return err
-		}
-		if err := volumes.ReleaseNode(tx, o.random, n.GetId()); err != nil {
-			return err
-		}
-		return tx.Remove(model.Nodes, n.GetId())
+		return volumeops.RemoveNode(tx, o.random, n.GetId())
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
@@ -208,25 +200,4 @@ func (o *Ops) blacklist(tx *store.Tx, n *api.Node) error {
 	}
 	pki.ForgetRemoved(c, tx.Now())
 	return tx.Update(c)
-}
-
-func orphanTasks(tx *store.Tx, nodeID string) error {
-	var tasks []*api.Task
-	for t := range tx.Snapshot().TasksByNode(nodeID) {
-		if t.GetStatus().GetState() < api.TaskState_COMPLETE {
-			tasks = append(tasks, t)
-		}
-	}
-	for _, t := range tasks {
-		c := model.Clone(t)
-		c.Status = &api.TaskStatus{
-			Timestamp: timestamppb.New(tx.Now()), AppliedAt: timestamppb.New(tx.Now()),
-			State: api.TaskState_ORPHANED, Message: "Task belonged to a node that has been deleted",
-			RuntimeStatus: t.GetStatus().GetRuntimeStatus(), PortStatus: t.GetStatus().GetPortStatus(),
-		}
-		if err := tx.Update(c); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -18,7 +19,7 @@ import (
 
 // Moves returns the view from which core/moves decides.
 func Moves(s *store.Snapshot, clock time.Time) moves.View {
-	return moves.View{State: s, Clock: clock, Scheduler: func(tasks iter.Seq[*api.Task]) *sched.State { return Scheduler(s, tasks) }}
+	return moves.View{State: s, Clock: clock, Scheduler: func(tasks iter.Seq[*api.Task]) *sched.State { return placement.Scheduler(s, tasks) }}
 }
 
 // Waiting returns, by task ID, why the tasks of a service that are to move have not done so yet.

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -150,7 +151,7 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 	if len(heirs) == 0 {
 		return
 	}
-	state := Scheduler(s, func(yield func(*api.Task) bool) {
+	state := placement.Scheduler(s, func(yield func(*api.Task) bool) {
 		for t := range s.Whole().Tasks() {
 			if !yield(cmp.Or(left[t.GetId()], t)) {
 				return

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -54,7 +55,7 @@ func planData(s *store.Snapshot, drained *api.Node, moves map[string]*NodeMove) 
 // checkTarget returns why no node can take a move. A move never goes to a node that has another copy of its volumes.
 func checkTarget(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	place := func(avoid []string) (*api.Node, error) {
-		return transfers.Place(s, Scheduler(s, s.Whole().Tasks()), t, avoid)
+		return transfers.Place(s, placement.Scheduler(s, s.Whole().Tasks()), t, avoid)
 	}
 	best, err := place(nil)
 	if err != nil {

@@ -27,11 +27,11 @@ func (m *Mover) FailOverVolume(ctx context.Context, req *skepv1.FailOverVolumeRe
 			return nil, model.Errorf(model.Precondition, "%v, and has the standby copy: bring it back", err)
 		}
 		t.NodeIsOff = req.GetNodeIsOff()
-		return m.startVerified(ctx, s, t, req)
+		return m.startVerified(ctx, s, t, req.GetAcceptDamage(), req.GetDryRun())
 	})
 }
 
-// fillInFromSeal completes the volumes of a failover from the seal on its target node, which may be newer than its record.
+// fillInFromSeal completes the volumes of a transfer from the seal on its target node, which may be newer than its record.
 func (m *Mover) fillInFromSeal(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	reply, err := m.call(ctx, t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE_STANDBY, Transfer: t})
 	if err != nil {
@@ -43,7 +43,7 @@ func (m *Mover) fillInFromSeal(ctx context.Context, t *skepv1.VolumeTransfer) er
 	}
 	t.Standby.Time = reply.GetSeal().GetTime()
 	for _, v := range t.GetVolumes() {
-		v.Labels = transfers.CopyOf(reply.GetSeal().GetVolumes(), v).GetLabels()
+		v.Labels = transfers.SealedFor(reply.GetSeal(), t, v).GetLabels()
 	}
 	return m.assignNewIDs(t)
 }

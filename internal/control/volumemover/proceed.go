@@ -10,10 +10,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -91,7 +91,7 @@ func (r *run) prepare(ctx context.Context) error {
 		}
 	}
 	s := r.cfg.State.View()
-	if _, err := transfers.Place(s, preview.Scheduler(s, s.Tasks()), r.t, nil); err != nil {
+	if _, err := transfers.Place(s, placement.Scheduler(s, s.Tasks()), r.t, nil); err != nil {
 		return err
 	}
 	return r.checkNodes(ctx, r.t, false)
@@ -126,10 +126,10 @@ func (m *Mover) pullFor(ctx context.Context, s *store.Snapshot, nodeID string, t
 }
 
 func (r *run) fill(ctx context.Context) error {
-	switch r.t.GetKind() {
-	case skepv1.VolumeTransfer_MOVE:
+	switch kind := r.t.GetKind(); {
+	case kind == skepv1.VolumeTransfer_MOVE:
 		return r.copyLive(ctx)
-	case skepv1.VolumeTransfer_RESTORE:
+	case kind == skepv1.VolumeTransfer_RESTORE && !transfers.UsesStandby(r.t):
 		repo, err := r.cfg.Repository(r.cfg.State.View(), r.t.GetBackup())
 		if err != nil {
 			return err

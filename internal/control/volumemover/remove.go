@@ -3,10 +3,12 @@ package volumemover
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -85,8 +88,12 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 		}
 		return r, nil
 	}
-	consumers := volumes.ConsumersOf(s, name)
-	if len(r.GetCopies())+len(r.recorded)+len(r.retained)+len(consumers) == 0 {
+	consumers, standbys := volumes.ConsumersOf(s, name), standby.Holding(s, name)
+	for _, b := range standbys {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("the standby copy of %s on node %s, from %s, is deleted too",
+			name, b.GetNode(), b.GetSeal().GetTime().AsTime().Format(time.RFC3339)))
+	}
+	if len(r.GetCopies())+len(r.recorded)+len(r.retained)+len(consumers)+len(standbys) == 0 {
 		return nil, model.Errorf(model.NotFound, "no reachable node has a volume named %s: `skep volume ls` lists the volumes", name)
 	}
 	for _, slot := range consumers {
@@ -130,12 +137,11 @@ func (r *removal) includes(nodeID string) bool { return r.only == "" || r.only =
 
 // addRetained adds the old copies that moves and restores have hidden.
 func (r *removal) addRetained(s *store.Snapshot) error {
+	if err := transfers.CheckEnded(s, r.name); err != nil {
+		return err
+	}
 	for _, t := range transfers.List(s) {
-		switch {
-		case !slices.Contains(transfers.Names(t), r.name):
-		case !transfers.Ended(t) || t.GetCleanup():
-			return model.Errorf(model.Precondition, "the %s has not ended on all nodes: try again afterwards", transfers.Title(t))
-		case r.only == "" && transfers.Retains(s, t):
+		if slices.Contains(transfers.Names(t), r.name) && r.only == "" && transfers.Retains(s, t) {
 			if err := transfers.CheckNode(s.Node(t.GetFromNodeId())); err != nil {
 				return model.Errorf(model.Precondition, "the %s has kept an old copy, but %v: bring it back, or remove it with `skep nodes rm %s`",
 					transfers.Title(t), err, t.GetFrom())
@@ -241,6 +247,6 @@ func (m *Mover) remove(ctx context.Context, r *removal) error {
 		if r.only != "" {
 			return volumes.ForgetCopy(tx, m.cfg.Random, r.name, r.only)
 		}
-		return volumes.Forget(tx, m.cfg.Random, r.name)
+		return errors.Join(volumes.Forget(tx, m.cfg.Random, r.name), standby.Forget(tx, m.cfg.Random, r.name))
 	})
 }

@@ -101,11 +101,8 @@ func (m *Mover) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) 
 				req.GetName())
 		case len(list) > 1:
 			return model.Errorf(model.Invalid, "%d transfers of %s are in progress: name one as SERVICE.SLOT", len(list), req.GetName())
-		case list[0].GetDrain() && transfers.Leaving(tx.Snapshot(), transfers.Record(tx.Snapshot(), list[0].GetSlots()[0])):
-			return model.Errorf(model.Precondition, "the drain of node %s would start the move again: "+
-				"cancel it with `skep drain %[1]s --undo`", list[0].GetFrom())
 		}
-		if err := transfers.Fail(tx, m.cfg.Random, list[0], transfers.Canceled); err != nil {
+		if err := transfers.Cancel(tx, m.cfg.Random, list[0]); err != nil {
 			return err
 		}
 		t = transfers.Reload(tx.Snapshot(), list[0])

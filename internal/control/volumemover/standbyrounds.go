@@ -98,6 +98,9 @@ func (r *replication) session(ctx context.Context) error {
 	if err := r.checkCurrent(ctx, t, r.checkStandbyRoom); err != nil {
 		return r.relocate(ctx, t, err)
 	}
+	if err := r.confirmSources(ctx, t.GetToNodeId(), r.outdated()); err != nil {
+		return err
+	}
 	r.unreachableSince = time.Time{}
 	for i := range r.directories {
 		d := &run{Mover: r.Mover, t: proto.CloneOf(t)}
@@ -116,6 +119,13 @@ func (r *replication) session(ctx context.Context) error {
 		r.directories[1].disconnect()
 	}()
 	return r.rounds(ctx, t)
+}
+
+// outdated returns the sealed volumes that the next round drops. Earlier sessions may have done so.
+func (r *replication) outdated() []*skepv1.TransferredVolume {
+	g := r.group
+	g.Current = transfers.ReloadStandby(r.cfg.State.View(), g.Current)
+	return g.Outdated()
 }
 
 func (r *replication) rounds(ctx context.Context, t *skepv1.VolumeTransfer) error {

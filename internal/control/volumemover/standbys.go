@@ -77,6 +77,13 @@ func (m *Mover) standbyJobs(s *store.Snapshot) map[string]func(context.Context) 
 			jobs[replicationKey(s, g)] = (&replication{Mover: m, group: g}).run
 		}
 	}
+	for _, b := range standby.Kept(s) {
+		isCurrent := slices.ContainsFunc(groups, func(g standby.Group) bool { return g.Current.GetId() == b.GetId() })
+		isIdle := !isCurrent && !transfers.StandbyInUse(s, b.GetId())
+		if b.KeptBytes == nil && isIdle && checkKeeper(s, s.Node(b.GetNodeId())) == nil {
+			jobs["trim "+b.GetId()] = m.retrying(cleanupDelay, func(ctx context.Context) error { return m.trimStandby(ctx, b) })
+		}
+	}
 	for _, b := range standby.Obsolete(s, groups) {
 		if n := s.Node(b.GetNodeId()); n == nil || transfers.CheckNode(n) == nil {
 			jobs["delete "+b.GetId()] = m.retrying(cleanupDelay, func(ctx context.Context) error { return m.deleteStandby(ctx, b) })
@@ -100,7 +107,7 @@ func replicationKey(s *store.Snapshot, g standby.Group) string {
 func (m *Mover) retrying(delay time.Duration, f func(context.Context) error) func(context.Context) {
 	return func(ctx context.Context) {
 		for err := f(ctx); err != nil && ctx.Err() == nil; err = f(ctx) {
-			m.cfg.Log.Warn("standby copy not created or deleted, trying again", slog.Any("error", err))
+			m.cfg.Log.Warn("standby copy not created, trimmed or deleted, trying again", slog.Any("error", err))
 			if backoff.Sleep(ctx, delay) != nil {
 				return
 			}
@@ -110,7 +117,7 @@ func (m *Mover) retrying(delay time.Duration, f func(context.Context) error) fun
 
 // deleteStandby deletes an obsolete standby on its node, and then its record.
 func (m *Mover) deleteStandby(ctx context.Context, b *skepv1.Standby) error {
-	if err := m.confirmSources(ctx, b); err != nil {
+	if err := m.confirmSources(ctx, b.GetNodeId(), b.GetSeal().GetVolumes()); err != nil {
 		return err
 	}
 	if err := m.update(ctx, func(tx *store.Tx) error { return standby.BeginDeletion(tx, m.cfg.Random, b.GetId()) }); err != nil {
@@ -122,14 +129,18 @@ func (m *Mover) deleteStandby(ctx context.Context, b *skepv1.Standby) error {
 	return m.update(ctx, func(tx *store.Tx) error { return transfers.RemoveStandby(tx, b) })
 }
 
-// confirmSources asks the nodes whether they still have what a standby has copied. The state may not know yet that a
-// node is down, or has lost a volume that no task mounts.
-func (m *Mover) confirmSources(ctx context.Context, b *skepv1.Standby) error {
+// confirmSources asks the nodes whether they still have the data of some sealed volumes, before the standby on a node loses
+// them. The state may not know yet that a node is down, or has lost a volume.
+func (m *Mover) confirmSources(ctx context.Context, standbyNodeID string, sealed []*skepv1.TransferredVolume) error {
 	s := m.cfg.State.View()
-	if s.Node(b.GetNodeId()) == nil {
+	if s.Node(standbyNodeID) == nil {
 		return nil
 	}
-	for _, c := range standby.Sources(s, b) {
+	for _, v := range sealed {
+		c, _ := standby.Source(s, v)
+		if s.Node(c.GetNodeId()) == nil {
+			return fmt.Errorf("no node has the earlier data of volume %s, so its standby copy is kept", v.GetName())
+		}
 		found, err := m.volumesOf(ctx, s.Node(c.GetNodeId()), c.GetName())
 		if err != nil {
 			return err

@@ -9,10 +9,10 @@ import (
 	units "github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -76,7 +76,7 @@ type targetCheck func(context.Context, *skepv1.VolumeTransfer) error
 func chooseTarget(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, avoid []string, check targetCheck) error {
 	chosen := t.GetToNodeId() == ""
 	var first error
-	for scheduler := preview.Scheduler(s.Whole(), s.Whole().Tasks()); ; {
+	for scheduler := placement.Scheduler(s.Whole(), s.Whole().Tasks()); ; {
 		to, err := transfers.Place(s, scheduler, t, avoid)
 		if err != nil {
 			return cmp.Or(first, err)
@@ -157,6 +157,9 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 	if !first || t.GetKind() == skepv1.VolumeTransfer_REVERT {
 		return nil
 	}
+	if transfers.UsesStandby(t) {
+		return m.fillInFromSeal(ctx, t)
+	}
 	return checkRoom(t, target)
 }
 
@@ -215,6 +218,9 @@ func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
 		another = "add a node"
 	}
 	advice := another + ", or " + volumes.DeleteCopyAdvice(name, t.GetTo())
+	if transfers.UsesStandby(t) && !transfers.IsFailover(t) { // a kept one stays where it is
+		another, advice = "move that to another node", volumes.DeleteCopyAdvice(name, t.GetTo())
+	}
 	if slices.ContainsFunc(volumes.List(s, ""), func(r *skepv1.SlotVolumes) bool {
 		return r.GetCurrent().GetNodeId() == t.GetToNodeId() && volumes.Has(r.GetCurrent(), name)
 	}) {

@@ -14,15 +14,15 @@ import (
 // maxNamedDamage is how many damaged files the refusal of a failover names.
 const maxNamedDamage = 10
 
-// startVerified is Start for a failover, once its standby copy is verified. The response has the result.
+// startVerified is Start for a transfer from a standby copy, once that is verified. The response has the result.
 func (m *Mover) startVerified(
-	ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, req *skepv1.FailOverVolumeRequest,
+	ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, acceptDamage, dryRun bool,
 ) (*skepv1.VolumeTransfer, error) {
-	verification, err := m.verifyStandby(ctx, t, req.GetAcceptDamage())
+	verification, err := m.verifyStandby(ctx, t, acceptDamage)
 	if err != nil {
 		return nil, err
 	}
-	started, err := m.Start(ctx, s, t, "", req.GetDryRun())
+	started, err := m.Start(ctx, s, t, "", dryRun)
 	if err != nil {
 		return nil, err
 	}

@@ -192,18 +192,3 @@ func mountedNames(s *store.Snapshot, service *api.Service, slot *skepv1.Slot) []
 	}
 	return sources(&api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: expanded}}, volumespec.IsNodeVolume)
 }
-
-// RestoreAdvice returns how a slot whose node is lost gets its data from the last good backup in a status. That may be
-// the status of another slot.
-func RestoreAdvice(s *store.Snapshot, slot volumes.Slot, status *skepv1.BackupStatus) string {
-	source, of := status.GetSlot(), ""
-	released := volumes.SlotName(source)
-	if !strings.EqualFold(source.GetService(), slot.GetService()) && volumes.Service(s, source) == nil {
-		of, released = " of the former service "+source.GetService(), volumes.SlotName(slot)
-	}
-	if status.GetGood().GetDump() {
-		return fmt.Sprintf("save the last dump%s with `skep volume dump %s -o FILE` and load it after `skep volume release %s`",
-			of, volumes.SlotName(source), released)
-	}
-	return fmt.Sprintf("restore a backup%s with `skep volume restore %s`", of, volumes.SlotName(source))
-}

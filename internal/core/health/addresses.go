@@ -4,6 +4,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
@@ -35,12 +36,12 @@ func (v *service) addressWarnings() []string {
 
 // addressProblems reports the services whose published port leads to an address at which they do not listen.
 func addressProblems(e *evaluation) []*skepv1.Problem {
-	return e.oneAddress(Type{"published-port-closed", Impaired, OfServices}, true)
+	return e.oneAddress(Type{problemcode.PublishedPortClosed, Impaired, OfServices}, true)
 }
 
 // addressNotes names the other services that listen at one address. Nothing may need to reach them at another.
 func addressNotes(e *evaluation) []*skepv1.Problem {
-	return e.oneAddress(Type{Code: "listens-at-one-address", Kind: OfServices}, false)
+	return e.oneAddress(Type{Code: problemcode.ListensAtOneAddress, Kind: OfServices}, false)
 }
 
 func (e *evaluation) oneAddress(as Type, portUnreachable bool) []*skepv1.Problem {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/anonymous"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // anonymousNotes names the files that services have written to anonymous volumes, unless a user has dismissed them.
@@ -29,7 +30,7 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 			}
 			command := "skep volume dismiss " + s.GetName()
 			notes = append(notes, &skepv1.Problem{
-				Code: "anonymous-volume", Kind: OfServices, Names: []string{s.GetName()}, Command: command,
+				Code: problemcode.AnonymousVolume, Kind: OfServices, Names: []string{s.GetName()}, Command: command,
 				Text: fmt.Sprintf("%s, which its next task does not get. %s; if they are temporary, run `%s`",
 					anonymous.Describe(s.GetName(), v), anonymous.Advice, command),
 			})

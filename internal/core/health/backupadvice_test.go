@@ -33,22 +33,24 @@ func TestAdviceOnBackups(t *testing.T) {
 		accepted       bool
 		want, not      string
 	}{
-		"no backup":   {node: "gone", schedule: "@daily", want: "release web.1`. No backup of the data is known", not: "skep volume restore"},
+		"no backup":   {node: "gone", schedule: "@daily", want: "release web.1`. That leaves volume data on node gone unused. No backup of the data is known", not: "skep volume restore"},
 		"own backup":  {node: "gone", schedule: "@daily", status: status("web", false), want: "`skep volume restore web.1`", not: "former"},
 		"former name": {node: "gone", schedule: "@daily", status: status("old", false), want: "`skep volume restore old.1`", not: ended},
 		"former dump": {
 			node: "gone", schedule: "@daily", status: status("old", true),
-			want: "`skep volume dump old.1 -o FILE` and load it after `skep volume release web.1`", not: ended,
+			want: "`skep volume dump old.1 -o FILE`, then run `skep volume release web.1`", not: ended,
 		},
-		"label removed":         {node: "n1", status: status("web", false), want: ended, not: "lost for good"},
-		"renamed without label": {node: "n1", status: status("old", false), want: "`skep volume dismiss web`", not: "lost for good"},
+		"label removed":         {node: "n1", status: status("web", false), want: ended, not: "skep volume release"},
+		"renamed without label": {node: "n1", status: status("old", false), want: "`skep volume dismiss web`", not: "skep volume release"},
 		"accepted":              {node: "n1", status: status("old", false), accepted: true, not: ended},
 	} {
 		w := newWorld(t, func(spec *api.ServiceSpec) {
 			spec.Annotations.Labels = map[string]string{volumespec.StayLabel: "true", volumespec.BackupLabel: c.schedule}
 			spec.GetTask().GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 		})
-		w.node(0, "n1", func(*api.Node) {})
+		w.node(0, "n1", func(n *api.Node) { // which can take a restore
+			n.Description.Engine = &api.EngineDescription{Labels: map[string]string{feature.LevelLabel: fmt.Sprint(feature.LevelStorage)}}
+		})
 		tx := store.Begin(w.state, w.state.Index()+1, at(0))
 		errs := []error{
 			tx.RaiseLevel(rand.Reader, feature.LevelStorage, ""), backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas"}),

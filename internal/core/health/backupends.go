@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -30,7 +31,7 @@ func endedBackupNotes(e *evaluation) (notes []*skepv1.Problem) {
 				good.GetStartedAt().AsTime().Format(time.RFC3339))
 		}
 		notes = append(notes, &skepv1.Problem{
-			Code: "backup-ended", Severity: Soon, Kind: OfServices, Names: []string{ended.Service},
+			Code: problemcode.BackupEnded, Severity: Soon, Kind: OfServices, Names: []string{ended.Service},
 			Text: fmt.Sprintf("volume %s of service %s is no longer backed up, and %s: deploy the service with the label %s again. "+
 				"If this is intended, run `skep volume dismiss %[2]s`", strings.Join(ended.Volumes, ", "), ended.Service, last, volumespec.BackupLabel),
 		})

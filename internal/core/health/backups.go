@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -35,7 +36,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	}
 	for _, target := range backups.Targets(e.State) {
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
-			list = append(list, withCommand("skep volume target ls", Type{"backup-failed", Soon, OfSwarm}.Plain(
+			list = append(list, withCommand("skep volume target ls", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
 				"the leader could not store the swarm's own backup on target "+target.GetName()+": "+last.GetError()))...)
 		}
 	}
@@ -47,7 +48,7 @@ func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, v := range e.withLabel(volumespec.BackupLabel) {
 		for _, slot := range backups.Slots(e.State, v.record) {
 			if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) {
-				notes = append(notes, slotProblem(slot, "backup-waiting", since, "ls", text)...)
+				notes = append(notes, slotProblem(slot, problemcode.BackupWaiting, since, "ls", text)...)
 			}
 		}
 	}
@@ -59,7 +60,7 @@ func (e *evaluation) serviceBackupProblems(service *api.Service) []*skepv1.Probl
 	gaps := backups.Gaps(e.State, service.GetSpec())
 	for _, gap := range gaps {
 		list = append(list, &skepv1.Problem{
-			Code: "backup-incomplete", Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: gap.String(),
+			Code: problemcode.BackupIncomplete, Severity: Soon, Kind: OfServices, Names: []string{model.NameOf(service)}, Text: gap.String(),
 			Command: "skep volume ls",
 		})
 	}
@@ -95,16 +96,16 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	name := volumes.SlotName(slot.Record)
 	switch last, late := slot.Status.GetLast(), slot.LateSince(e.now); {
 	case slot.Err != nil:
-		return slotProblem(slot, "backup-failed", time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
+		return slotProblem(slot, problemcode.BackupFailed, time.Time{}, "backups", name+" is not backed up: "+slot.Err.Error())
 	case hasGap && last.GetSnapshot() != "":
 		return nil
 	case last.GetError() != "":
-		return slotProblem(slot, "backup-failed", slot.FailingSince(e.now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
+		return slotProblem(slot, problemcode.BackupFailed, slot.FailingSince(e.now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
 	case !late.IsZero() && slot.Doubt != "":
-		return slotProblem(slot, "backup-late", late, "ls",
+		return slotProblem(slot, problemcode.BackupLate, late, "ls",
 			fmt.Sprintf("%s has had no backup since it was due at %s, because %s", name, late.UTC().Format(time.RFC3339), slot.Doubt))
 	case !late.IsZero():
-		list := slotProblem(slot, "backup-late", late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
+		list := slotProblem(slot, problemcode.BackupLate, late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
 			"node %s must be reachable, and no move or restore in progress",
 			name, late.UTC().Format(time.RFC3339), slot.Record.GetCurrent().GetHostname()))
 		if n := e.State.Node(slot.Record.GetCurrent().GetNodeId()); !e.nodeSince(n).After(late) { // a later loss is not the cause
@@ -112,7 +113,7 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 		}
 		return list
 	case last.GetWarning() != "":
-		return slotProblem(slot, "backup-not-pruned", timeOf(last.GetEndedAt()), "backups",
+		return slotProblem(slot, problemcode.BackupNotPruned, timeOf(last.GetEndedAt()), "backups",
 			"the last backup of "+name+" succeeded, but "+last.GetWarning())
 	default:
 		return nil
@@ -124,11 +125,11 @@ func repositoryProblem(slot backups.Slot) []*skepv1.Problem {
 	name, status := volumes.SlotName(slot.Record), slot.Status
 	switch missing, check := status.GetMissing(), status.GetLastCheck(); {
 	case missing != nil:
-		return slotProblem(slot, "backup-missing", time.Time{}, "backups", fmt.Sprintf("target %s no longer holds backup %.8s of %s, "+
+		return slotProblem(slot, problemcode.BackupMissing, time.Time{}, "backups", fmt.Sprintf("target %s no longer holds backup %.8s of %s, "+
 			"made at %s: find out what has deleted it. Once there is a new backup, `skep volume test %[3]s` ends this report",
 			status.GetTarget(), missing.GetSnapshot(), name, missing.GetStartedAt().AsTime().Format(time.RFC3339)))
 	case check.GetFailures() >= failedChecks && status.GetLast().GetError() == "":
-		return slotProblem(slot, "backup-unreadable", time.Time{}, "backups",
+		return slotProblem(slot, problemcode.BackupUnreadable, time.Time{}, "backups",
 			fmt.Sprintf("the backups of %s on target %s cannot be read: %s", name, status.GetTarget(), check.GetError()))
 	default:
 		return nil
@@ -140,13 +141,13 @@ func testProblem(slot backups.Slot, now time.Time) []*skepv1.Problem {
 	name := volumes.SlotName(slot.Record)
 	switch test, due := slot.Status.GetLastTest(), slot.UntestedSince(now); {
 	case test.GetSkipped():
-		return slotProblem(slot, "backup-untested", timeOf(test.GetStartedAt()), "test",
+		return slotProblem(slot, problemcode.BackupUntested, timeOf(test.GetStartedAt()), "test",
 			fmt.Sprintf("the restore test of backup %.8s of %s has not passed: %s", test.GetSnapshot(), name, test.GetError()))
 	case test.GetError() != "":
-		return slotProblem(slot, "backup-test-failed", timeOf(test.GetStartedAt()), "test",
+		return slotProblem(slot, problemcode.BackupTestFailed, timeOf(test.GetStartedAt()), "test",
 			fmt.Sprintf("the restore test of backup %.8s of %s failed: %s", test.GetSnapshot(), name, failure(slot, test)))
 	case slot.Err == nil && !due.IsZero():
-		return slotProblem(slot, "backup-untested", due, "test", "the restore test of the backups of "+name+" is more than a day late")
+		return slotProblem(slot, problemcode.BackupUntested, due, "test", "the restore test of the backups of "+name+" is more than a day late")
 	default:
 		return nil
 	}
@@ -169,15 +170,15 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 		})
 	}
 	if text := backups.LeftOut(service.GetSpec()); text != "" {
-		add("backup-omits-volume", "%s", text)
+		add(problemcode.BackupOmitsVolume, "%s", text)
 	}
 	slots, hasGap := backups.Slots(s, service), len(backups.Gaps(s, service.GetSpec())) > 0 // which is a problem of its own
 	if backups.Labeled(service) && len(slots) == 0 && !hasGap {
-		add("backup-omits-volume", "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
+		add(problemcode.BackupOmitsVolume, "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
 	}
 	if len(slots) > 0 && !hasGap {
 		for _, record := range backups.Omitted(s, service) {
-			add("backup-omits-volume", "%s is not backed up until a task has started with the current mounts", volumes.SlotName(record))
+			add(problemcode.BackupOmitsVolume, "%s is not backed up until a task has started with the current mounts", volumes.SlotName(record))
 		}
 	}
 	for _, slot := range slots {
@@ -186,15 +187,15 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 			continue
 		}
 		if names := slot.Awaiting(); len(names) > 0 {
-			add("backup-omits-volume", "volume %s of %s is in no backup yet: `skep volume backup %[2]s` makes one now",
+			add(problemcode.BackupOmitsVolume, "volume %s of %s is in no backup yet: `skep volume backup %[2]s` makes one now",
 				strings.Join(names, ", "), name)
 		}
 		if sources := slot.Unrecorded(); len(sources) > 0 && !hasGap {
-			add("backup-omits-volume", "volume %s of %s is not backed up until a task has started on it on node %s",
+			add(problemcode.BackupOmitsVolume, "volume %s of %s is not backed up until a task has started on it on node %s",
 				strings.Join(sources, ", "), name, slot.Record.GetCurrent().GetHostname())
 		}
 		if paused > longPause && slot.Config.Mode == backups.Pause {
-			add("backup-long-pause", "the last backup paused %s for %s: the modes dump, for a database, "+
+			add(problemcode.BackupLongPause, "the last backup paused %s for %s: the modes dump, for a database, "+
 				"and hooks, for files that are written once, need no pause", name, paused.Round(time.Second))
 		}
 	}

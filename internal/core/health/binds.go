@@ -8,8 +8,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
-	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/remedy"
 )
 
 // bindProblems reports the tasks that wait for a directory, and the services that are apart from the data of a bind mount.
@@ -21,7 +22,7 @@ func bindProblems(e *evaluation) (list []*skepv1.Problem) {
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
 			if reason.OfTask(t).Has(reason.DirectoryMissing) && e.lasted(model.StatusTime(t), Grace) {
 				list = append(list, &skepv1.Problem{
-					Code: "directory-missing", Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)),
+					Code: problemcode.DirectoryMissing, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)),
 					Text: "service " + v.GetName() + " waits, because " + t.GetStatus().GetErr(), Command: "skep explain " + v.GetName(),
 				})
 				break
@@ -30,8 +31,7 @@ func bindProblems(e *evaluation) (list []*skepv1.Problem) {
 	}
 	for _, f := range e.binds {
 		if f.Kind != hostdirs.Separate {
-			p := e.bindProblem(f)
-			p.Severity, list = Impaired, append(list, p)
+			list = append(list, e.advised(e.bindProblem(f))...)
 		}
 	}
 	return list
@@ -41,23 +41,24 @@ func bindProblems(e *evaluation) (list []*skepv1.Problem) {
 func bindNotes(e *evaluation) (list []*skepv1.Problem) {
 	for _, f := range e.binds {
 		if f.Kind == hostdirs.Separate {
-			list = append(list, e.bindProblem(f))
+			list = append(list, e.advised(e.bindProblem(f))...)
 		}
 	}
 	return list
 }
 
 // serviceBindNotes describes the findings about the bind mounts of one service.
-func (e *evaluation) serviceBindNotes(serviceID string) (notes []string) {
+func (e *evaluation) serviceBindNotes(serviceID string) []string {
 	if len(hostdirs.Binds(e.State.Service(serviceID).GetSpec().GetTask())) == 0 {
 		return nil
 	}
+	var list []dataProblem
 	for _, f := range e.bindFindings() {
 		if f.Task.GetServiceId() == serviceID {
-			notes = append(notes, e.bindProblem(f).GetText())
+			list = append(list, e.bindProblem(f))
 		}
 	}
-	return notes
+	return e.explained(list)
 }
 
 func (e *evaluation) bindFindings() []hostdirs.Finding {
@@ -66,42 +67,23 @@ func (e *evaluation) bindFindings() []hostdirs.Finding {
 	})
 }
 
-// bindProblem describes a finding, without a severity.
-func (e *evaluation) bindProblem(f hostdirs.Finding) *skepv1.Problem {
+// bindProblem describes a finding. One that may be intended has no severity.
+func (e *evaluation) bindProblem(f hostdirs.Finding) dataProblem {
 	name, node := f.Task.GetServiceAnnotations().GetName(), model.NodeName(e.State.Node(f.Task.GetNodeId()))
-	code, other := "directory-split", "service "+f.Other+" uses "+f.Data.GetPath()
+	code, severity, other := problemcode.DirectorySplit, Impaired, "service "+f.Other+" uses "+f.Data.GetPath()
 	switch f.Kind {
 	case hostdirs.LeftBehind:
-		code, other = "directory-left-behind", "has left its earlier data"
+		code, other = problemcode.DirectoryLeftBehind, "has left its earlier data"
 	case hostdirs.Separate:
-		code = "directory-separate"
+		code, severity = problemcode.DirectorySeparate, 0
 	case hostdirs.Split:
 	}
-	return &skepv1.Problem{
-		Code: code, Kind: OfServices, Names: []string{name}, Since: f.Data.GetLeftAt(), Command: "skep explain " + name,
-		Text: fmt.Sprintf("service %s uses %s on node %s, and %s on node %s. Skep does not copy files between them. To use that data, %s. "+
-			"If this is intended, run `skep volume dismiss %[1]s`", name, f.Path, node, other, f.Data.GetHostname(), e.bindAdvice(f)),
-	}
-}
-
-// bindAdvice says how the task of a finding gets to the node of the other data.
-func (e *evaluation) bindAdvice(f hostdirs.Finding) string {
-	spec, to := e.State.Service(f.Task.GetServiceId()).GetSpec(), f.Data.GetHostname()
-	name := spec.GetAnnotations().GetName()
-	assign := "`skep volume assign " + volumes.SlotName(&skepv1.Slot{Service: name, Slot: f.Task.GetSlot()}) + " " + to + "`"
-	var first string
-	if node := e.State.Node(f.Data.GetNodeId()); node == nil || isDown(node) {
-		first = "bring that node back, then "
-	} else if !f.Allowed {
-		first = "remove the constraints that exclude that node, then "
-	}
-	switch {
-	case volumespec.HasLocalVolume(spec.GetTask()):
-		return fmt.Sprintf("%srun `skep scale %s=0`, copy its volumes to %s, and run %s and `skep scale %[2]s=%[5]d`",
-			first, name, to, assign, model.Replicas(spec))
-	case volumespec.Stays(spec.GetAnnotations()):
-		return first + "run " + assign
-	default:
-		return first + "add the constraint `node.hostname==" + to + "`"
-	}
+	text := fmt.Sprintf("service %s uses %s on node %s, and %s on node %s. Skep does not copy files between them",
+		name, f.Path, node, other, f.Data.GetHostname())
+	p := aboutData(code, name, text, func(a remedy.Advisor) []*skepv1.Remedy {
+		slot := &skepv1.Slot{Service: name, Slot: f.Task.GetSlot()}
+		return []*skepv1.Remedy{a.UseDirectory(slot, f.Data.GetNodeId(), f.Data.GetHostname()), a.DismissService("accept this", name)}
+	})
+	p.Severity, p.Since, p.Command = severity, f.Data.GetLeftAt(), "skep explain "+name
+	return p
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -43,13 +44,13 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 	}
 	var account []*skepv1.Problem
 	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() {
-		account = withCommand("skep https ls", Type{"certificate-account", Soon, OfSwarm}.Plain("the ACME account has not been changed: "+why))
+		account = withCommand("skep https ls", Type{problemcode.CertificateAccount, Soon, OfSwarm}.Plain("the ACME account has not been changed: "+why))
 	}
 	return slices.Concat(
 		account,
-		missing.Problems(Type{"certificate-missing", Outage, OfServices}, describe),
-		renewal.Problems(Type{"certificate-renewal-failed", Soon, OfServices}, describe),
-		flawed.Problems(Type{"certificate-setup", Impaired, OfServices}, describe),
-		expiring.Problems(Type{"certificate-expiring", Soon, OfServices}, describe),
+		missing.Problems(Type{problemcode.CertificateMissing, Outage, OfServices}, describe),
+		renewal.Problems(Type{problemcode.CertificateRenewalFailed, Soon, OfServices}, describe),
+		flawed.Problems(Type{problemcode.CertificateSetup, Impaired, OfServices}, describe),
+		expiring.Problems(Type{problemcode.CertificateExpiring, Soon, OfServices}, describe),
 	)
 }

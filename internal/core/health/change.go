@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -76,7 +77,7 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 	}
 	since, began := timeOf(p.GetSince()), timeOf(list[good-1].At)
 	if since.Before(began.Add(-time.Second)) && !v.failedUpdate() || e.failedBefore(v, began) ||
-		!v.failedUpdate() && p.GetCode() != "update-blocked" && since.Sub(v.appliedAt(list[suspect])) > proven {
+		!v.failedUpdate() && p.GetCode() != problemcode.UpdateBlocked && since.Sub(v.appliedAt(list[suspect])) > proven {
 		return nil
 	}
 	r := list[suspect]
@@ -94,8 +95,8 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 func (e *evaluation) affected(v *service, code string) []*api.Task {
 	var tasks []*api.Task
 	faults := map[string]skepv1.TaskFault_Kind{
-		"health-check-failing": skepv1.TaskFault_KIND_HEALTH_CHECK, "process-out-of-memory": skepv1.TaskFault_KIND_OUT_OF_MEMORY,
-		"route-port-closed": skepv1.TaskFault_KIND_NOT_LISTENING,
+		problemcode.HealthCheckFailing: skepv1.TaskFault_KIND_HEALTH_CHECK, problemcode.ProcessOutOfMemory: skepv1.TaskFault_KIND_OUT_OF_MEMORY,
+		problemcode.RoutePortClosed: skepv1.TaskFault_KIND_NOT_LISTENING,
 	}
 	switch kind, reported := faults[code]; {
 	case reported:
@@ -104,15 +105,15 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 				tasks = append(tasks, t)
 			}
 		}
-	case code == "update-paused" && v.failedUpdate():
+	case code == problemcode.UpdatePaused && v.failedUpdate():
 		tasks = append(tasks, e.culprit(v))
-	case code == "route-failing":
+	case code == problemcode.RouteFailing:
 		for _, s := range v.slots {
 			if s.state == serving && e.current(v.record, s.task) {
 				tasks = append(tasks, s.task)
 			}
 		}
-	case code == "update-blocked":
+	case code == problemcode.UpdateBlocked:
 		for _, s := range v.slots {
 			if next := e.incoming(v.record, s); s.state == serving && next != s.task && wanted(next) && !ended(next) {
 				tasks = append(tasks, next)
@@ -162,7 +163,7 @@ func causesOf(t *api.Task, code string) (canCause func(specdiff.SpecChange) bool
 		return func(c specdiff.SpecChange) bool {
 			if key, ok := strings.CutPrefix(c.What, "label "); ok {
 				return slices.Contains(containeropt.AllOptionLabels(), key) || key == containeropt.NoDefaultLabel ||
-					(code == "route-port-closed" || status.GetState() == api.TaskState_STARTING) && strings.HasPrefix(key, routes.Label)
+					(code == problemcode.RoutePortClosed || status.GetState() == api.TaskState_STARTING) && strings.HasPrefix(key, routes.Label)
 			}
 			if c.What == "restart condition" {
 				return status.GetState() == api.TaskState_COMPLETE

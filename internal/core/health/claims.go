@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // claimProblems reports the services that compete with another team for a port, for addresses or for the name of an image.
@@ -14,7 +15,7 @@ func claimProblems(e *evaluation) []*skepv1.Problem {
 			services.Add(text, v.GetName(), time.Time{})
 		}
 	}
-	return services.Problems(Type{"claim-conflict", Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{problemcode.ClaimConflict, Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "docker service inspect " + names[0]}
 	})
 }
@@ -24,7 +25,7 @@ func inputNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, v := range e.services {
 		for _, text := range v.facts.openInputs {
 			notes = append(notes, &skepv1.Problem{
-				Code: "privileged-input", Severity: Soon, Kind: OfServices, Names: []string{v.GetName()}, Text: "service " + v.GetName() + " " + text,
+				Code: problemcode.PrivilegedInput, Severity: Soon, Kind: OfServices, Names: []string{v.GetName()}, Text: "service " + v.GetName() + " " + text,
 			})
 		}
 	}

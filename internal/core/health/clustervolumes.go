@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // clusterVolumeProblems reports the errors of CSI drivers that have lasted.
@@ -21,7 +22,7 @@ func clusterVolumeProblems(e *evaluation) []*skepv1.Problem {
 		if len(failures) == 0 || !e.lasted(clustervol.FailingSince(v), Grace) {
 			continue
 		}
-		list = append(list, Type{"cluster-volume", Impaired, OfSwarm}.Plain(failures[0])...)
+		list = append(list, Type{problemcode.ClusterVolume, Impaired, OfSwarm}.Plain(failures[0])...)
 		list[len(list)-1].Command = "docker volume inspect " + model.NameOf(v)
 	}
 	return list

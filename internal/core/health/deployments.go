@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -19,7 +20,7 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 			failed.Add(d.Stack, d.Stack, d.Ended)
 		}
 	}
-	return failed.Problems(Type{"deployment-failed", Impaired, OfSwarm}, func(stack string, _ []string) *skepv1.Problem {
+	return failed.Problems(Type{problemcode.DeploymentFailed, Impaired, OfSwarm}, func(stack string, _ []string) *skepv1.Problem {
 		d := deployments.Of(e.State, stack)
 		text := "the deployment of stack " + stack + " failed"
 		if !e.OmitOutput { // the error may quote any task
@@ -32,9 +33,6 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: text + ". Deploy the stack again, or roll it back", Command: "skep deploy --name " + stack}
 	})
 }
-
-// MixedStack is the code of the problem of a stack that runs two releases.
-const MixedStack = "stack-mixed-versions"
 
 // mixedStackProblems reports the stacks of whose last deployment only some services were rolled back.
 func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
@@ -50,7 +48,7 @@ func mixedStackProblems(e *evaluation) (list []*skepv1.Problem) {
 		seen[stack] = true
 		if rolledBack, updated := history.Mixed(e.State, stack); len(updated) > 0 {
 			list = append(list, &skepv1.Problem{
-				Code: MixedStack, Severity: Impaired, Kind: OfSwarm, Names: []string{stack}, Command: "skep history " + stack,
+				Code: problemcode.StackMixedVersions, Severity: Impaired, Kind: OfSwarm, Names: []string{stack}, Command: "skep history " + stack,
 				Text: fmt.Sprintf("stack %s runs two releases: its last deployment was rolled back in %s, but not in %s. Deploy a fix, or "+
 					"run `skep rollback %[1]s`. With the label `skep.rollback: stack` on a service, the whole stack follows its rollback",
 					stack, FewOf(rolledBack), FewOf(updated)),
@@ -70,7 +68,7 @@ func deploymentNotes(e *evaluation) (notes []*skepv1.Problem) {
 		if d.Waiting != "" {
 			text += "; " + d.Waiting
 		}
-		notes = append(notes, &skepv1.Problem{Code: "deployment-running", Kind: OfSwarm, Text: text, Since: stamp(d.Started)})
+		notes = append(notes, &skepv1.Problem{Code: problemcode.DeploymentRunning, Kind: OfSwarm, Text: text, Since: stamp(d.Started)})
 	}
 	return notes
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // staleDirectoryProblems reports the services whose tasks read what a stopped Docker Engine has left, in place of
@@ -22,7 +23,7 @@ func staleDirectoryProblems(e *evaluation) (list []*skepv1.Problem) {
 		}
 		for _, text := range hostdirs.StaleMounts(v.record.GetSpec(), nodes) {
 			list = append(list, &skepv1.Problem{
-				Code: "directory-stale", Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Text: text,
+				Code: problemcode.DirectoryStale, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Text: text,
 			})
 		}
 	}

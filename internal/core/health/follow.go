@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/follow"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // followProblems reports the services whose last attempt to follow their tag failed.
@@ -19,7 +20,7 @@ func followProblems(e *evaluation) []*skepv1.Problem {
 			failed.Add(why, v.GetName(), time.Time{})
 		}
 	}
-	return failed.Problems(Type{"follow-failed", Soon, OfServices}, func(why string, names []string) *skepv1.Problem {
+	return failed.Problems(Type{problemcode.FollowFailed, Soon, OfServices}, func(why string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + " cannot follow the image tag: " + why, Command: "skep explain " + names[0]}
 	})
 }

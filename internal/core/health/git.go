@@ -3,6 +3,7 @@ package health
 import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // gitProblems reports the stacks that do not get the newest commit of their branch. The problems belong to the jobs, so
@@ -11,7 +12,7 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 	for _, r := range gitsource.Records().List(e.State, "") {
 		stack, status := r.GetSource().GetStack(), r.GetStatus()
 		p := &skepv1.Problem{
-			Code: "git-unreachable", Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)}, Command: "skep git ls " + stack,
+			Code: problemcode.GitUnreachable, Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)}, Command: "skep git ls " + stack,
 		}
 		switch jobError := gitsource.JobError(e.State, r); {
 		case r.GetPaused():
@@ -21,7 +22,7 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 		case status.GetFetchError() != "":
 			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
 		case status.GetError() != "":
-			p.Code, p.Text = "git-commit-failed", "stack "+stack+": "+gitsource.Failure(status)
+			p.Code, p.Text = problemcode.GitCommitFailed, "stack "+stack+": "+gitsource.Failure(status)
 			if e.OmitOutput { // the error may quote a build or any task
 				p.Text = "stack " + stack + ": commit " + gitsource.ShortID(status.GetAttempted()) + " failed"
 				if status.GetState() != skepv1.GitStatus_FAILED {
@@ -44,7 +45,7 @@ func gitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, r := range gitsource.Records().List(e.State, "") {
 		if stack := r.GetSource().GetStack(); r.GetPaused() {
 			notes = append(notes, &skepv1.Problem{
-				Code: "git-paused", Kind: OfSwarm, Text: "stack " + stack + " does not follow its branch: it is paused",
+				Code: problemcode.GitPaused, Kind: OfSwarm, Text: "stack " + stack + " does not follow its branch: it is paused",
 				Command: "skep git resume " + stack,
 			})
 		}

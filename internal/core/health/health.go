@@ -49,6 +49,8 @@ type Input struct {
 	AllNames bool
 	// OmitOutput keeps the output of containers and builds out of the problems.
 	OmitOutput bool
+	// OmitNotes saves the time to find the notes.
+	OmitNotes bool
 }
 
 // source finds the problems of some types.
@@ -58,7 +60,7 @@ type source = func(*evaluation) []*skepv1.Problem
 func sources() []source {
 	return []source{
 		reportOnly(managerProblems, nodeProblems, pathProblems, networkProblems),
-		serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
+		lostVolumeProblems, serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
 		reportOnly(cloneProblems),
 		volumeProblems, bindProblems,
 		reportOnly(secretProblems, machineProblems, rotationProblems),
@@ -99,7 +101,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		addressNotes, endedBackupNotes, gitNotes,
+		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes,
 	}
 }
 
@@ -122,10 +124,13 @@ type evaluation struct {
 
 	nodeDown map[string]*skepv1.Problem // the problem of each node that is down, by node ID
 	needs    map[*skepv1.Problem]string // the ID of the node whose loss would explain a problem
+	advice   map[*skepv1.Problem]advice // how to find the remedies of a problem
 }
 
 func newEvaluation(in Input, now time.Time) *evaluation {
-	return &evaluation{Input: in, now: now, nodeDown: map[string]*skepv1.Problem{}, needs: map[*skepv1.Problem]string{}}
+	return &evaluation{
+		Input: in, now: now, nodeDown: map[string]*skepv1.Problem{}, needs: map[*skepv1.Problem]string{}, advice: map[*skepv1.Problem]advice{},
+	}
 }
 
 // Evaluate reports the health of a swarm at a time.
@@ -139,9 +144,12 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 			r.LeaderId = m.GetNodeId()
 		}
 	}
-	r.Details, r.Notes = e.problems(), e.shorten(e.collect(noteSources()))
+	r.Details = e.problems()
+	if !in.OmitNotes {
+		r.Notes = e.addRemedies(e.shorten(e.collect(noteSources())))
+	}
 	e.degrade(r.GetDetails())
-	r.Details = e.attachToNodes(e.shorten(r.GetDetails()))
+	r.Details = e.attachToNodes(e.addRemedies(e.shorten(r.GetDetails())))
 	for _, p := range r.GetDetails() {
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
 		if !in.AllNames {
@@ -185,9 +193,10 @@ func (e *evaluation) overviews() (list []*skepv1.ServiceOverview) {
 func Notes(in Input, v *api.Service, now time.Time) []string {
 	e := newEvaluation(in, now)
 	s := e.service(v)
-	return slices.Concat(s.notes(), e.failingNotes(v, ""), e.scaleNotes(s), e.taskNotes(s), volumeNotes(in.State, v),
-		e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), standbyNotes(in.State, v),
-		e.clusterVolumeNotes(v))
+	// The remedies for its data come before the errors of its tasks, which may advise to start without it.
+	return slices.Concat(e.explained(volumeProblemsOf(in.State, s.GetName())), s.notes(), e.failingNotes(v, ""), e.scaleNotes(s),
+		e.taskNotes(s), e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), standbyNotes(in.State, v),
+		e.explained(keptStandbys(in.State, s.GetName())), e.clusterVolumeNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

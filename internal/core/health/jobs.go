@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/runs"
 )
 
@@ -54,13 +55,13 @@ func scheduleProblems(e *evaluation) []*skepv1.Problem {
 			groups[code].Add(text, v.GetName(), since)
 		}
 		if last := runs.Newest(v.runs, runs.Succeeded, runs.Failed); last.GetState() == runs.Failed {
-			add(runs.CodeFailed, runs.Describe(last), timeOf(cmp.Or(last.GetEnded(), last.GetStarted())))
+			add(problemcode.RunFailed, runs.Describe(last), timeOf(cmp.Or(last.GetEnded(), last.GetStarted())))
 		}
 		if n := v.runs.GetNotice(); n != nil {
 			add(n.GetCode(), n.GetText(), time.Time{})
 		}
 		if v.runs.GetClockError() != "" {
-			add("schedule-clock", runs.Outlook(v.runs), timeOf(v.runs.GetNext()))
+			add(problemcode.ScheduleClock, runs.Outlook(v.runs), timeOf(v.runs.GetNext()))
 		}
 	}
 	var list []*skepv1.Problem

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // promotionGrace is how long a promoted node may take to get its certificate, join raft and catch up.
@@ -55,10 +56,10 @@ func (e *evaluation) quorumRisk() []*skepv1.Problem {
 	case q.GetReachable() == q.GetVoters() || q.GetReachable() > q.GetNeeded():
 		return nil
 	case q.GetReachable() == q.GetNeeded():
-		return withCommand("skep nodes", Type{"quorum-at-risk", Impaired, OfSwarm}.Plain(reached+
+		return withCommand("skep nodes", Type{problemcode.QuorumAtRisk, Impaired, OfSwarm}.Plain(reached+
 			"losing one more stops all changes, so bring managers back or demote the lost ones"))
 	default:
-		return Type{"quorum-lost", Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
+		return Type{problemcode.QuorumLost, Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
 			"Bring managers back, with `skep net find ADDRESS` if their addresses have changed, or see `skep recover`")
 	}
 }
@@ -85,7 +86,7 @@ func (e *evaluation) managersAmong(down []*api.Node) []*skepv1.Problem {
 			former.Add("", model.NodeName(n), time.Time{})
 		}
 	}
-	return append(list, former.Problems(Type{"manager-without-vote", Impaired, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+	return append(list, former.Problems(Type{problemcode.ManagerWithoutVote, Impaired, OfManagers}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: subject("manager", names) + " cannot vote: if the loss is permanent, run `skep nodes rm NODE`",
 		}
@@ -106,7 +107,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 				model.NodeName(n), changed)
 		}
 	}
-	list := unreachable.Problems(Type{"manager-unreachable", Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+	list := unreachable.Problems(Type{problemcode.ManagerUnreachable, Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
 		state := pick(len(names), " is unreachable: check the host", " are unreachable: check the hosts")
 		return &skepv1.Problem{Text: listed("manager", names) + state + " and port 2377", Command: "skep nodes"}
 	})
@@ -124,10 +125,10 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 				command = "docker node promote NODE"
 			}
 		}
-		list = append(list, withCommand(command, Type{"two-managers", Soon, OfSwarm}.Plain(
+		list = append(list, withCommand(command, Type{problemcode.TwoManagers, Soon, OfSwarm}.Plain(
 			"two managers: losing either stops all changes, so add a third manager or demote one"))...)
 	}
-	return append(list, promoted.Problems(Type{"manager-without-vote", Impaired, OfManagers},
+	return append(list, promoted.Problems(Type{problemcode.ManagerWithoutVote, Impaired, OfManagers},
 		func(addr string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{
 				Text: fmt.Sprintf("%s has the manager role but no vote: check that the other managers can reach %s over TCP, "+
@@ -145,6 +146,6 @@ func distanceProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	command := fmt.Sprint("skep net distance ", min(nodespec.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
-	return withCommand(command, Type{"managers-distant", Soon, OfSwarm}.Plain(
+	return withCommand(command, Type{problemcode.ManagersDistant, Soon, OfSwarm}.Plain(
 		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command)))
 }

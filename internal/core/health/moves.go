@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/moves"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -40,8 +41,8 @@ func moveProblems(e *evaluation) []*skepv1.Problem {
 	describe := func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 	}
-	return slices.Concat(blocked.Problems(Type{"move-blocked", Impaired, OfServices}, describe),
-		misplaced.Problems(Type{"affinity-violated", Impaired, OfServices}, describe))
+	return slices.Concat(blocked.Problems(Type{problemcode.MoveBlocked, Impaired, OfServices}, describe),
+		misplaced.Problems(Type{problemcode.AffinityViolated, Impaired, OfServices}, describe))
 }
 
 // blockedMove returns why the task that serves a slot cannot move, and since when; "" if it is not blocked.
@@ -105,7 +106,7 @@ func stackRollbackProblems(e *evaluation) []*skepv1.Problem {
 				v.GetName(), time.Time{})
 		}
 	}
-	return groups.Problems(Type{"stack-rollback-failed", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return groups.Problems(Type{problemcode.StackRollbackFailed, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + " " + text, Command: "skep history " + names[0]}
 	})
 }

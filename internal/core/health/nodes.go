@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 func isDown(n *api.Node) bool { return n.GetStatus().GetState() == api.NodeStatus_DOWN }
@@ -104,7 +105,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 			unknown.Add("", nameAndID(n), e.nodeSince(n))
 		}
 	}
-	list := down.Problems(Type{"node-down", Outage, OfNodes}, func(why string, names []string) *skepv1.Problem {
+	list := down.Problems(Type{problemcode.NodeDown, Outage, OfNodes}, func(why string, names []string) *skepv1.Problem {
 		p := &skepv1.Problem{Severity: Outage, Text: listed("node", names) + pick(len(names), " is", " are") + " down: " + why}
 		services := e.servicesHitBy(lost[why])
 		if len(services) == 0 { // otherwise the command is that of the worst service
@@ -116,7 +117,7 @@ func nodeProblems(e *evaluation) []*skepv1.Problem {
 		}
 		return p
 	})
-	return append(list, unknown.Problems(Type{"node-unknown", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
+	return append(list, unknown.Problems(Type{problemcode.NodeUnknown, Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text:    fmt.Sprintf("the state of %s and of the tasks there is unknown: no contact with the current leader yet", listed("node", names)),
 			Command: "skep nodes",
@@ -146,7 +147,7 @@ func machineProblems(e *evaluation) []*skepv1.Problem {
 			}
 		}
 	}
-	return lacks.Problems(Type{"host-requirement", Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {
+	return lacks.Problems(Type{problemcode.HostRequirement, Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("node", names) + ": " + text}
 	})
 }

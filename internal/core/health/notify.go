@@ -3,6 +3,7 @@ package health
 import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // notifyProblems reports the notification targets that do not accept messages or heartbeats.
@@ -11,7 +12,7 @@ func notifyProblems(e *evaluation) []*skepv1.Problem {
 	for _, r := range notify.Records().List(e.State, "") {
 		if why, name := notify.Failure(r), r.GetTarget().GetName(); why != "" {
 			list = append(list, &skepv1.Problem{
-				Code: notify.FailingCode, Severity: Soon, Kind: OfSwarm, Names: []string{name},
+				Code: problemcode.NotifyFailing, Severity: Soon, Kind: OfSwarm, Names: []string{name},
 				Text: "notification target " + name + ": " + why, Command: "skep notify test " + name,
 			})
 		}

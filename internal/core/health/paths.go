@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -122,8 +123,8 @@ func pathProblems(e *evaluation) []*skepv1.Problem {
 	describe := func(key string, pairs []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: pathText(e.State, worst[key], nats[key], pairs, networks[key]), Command: "skep net check"}
 	}
-	return append(blocked.Problems(Type{"path-blocked", Outage, OfNodes}, describe),
-		narrow.Problems(Type{"path-mtu", Impaired, OfNodes}, describe)...)
+	return append(blocked.Problems(Type{problemcode.PathBlocked, Outage, OfNodes}, describe),
+		narrow.Problems(Type{problemcode.PathMTU, Impaired, OfNodes}, describe)...)
 }
 
 // networkProblems reports the nodes that cannot program their networks.
@@ -135,7 +136,7 @@ func networkProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	// The error may name networks outside the user's scope; `skep net check` shows it to authorized users.
-	return failed.Problems(Type{"network-error", Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
+	return failed.Problems(Type{problemcode.NetworkError, Impaired, OfNodes}, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: subject("node", names) + " cannot apply network changes: `skep net check` shows the error", Command: "skep net check",
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // portModeProblems reports the published ports whose mode has changed, while only tasks of the old mode run. A node
@@ -28,7 +29,7 @@ func portModeProblems(e *evaluation) []*skepv1.Problem {
 			}
 		}
 	}
-	return groups.Problems(Type{"port-without-task", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return groups.Problems(Type{problemcode.PortWithoutTask, Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: subject("service", names) + ": " + text + ". Complete the update, or roll it back", Command: "skep explain " + names[0],
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -35,7 +36,7 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	}
 	r.RollbackWarnings = rollbackWarnings(state, record, v.rollout)
 	r.StayedUp = v.stayedUp(now.Add(-r.GetMonitor().AsDuration()))
-	if v.code == "crash-loop" { // its tasks may outlast the monitor period
+	if v.code == problemcode.CrashLoop { // its tasks may outlast the monitor period
 		r.Warnings = append(r.Warnings, v.GetReason())
 	}
 	var exits []*api.Task

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // rotationProblems reports the nodes that a root certificate rotation is waiting for.
@@ -34,7 +35,7 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 		waiting = append(waiting, name)
 	}
 	have := total - len(waiting)
-	return Type{"root-rotation", Soon, OfSwarm}.Plain(fmt.Sprintf("the root certificate is being replaced: %d of %d nodes have "+
+	return Type{problemcode.RootRotation, Soon, OfSwarm}.Plain(fmt.Sprintf("the root certificate is being replaced: %d of %d nodes have "+
 		"a new certificate, and it waits for %s%s. Start those that are down, or remove them with `skep nodes rm NODE`",
 		have, total, FewOf(waiting), failure))
 }

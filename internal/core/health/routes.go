@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 )
 
@@ -57,16 +58,16 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: commands[names[0]]}
 	}
 	return slices.Concat(
-		refused.Problems(Type{"route-not-served", Outage, OfServices}, describe),
-		empty.Problems(Type{"route-without-task", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
+		refused.Problems(Type{problemcode.RouteNotServed, Outage, OfServices}, describe),
+		empty.Problems(Type{problemcode.RouteWithoutTask, Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 			p := describe(text, names)
 			e.needs[p] = lostNode[names[0]]
 			return p
 		}),
-		noServer.Problems(Type{"route-auth-missing", Outage, OfServices}, describe),
-		badServer.Problems(Type{"route-auth-failing", Outage, OfServices}, describe),
-		deaf.Problems(Type{"route-port-closed", Outage, OfServices}, describe),
-		failing.Problems(Type{"route-failing", Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
+		noServer.Problems(Type{problemcode.RouteAuthMissing, Outage, OfServices}, describe),
+		badServer.Problems(Type{problemcode.RouteAuthFailing, Outage, OfServices}, describe),
+		deaf.Problems(Type{problemcode.RoutePortClosed, Outage, OfServices}, describe),
+		failing.Problems(Type{problemcode.RouteFailing, Outage, OfServices}, func(text string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep logs --https " + names[0]}
 		}))
 }
@@ -141,7 +142,7 @@ func routerProblems(e *evaluation) []*skepv1.Problem {
 	}
 	nodes := e.routingNodes(settings)
 	if len(nodes) == 0 {
-		return withCommand("skep https ls", Type{"router-missing", Outage, OfSwarm}.Plain(noRouterText(settings)))
+		return withCommand("skep https ls", Type{problemcode.RouterMissing, Outage, OfSwarm}.Plain(noRouterText(settings)))
 	}
 	var failed Groups
 	networks := e.siteNetworks(sites)
@@ -150,7 +151,7 @@ func routerProblems(e *evaluation) []*skepv1.Problem {
 			failed.Add(text, model.NodeName(n), since)
 		}
 	}
-	return failed.Problems(Type{"router-error", Impaired, OfNodes}, func(text string, names []string) *skepv1.Problem {
+	return failed.Problems(Type{problemcode.RouterError, Impaired, OfNodes}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: "the HTTPS router on " + subject("node", names) + " " + text, Command: "skep https ls"}
 	})
 }

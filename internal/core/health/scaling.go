@@ -6,12 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
-)
-
-// The codes of the problems in a skepv1.ScaleStatus.
-const (
-	ScaleLimited   = "scale-limited"
-	ScaleNoMetrics = "scale-no-metrics"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // scaleProblems reports the services that the autoscaler cannot scale.
@@ -19,9 +14,9 @@ func scaleProblems(e *evaluation) []*skepv1.Problem {
 	var limited, blind Groups
 	for _, v := range e.services {
 		switch s := e.Observed.GetScaling()[v.GetId()]; s.GetProblemCode() {
-		case ScaleLimited:
+		case problemcode.ScaleLimited:
 			limited.Add(s.GetProblem(), v.GetName(), timeOf(s.GetSince()))
-		case ScaleNoMetrics:
+		case problemcode.ScaleNoMetrics:
 			blind.Add(s.GetProblem(), v.GetName(), timeOf(s.GetSince()))
 		}
 	}
@@ -29,8 +24,8 @@ func scaleProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 	}
 	return slices.Concat(
-		limited.Problems(Type{ScaleLimited, Impaired, OfServices}, describe),
-		blind.Problems(Type{ScaleNoMetrics, Soon, OfServices}, describe))
+		limited.Problems(Type{problemcode.ScaleLimited, Impaired, OfServices}, describe),
+		blind.Problems(Type{problemcode.ScaleNoMetrics, Soon, OfServices}, describe))
 }
 
 // scaleNotes explains the number of replicas of an autoscaled service.

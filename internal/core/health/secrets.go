@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // formerSecret returns the name of a secret of which a spec uses a former value, "" if there is none.
@@ -44,7 +45,7 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 			stale.Add(name, v.GetName(), time.Time{})
 		}
 	}
-	return stale.Problems(Type{"secret-rotation-undone", Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
+	return stale.Problems(Type{problemcode.SecretRotationUndone, Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one. To prevent that, "+
 				"run `skep secret rollback %[2]s`",

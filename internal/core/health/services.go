@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
@@ -172,7 +173,7 @@ func (e *evaluation) judgeServing(v *service) {
 	v.Health = Healthy
 	for _, s := range v.slots {
 		if loop := e.crashLoop(v.record, s); loop != nil {
-			v.Health, v.code, v.Reason, v.ShortSince = Degraded, "crash-loop", loop.String(), stamp(loop.since())
+			v.Health, v.code, v.Reason, v.ShortSince = Degraded, problemcode.CrashLoop, loop.String(), stamp(loop.since())
 			return
 		}
 		if n := e.State.Node(s.task.GetNodeId()); s.state == serving && e.nodeHealth(n) == Unknown {
@@ -200,17 +201,17 @@ func (e *evaluation) judgeShortfall(v *service) {
 	once := model.IsJob(v.record.GetSpec()) || model.RestartCondition(v.record.GetSpec().GetTask()) == api.RestartPolicy_NONE
 	switch loop := e.crashLoop(v.record, worst); {
 	case worst.state == gaveUp && model.IsJob(v.record.GetSpec()):
-		v.code = "job-failed"
+		v.code = problemcode.JobFailed
 	case worst.state == gaveUp:
-		v.code = "gave-up"
+		v.code = problemcode.GaveUp
 	case e.runs(worst.task):
-		v.code = "tasks-not-ready"
+		v.code = problemcode.TasksNotReady
 	case loop != nil:
-		v.code, v.Reason = "crash-loop", loop.String()
+		v.code, v.Reason = problemcode.CrashLoop, loop.String()
 	case worst.state == failing && (!v.updating() || worst.down != nil || worst.exited && v.GetRunning() == 0 || e.lasted(since, Grace)),
 		v.GetRunning() == 0 && !model.IsJob(v.record.GetSpec()) && !worst.runsAgain() && e.lasted(since, Grace),
 		worst.reason == beingCreated && e.lasted(since, stuckAfter):
-		v.code = "tasks-missing"
+		v.code = problemcode.TasksMissing
 	default:
 		v.Health = Changing
 		return

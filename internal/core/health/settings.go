@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // labelProblems reports invalid label values that an older version has stored.
@@ -20,7 +21,7 @@ func labelProblems(e *evaluation) []*skepv1.Problem {
 			services.Add(bad.Text, v.GetName(), time.Time{})
 		}
 	}
-	return services.Problems(Type{"invalid-label", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{problemcode.InvalidLabel, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text:    fmt.Sprintf("%s: %s; the label may have no effect until you correct it", subject("service", names), text),
 			Command: "docker service inspect " + names[0],
@@ -39,7 +40,7 @@ func networkLabelProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	slices.Sort(networks)
-	return Type{"invalid-label", Impaired, OfSwarm}.Plain(networks...)
+	return Type{problemcode.InvalidLabel, Impaired, OfSwarm}.Plain(networks...)
 }
 
 // portProblems reports services that an older version has stored with one of the swarm's own ports.
@@ -58,7 +59,7 @@ func portProblems(e *evaluation) []*skepv1.Problem {
 			services.Add(c.String(), v.GetName(), time.Time{})
 		}
 	}
-	return services.Problems(Type{"reserved-port", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{problemcode.ReservedPort, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text:    fmt.Sprintf("%s: %s; nodes that need the port do not publish it", subject("service", names), text),
 			Command: "docker service inspect " + names[0],
@@ -74,7 +75,7 @@ func bindingProblems(e *evaluation) []*skepv1.Problem {
 			services.Add(text, v.GetName(), time.Time{})
 		}
 	}
-	return services.Problems(Type{"port-address-absent", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{problemcode.PortAddressAbsent, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "docker service inspect " + names[0]}
 	})
 }

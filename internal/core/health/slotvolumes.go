@@ -10,17 +10,68 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/remedy"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // This file reports the data that a slot has lost or left behind.
 
-func copyProblem(record *skepv1.SlotVolumes, code string, c *skepv1.VolumeCopy, text string) *skepv1.Problem {
-	return &skepv1.Problem{
-		Code: code, Severity: Impaired, Kind: OfServices, Names: []string{record.GetService()}, Since: c.GetLeftAt(),
-		Text: text, Command: "skep volume ls " + record.GetService(),
+func copyProblem(record *skepv1.SlotVolumes, code string, c *skepv1.VolumeCopy, text string, find advice) dataProblem {
+	p := aboutData(code, record.GetService(), text, find)
+	p.Since = c.GetLeftAt()
+	return p
+}
+
+// lostVolumeProblems reports the protected slots whose node is up, and no longer has their data. They are listed before
+// the errors of their tasks, which know nothing of standbys and backups.
+func lostVolumeProblems(e *evaluation) (list []*skepv1.Problem) {
+	for _, record := range e.volumes.Displaced {
+		list = append(list, e.advised(lostDataProblems(e.State, record)...)...)
 	}
+	return list
+}
+
+func lostDataProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataProblem {
+	current := record.GetCurrent()
+	if !missesData(s, record) || followsFirstReplica(s, record, missesData) {
+		return nil
+	}
+	code := problemcode.VolumeLost
+	if standby.StandingIn(s, record) != nil {
+		code = problemcode.StandbyAvailable
+	}
+	text := fmt.Sprintf("node %s no longer has the data of %s: volume %s is missing, or was deleted or replaced",
+		current.GetHostname(), volumes.SlotName(record), volumes.Names(current))
+	p := copyProblem(record, code, current, text, func(a remedy.Advisor) []*skepv1.Remedy {
+		accept := a.Assign("start with what that node has now, without the former data", record, current.GetNodeId())
+		return slices.Concat([]*skepv1.Remedy{a.Reattach(record, current.GetNodeId())}, a.Recoveries(record), []*skepv1.Remedy{accept})
+	})
+	if len(volumes.Tasks(s, record)) > 0 {
+		p.Severity = Outage
+	}
+	return []dataProblem{p}
+}
+
+// missesData reports whether a protected slot is needed, and a node that is up has lost its data. A task that had opened
+// its files before may still run.
+func missesData(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
+	current := record.GetCurrent()
+	if !current.GetLost() || !record.GetProtected() || record.GetHeld() != "" || !model.NodeReady(s.Node(current.GetNodeId())) {
+		return false
+	}
+	return volumes.Needed(s, record) && volumes.Undecided(s, record) == ""
+}
+
+// followsFirstReplica reports whether a slot shares all its volumes with the first one of its service, which has the same fault.
+func followsFirstReplica(s *store.Snapshot, record *skepv1.SlotVolumes, hasFault func(*store.Snapshot, *skepv1.SlotVolumes) bool) bool {
+	if !volumes.SharesAll(volumes.Service(s, record).GetSpec()) {
+		return false
+	}
+	first := volumes.Replicas(s, record.GetService())[0]
+	return first.GetSlot() != record.GetSlot() && first.GetCurrent().GetNodeId() == record.GetCurrent().GetNodeId() && hasFault(s, first)
 }
 
 // missesNode reports whether a protected slot is needed, and the node of its data is not in the swarm.
@@ -42,25 +93,15 @@ func hasMissingWriter(s *store.Snapshot, nodeID, volume string, own *skepv1.Slot
 	})
 }
 
-// missingNodeProblems reports a slot that missesNode. Of those that share all their volumes, the first stands for the
-// rest.
-func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []*skepv1.Problem {
-	if !missesNode(s, record) {
+// missingNodeProblems reports a slot that missesNode.
+func missingNodeProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataProblem {
+	if !missesNode(s, record) || followsFirstReplica(s, record, missesNode) {
 		return nil
 	}
-	slot, current := volumes.SlotName(record), record.GetCurrent()
-	if volumes.SharesAll(volumes.Service(s, record).GetSpec()) {
-		first := volumes.Replicas(s, record.GetService())[0]
-		if first.GetSlot() != record.GetSlot() && first.GetCurrent().GetNodeId() == current.GetNodeId() && missesNode(s, first) {
-			return nil
-		}
-	}
-	var volume string
-	if len(current.GetVolumes()) > 0 {
-		volume = current.GetVolumes()[0].GetName()
-	}
-	return []*skepv1.Problem{copyProblem(record, nodeMissing, current, fmt.Sprintf("the data of %s is on node %s, which %s: "+
-		"let that host join again. %s", slot, current.GetHostname(), volumes.Absence(s, current), ifLost(s, record, volume)))}
+	current := record.GetCurrent()
+	text := fmt.Sprintf("the data of %s is on node %s, which %s", volumes.SlotName(record), current.GetHostname(), volumes.Absence(s, current))
+	find := ifNodeIsLost(s, record, "", current.GetNodeId(), current.GetHostname())
+	return []dataProblem{copyProblem(record, problemcode.VolumeNodeMissing, current, text, find)}
 }
 
 // isDisposable reports whether the copies that a slot has left behind are no problem: its service says that its data
@@ -80,74 +121,97 @@ func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 		if len(left) == 0 || isNoted || !isDisposable(e.State, record) {
 			continue
 		}
-		p := copyProblem(record, "volume-unused", left[0], fmt.Sprintf("%s has left a copy of volume %s on node %s. "+
-			"If that is not needed, run `skep volume dismiss %s`", volumes.SlotName(record), volumes.Names(left[0]), left[0].GetHostname(),
-			record.GetService()))
-		p.Text = cmp.Or(describeReading(e.State, record, left[0]), p.GetText())
-		p.Severity, list = 0, append(list, p)
+		p, isReading := readingProblem(e.State, record, left[0])
+		if !isReading {
+			text := fmt.Sprintf("%s has left a copy of volume %s on node %s", volumes.SlotName(record), volumes.Names(left[0]), left[0].GetHostname())
+			p = copyProblem(record, "", left[0], text, func(a remedy.Advisor) []*skepv1.Remedy {
+				return []*skepv1.Remedy{a.DismissService("accept that", record.GetService())}
+			})
+		}
+		p.Code, p.Severity, list = problemcode.VolumeUnused, 0, append(list, e.advised(p)...)
 	}
 	return list
 }
 
 // leftCopyProblems reports the copies that a slot has written to, and no longer uses.
-func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*skepv1.Problem) {
-	slot, current := volumes.SlotName(record), record.GetCurrent()
-	add := func(code string, c *skepv1.VolumeCopy, format string, args ...any) {
-		list = append(list, copyProblem(record, code, c, fmt.Sprintf(format, args...)))
+func leftCopyProblems(s *store.Snapshot, record *skepv1.SlotVolumes) (list []dataProblem) {
+	if record.GetCurrent() == nil { // released with its node; there is one copy until a task starts
+		return nil
 	}
 	for _, c := range record.GetOthers() {
-		failedOver, reading := volumes.FailBackVolumes(s, record, c.GetNodeId()), describeReading(s, record, c)
-		switch node := cmp.Or(volumes.NodeInUse(s, record, c), current.GetHostname()); {
-		case current == nil: // released with its node; there is one copy until a task starts
-		case c.GetLost() || isLostSince(s, c):
-			add("volume-lost", c, "volume %s of %s was deleted or replaced on node %s, and a task started without the former data: restore it, "+
-				"or accept that with `skep volume dismiss %[2]s`",
-				volumes.Names(c), slot, c.GetHostname())
-		case !mountsAny(s, record, c):
-			add("volume-left-behind", c, "%s has left data in volume %s on node %s, and no longer mounts that volume: mount it again to go back, "+
-				"or run `skep volume dismiss %[1]s`", slot, volumes.Names(c), c.GetHostname())
-		case s.Node(c.GetNodeId()) == nil:
-			revert, _ := revertAdvice(s, record)
-			if revert != "" {
-				revert += ", or "
-			}
-			add("volume-left-behind", c, "%s uses volume %s on node %s, but its former data is on node %s, which %[6]s: "+
-				"let that host join again and run `skep volume assign %[1]s %[4]s`. If it is lost for good, %[5]s"+
-				"accept the loss with `skep volume dismiss %[1]s`",
-				slot, volumes.Names(c), node, c.GetHostname(), revert, volumes.Absence(s, c))
-		case reading != "":
-			add("volume-left-behind", c, "%s", reading)
-		case len(failedOver) > 0:
-			add("volume-left-behind", c, "%s has failed over to node %s. Node %s keeps the old data of volume %s, with the writes that the "+
-				"standby missed. If the data in use is right, run `skep volume dismiss %s`. To go back with all its users, %s%s",
-				slot, node, c.GetHostname(), strings.Join(failedOver, ", "), record.GetService(), volumes.AssignAdvice(s, record, c.GetNodeId()),
-				volumes.AssignRemark(s, record, failedOver...))
-		default:
-			add("volume-left-behind", c,
-				"%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+
-					"Skep does not copy data between them. "+
-					"If the data in use is right, run `skep volume dismiss %[1]s`. To go back, %[5]s%[6]s",
-				slot, volumes.Names(c), node, c.GetHostname(), volumes.AssignAdvice(s, record, c.GetNodeId()),
-				volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
-		}
+		list = append(list, leftCopyProblem(s, record, c))
 	}
 	return list
 }
 
-// describeReading says that a slot reads a copy in place of the one that it has written to, or returns "" if it does not.
-func describeReading(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) string {
+func leftCopyProblem(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) dataProblem {
+	slot, names, left := volumes.SlotName(record), volumes.Names(c), c.GetHostname()
+	inUse := cmp.Or(volumes.NodeInUse(s, record, c), record.GetCurrent().GetHostname())
+	leftBehind := func(text string, find advice) dataProblem {
+		return copyProblem(record, problemcode.VolumeLeftBehind, c, text, find)
+	}
+	const keep = "keep the data in use"
+	switch {
+	case c.GetLost() || isLostSince(s, c):
+		text := fmt.Sprintf("volume %s of %s was deleted or replaced on node %s, and a task started without the former data", names, slot, left)
+		return copyProblem(record, problemcode.VolumeLost, c, text, func(a remedy.Advisor) []*skepv1.Remedy {
+			return append(replacements(a, record), a.Dismiss("accept the loss", record))
+		})
+	case !mountsAny(s, record, c):
+		text := fmt.Sprintf("%s has left data in volume %s on node %s, and no longer mounts that volume", slot, names, left)
+		return leftBehind(text, func(a remedy.Advisor) []*skepv1.Remedy {
+			return []*skepv1.Remedy{a.Remount(record, c.GetVolumes()[0].GetName()), a.Dismiss("accept that", record)}
+		})
+	case s.Node(c.GetNodeId()) == nil:
+		text := fmt.Sprintf("%s uses volume %s on node %s, but its former data is on node %s, which %s",
+			slot, names, inUse, left, volumes.Absence(s, c))
+		return leftBehind(text, func(a remedy.Advisor) []*skepv1.Remedy {
+			return slices.Concat([]*skepv1.Remedy{a.Rejoin("get that data back", left)}, replacements(a, record),
+				[]*skepv1.Remedy{a.Dismiss("accept the loss", record)})
+		})
+	}
+	if p, isReading := readingProblem(s, record, c); isReading {
+		return p
+	}
+	if failedOver := volumes.FailBackVolumes(s, record, c.GetNodeId()); len(failedOver) > 0 {
+		text := fmt.Sprintf("%s has failed over to node %s. Node %s keeps the old data of volume %s, with the writes that the standby missed",
+			slot, inUse, left, strings.Join(failedOver, ", "))
+		return leftBehind(text, func(a remedy.Advisor) []*skepv1.Remedy {
+			return []*skepv1.Remedy{a.DismissService(keep, record.GetService()), a.Assign("go back with all its users", record, c.GetNodeId())}
+		})
+	}
+	text := fmt.Sprintf("%s has two copies of volume %s: it uses the one on node %s, and left its other data on node %s. "+
+		"Skep does not copy data between them", slot, names, inUse, left)
+	return leftBehind(text, func(a remedy.Advisor) []*skepv1.Remedy {
+		return []*skepv1.Remedy{a.Assign("go back", record, c.GetNodeId()), a.Dismiss(keep, record)}
+	})
+}
+
+// replacements returns the ways to give a slot that has started without its data an earlier copy. Status keeps reporting the
+// loss until that is dismissed.
+func replacements(a remedy.Advisor, record *skepv1.SlotVolumes) []*skepv1.Remedy {
+	a.Persists = nil
+	return a.Recoveries(record)
+}
+
+// readingProblem reports a slot that reads a copy in place of the one that it has written to, if it does.
+func readingProblem(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.VolumeCopy) (_ dataProblem, isReading bool) {
 	dataNode, lost := volumes.ReadsInstead(s, record, c)
 	if dataNode == nil {
-		return ""
+		return dataProblem{}, false
 	}
+	where, goal := "is", "go back"
 	if lost {
-		return fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s was deleted or replaced on node %s: restore it, "+
-			"or accept the loss with `skep volume assign %[1]s %[2]s`", volumes.SlotName(record), c.GetHostname(), volumes.Names(c),
-			model.NodeName(dataNode)) + volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...)
+		where, goal = "was deleted or replaced", "accept the loss"
 	}
-	return fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s is on node %s: to go back, %s%s",
-		volumes.SlotName(record), c.GetHostname(), volumes.Names(c), model.NodeName(dataNode),
-		volumes.AssignAdvice(s, record, dataNode.GetId()), volumes.AssignRemark(s, record, strings.Split(volumes.Names(c), ", ")...))
+	text := fmt.Sprintf("%s reads a copy on node %s, but its data of volume %s %s on node %s",
+		volumes.SlotName(record), c.GetHostname(), volumes.Names(c), where, model.NodeName(dataNode))
+	return copyProblem(record, problemcode.VolumeLeftBehind, c, text, func(a remedy.Advisor) (list []*skepv1.Remedy) {
+		if lost {
+			list = replacements(a, record)
+		}
+		return append(list, a.Assign(goal, record, dataNode.GetId()))
+	}), true
 }
 
 // isLostSince reports whether all volumes of a copy have been deleted since a slot left them.

@@ -13,6 +13,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/remedy"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -38,51 +40,48 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 		return "", ""
 	}
 	name, newest := volumes.SlotName(g.Slot()), g.Newest
-	if !transfers.SourceUsable(e.State.Whole(), g.Failover) {
-		if advice, _ := failoverAdvice(e.State, g.Slot()); advice != "" {
-			return "standby-available", fmt.Sprintf("node %s no longer has the data of %s. If you cannot put it back, %s",
-				g.Failover.GetFrom(), name, advice)
-		}
+	if newest != nil && missesData(e.State, transfers.Record(e.State, g.Slot())) { // so is the loss of the data
+		return "", ""
 	}
 	why := cmp.Or(g.Failure(e.State), "a round is still running. If the volumes are too large or busy for the interval, raise "+
 		volumespec.StandbyIntervalLabel+", or "+volumespec.ReplicationAdvice)
 	switch isStale := e.lasted(g.Refreshed(), g.StaleAfter()); {
 	case newest == nil && (isStale || g.Current.GetError() != "" && e.lasted(g.Refreshed(), Grace)):
-		return "standby-missing", fmt.Sprintf("%s has no standby copy: %s", name, why)
+		return problemcode.StandbyMissing, fmt.Sprintf("%s has no standby copy: %s", name, why)
 	case isStale:
-		return "standby-stale", fmt.Sprintf("the standby copy of %s on node %s has not been updated since %s: %s",
+		return problemcode.StandbyStale, fmt.Sprintf("the standby copy of %s on node %s has not been updated since %s: %s",
 			name, newest.GetNode(), g.Refreshed().Format(time.RFC3339), why)
 	case g.Current.GetImageError() != "":
-		return "standby-image", fmt.Sprintf("%s may not start after a failover, because an image is missing on %s",
+		return problemcode.StandbyImage, fmt.Sprintf("%s may not start after a failover, because an image is missing on %s",
 			name, g.Current.GetImageError())
 	default:
 		return "", ""
 	}
 }
 
-// failoverAdvice offers the standby copy of a slot whose data is unreachable, and returns the time of that copy. It is ""
-// if there is none, and otherwise begins with a verb.
-func failoverAdvice(s *store.Snapshot, slot volumes.Slot) (string, time.Time) {
-	if len(transfers.Standbys(s.Whole())) == 0 || transfers.Active(s, slot) != nil {
-		return "", time.Time{}
+// keptStandbyNotes names the standbys that are kept as the last copies of data which no replica uses any more.
+func keptStandbyNotes(e *evaluation) []*skepv1.Problem {
+	return e.advised(keptStandbys(e.State, "")...)
+}
+
+// keptStandbys describes those of the service with a name, or all for "".
+func keptStandbys(s *store.Snapshot, service string) (list []dataProblem) {
+	for _, b := range standby.Kept(s) {
+		if service != "" && !strings.EqualFold(b.GetSlot().GetService(), service) {
+			continue
+		}
+		size := "that node has not reported its size yet"
+		if b.KeptBytes != nil {
+			size = "it takes " + units.HumanSizeWithPrecision(float64(b.GetKeptBytes()), 3)
+		}
+		text := fmt.Sprintf("node %s keeps a standby as the last reachable copy of the earlier data of volume %s; %s",
+			b.GetNode(), strings.Join(standby.KeptInScope(s, b), ", "), size)
+		p := aboutData(problemcode.StandbyKept, b.GetSlot().GetService(), text, func(a remedy.Advisor) []*skepv1.Remedy {
+			return []*skepv1.Remedy{a.Recover(b), a.RemoveStandby(b)}
+		})
+		p.Severity, p.Command, list = 0, "skep volume ls", append(list, p)
 	}
-	t, err := transfers.NewFailover(s, slot)
-	if err != nil {
-		return "", time.Time{}
-	}
-	at, command := t.GetStandby().GetTime().AsTime(), transfers.FailoverCommand(s, t)
-	switch to := s.Node(t.GetToNodeId()); {
-	case isDown(to):
-		command = "bring node " + t.GetTo() + " back and " + command
-	case to.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		command = "let node " + t.GetTo() + " run tasks again and " + command
-	}
-	age := ""
-	if from := s.Node(t.GetFromNodeId()); isDown(from) && !timeOf(from.GetMeta().GetUpdatedAt()).Before(at) {
-		age = fmt.Sprintf(", at most %s before the outage", timeOf(from.GetMeta().GetUpdatedAt()).Sub(at).Truncate(time.Second)+time.Second)
-	}
-	return fmt.Sprintf("%s. That uses the standby copy on node %s from %s%s, without the later writes to volume %s",
-		command, t.GetTo(), at.Format(time.RFC3339), age, volumes.Names(transfers.Record(s, slot).GetCurrent())), at
+	return list
 }
 
 // standbyNotes describes the standby copies of a service's volumes.
@@ -97,6 +96,9 @@ func standbyNotes(s *store.Snapshot, service *api.Service) (notes []string) {
 			note = fmt.Sprintf("%s has a standby copy on node %s from %s; that round paused its writers for %d ms, and sent %s",
 				volumes.SlotName(g.Slot()), b.GetNode(), b.GetSeal().GetTime().AsTime().Format(time.RFC3339), b.GetPausedMillis(),
 				units.HumanSizeWithPrecision(float64(b.GetCopiedBytes()), 3))
+			if n := b.GetCheckedFiles(); n > 0 {
+				note += fmt.Sprintf("; checking %d files took most of the pause", n)
+			}
 		}
 		if why := g.Failure(s); why != "" {
 			note += "; the last round failed: " + why

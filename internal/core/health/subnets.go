@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // subnetProblems reports overlay networks that overlap a node's LAN and so hide it from the node's tasks.
@@ -36,7 +37,7 @@ func subnetProblems(e *evaluation) []*skepv1.Problem {
 			}
 		}
 	}
-	return nodes.Problems(Type{"subnet-overlap", Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {
+	return nodes.Problems(Type{problemcode.SubnetOverlap, Soon, OfNodes}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: fmt.Sprintf("%s of %s, so its tasks there cannot reach the hosts at these addresses: "+
 			"recreate the network with another --subnet", text, subject("node", names))}
 	})

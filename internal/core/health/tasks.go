@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // oomNotice is how long an OOM kill in a task that keeps running is a problem. `skep explain` keeps the note longer.
@@ -84,12 +85,12 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 	}
 	return slices.Concat(
-		unhealthy.Problems(Type{"health-check-failing", Impaired, OfServices}, func(name string, names []string) *skepv1.Problem {
+		unhealthy.Problems(Type{problemcode.HealthCheckFailing, Impaired, OfServices}, func(name string, names []string) *skepv1.Problem {
 			return describe(details[name], names)
 		}),
-		killed.Problems(Type{"process-out-of-memory", Soon, OfServices}, describe),
-		full.Problems(Type{"volume-disk-full", Soon, OfServices}, describe),
-		unlogged.Problems(Type{"log-server-unreachable", Soon, OfServices}, describe))
+		killed.Problems(Type{problemcode.ProcessOutOfMemory, Soon, OfServices}, describe),
+		full.Problems(Type{problemcode.VolumeDiskFull, Soon, OfServices}, describe),
+		unlogged.Problems(Type{problemcode.LogServerUnreachable, Soon, OfServices}, describe))
 }
 
 // taskNotes describes the faults of a service's serving tasks.

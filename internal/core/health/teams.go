@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -42,7 +43,7 @@ func teamProblems(e *evaluation) []*skepv1.Problem {
 			}
 		}
 	}
-	return services.Problems(Type{"team-nodes", Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return services.Problems(Type{problemcode.TeamNodes, Soon, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: fmt.Sprintf("%s: %s. An admin can label the node, or change the team with `skep team set --node`",
 				subject("service", names), text),

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -19,7 +20,7 @@ func transferProblems(e *evaluation) []*skepv1.Problem {
 			blocked.Add("node "+d.Record.GetCurrent().GetHostname()+" is drained, but "+why, d.Record.GetService(), timeOf(d.Last.GetEndedAt()))
 		}
 	}
-	return blocked.Problems(Type{"volume-move-blocked", Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
+	return blocked.Problems(Type{problemcode.VolumeMoveBlocked, Impaired, OfServices}, func(text string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{Text: subject("service", names) + ": " + text, Command: "skep explain " + names[0]}
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -47,7 +48,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 	}
 	switch {
 	case r.GetPaused():
-		u.code, u.text = "update-paused", "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
+		u.code, u.text = problemcode.UpdatePaused, "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
 		if !rollout.PausedByFailure(r) {
 			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
 		}
@@ -86,7 +87,7 @@ func (e *evaluation) judgeWaiting(v *service) {
 		since = timeOf(waiting.GetSince())
 	}
 	if why != "" {
-		u.code, u.text, u.since = "update-blocked", "the update cannot proceed: "+why, since
+		u.code, u.text, u.since = problemcode.UpdateBlocked, "the update cannot proceed: "+why, since
 	}
 }
 
@@ -126,7 +127,7 @@ func (e *evaluation) freesAddress(v *service, network string) bool {
 // updateProblems reports the updates that are paused or blocked.
 func updateProblems(e *evaluation) []*skepv1.Problem {
 	var list []*skepv1.Problem
-	for _, code := range []string{"update-paused", "update-blocked"} {
+	for _, code := range []string{problemcode.UpdatePaused, problemcode.UpdateBlocked} {
 		var groups Groups
 		for _, v := range e.services {
 			if v.update.code != code {

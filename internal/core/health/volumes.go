@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/remedy"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -18,7 +20,7 @@ import (
 // volumeProblems reports the data that needs a user's decision: copies that a slot has left behind, volumes that were
 // found deleted or that services do not share, and tasks that wait for their data.
 func volumeProblems(e *evaluation) []*skepv1.Problem {
-	var list []*skepv1.Problem
+	var list []dataProblem
 	for _, record := range e.volumes.Displaced {
 		list = append(list, missingNodeProblems(e.State, record)...)
 		if !isDisposable(e.State, record) {
@@ -26,7 +28,32 @@ func volumeProblems(e *evaluation) []*skepv1.Problem {
 		}
 	}
 	waits := e.waitingProblems()
-	return slices.Concat(waits, list, findingProblems(e, waits))
+	return slices.Concat(waits, e.advised(list...), findingProblems(e, waits))
+}
+
+// volumeProblemsOf returns the problems and notes about the volumes of the service with a name, however young they are.
+func volumeProblemsOf(s *store.Snapshot, name string) (list []dataProblem) {
+	for _, record := range volumes.List(s, name) {
+		list = slices.Concat(list, lostDataProblems(s, record), missingNodeProblems(s, record), leftCopyProblems(s, record))
+	}
+	service := s.Service(s.IDByName(model.Services, name))
+	if service == nil {
+		return list
+	}
+	survey := volumes.SurveyOf(s, service)
+	if volumes.Tracked(service.GetSpec()) {
+		for _, t := range sortedBySlot(s, service.GetId()) {
+			if p, _ := waitsForData(s, survey, service, t); p.Problem != nil {
+				list = append(list, p)
+			}
+		}
+	}
+	for _, f := range survey.Findings {
+		if strings.EqualFold(f.Slot.GetService(), name) {
+			list = append(list, findingProblem(s, f))
+		}
+	}
+	return list
 }
 
 // waitingProblems reports the tasks that wait without a limit for their data.
@@ -36,17 +63,16 @@ func (e *evaluation) waitingProblems() (list []*skepv1.Problem) {
 			continue
 		}
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
-			code, text := waitsForData(e.State, e.volumes, e.State.Service(v.GetId()), t)
-			if text != "" && (code == undecided || e.lasted(model.StatusTime(t), Grace)) {
-				p := &skepv1.Problem{
-					Code: code, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)), Text: text,
-					Command: "skep volume ls " + v.GetName(),
-				}
-				if list = append(list, p); code == waiting {
-					e.needs[p] = volumes.Locate(e.State, t).NodeID
-				} else if volumes.SharesAll(v.record.GetSpec()) { // one choice ends the wait of all its replicas
-					break
-				}
+			p, nodeID := waitsForData(e.State, e.volumes, e.State.Service(v.GetId()), t)
+			isUndecided := p.GetCode() == problemcode.VolumeUndecided
+			if p.Problem == nil || !isUndecided && !isDown(e.State.Node(nodeID)) && !e.lasted(model.StatusTime(t), Grace) {
+				continue
+			}
+			p.Since, list = stamp(model.StatusTime(t)), append(list, e.advised(p)...)
+			if !isUndecided {
+				e.needs[p.Problem] = nodeID
+			} else if volumes.SharesAll(v.record.GetSpec()) { // one choice ends the wait of all its replicas
+				break
 			}
 		}
 	}
@@ -64,64 +90,77 @@ func sortedBySlot(s *store.Snapshot, serviceID string) []*api.Task {
 	return slices.CompactFunc(tasks, func(a, b *api.Task) bool { return a.GetSlot() == b.GetSlot() })
 }
 
-// The codes of the problems of tasks that wait for their data.
-const (
-	undecided   = "volume-undecided"
-	waiting     = "volume-waiting"
-	nodeMissing = "volume-node-missing"
-)
-
-// waitsForData returns why a task waits for a node or for a user's decision, with the code of that problem; otherwise "".
-func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service, t *api.Task) (code, text string) {
+// waitsForData returns the problem of a task that waits for a user's decision, or for the node with the returned ID. The
+// problem is empty if it does not.
+func waitsForData(s *store.Snapshot, survey volumes.Survey, service *api.Service, t *api.Task) (_ dataProblem, nodeID string) {
 	slot := &skepv1.Slot{Service: t.GetServiceAnnotations().GetName(), Slot: t.GetSlot()}
+	undecided := func(start string, q *volumes.Question) dataProblem {
+		return aboutData(problemcode.VolumeUndecided, model.NameOf(service), start+", because "+q.Cause,
+			func(a remedy.Advisor) []*skepv1.Remedy { return a.Answers(slot, q) })
+	}
 	if t.GetSpecVersion().GetIndex() != service.GetSpecVersion().GetIndex() && model.Started(t) {
-		if why := survey.Undecided(slot); why != "" { // its update has paused, or will
-			return undecided, "the next task of " + volumes.SlotName(slot) + " will wait, because " + why
+		if q := survey.Question(slot); q != nil { // its update has paused, or will
+			return undecided("the next task of "+volumes.SlotName(slot)+" will wait", q), ""
 		}
 	}
 	hasStarted := s.Node(t.GetNodeId()) != nil && model.Started(t)
 	if t.GetStatus().GetErr() == "" && (t.GetNodeId() == "" || hasStarted) {
-		return "", ""
+		return dataProblem{}, ""
 	}
 	at := volumes.Locate(s, t)
-	record, node, name := transfers.Record(s, slot), s.Node(at.NodeID), volumes.SlotName(slot)
-	if record == nil {
-		record = &skepv1.SlotVolumes{Service: slot.GetService(), Slot: slot.GetSlot()}
+	if at.Question != nil {
+		return undecided(volumes.SlotName(slot)+" waits", at.Question), ""
 	}
-	var step string
-	switch {
-	case at.Undecided != "" && volumes.HasDroppedMounts(service, t):
-		return undecided, fmt.Sprintf("%s waits, because %s. Before you choose, run `skep rollback %s`: "+
-			"the task is of an earlier revision, which has other volumes", name, at.Undecided, slot.GetService())
-	case at.Undecided != "":
-		return undecided, name + " waits, because " + at.Undecided
-	case !reason.OfTask(t).Has(reason.VolumeNodeRequired) || at.NodeID == "":
-		return "", ""
-	case node == nil && hasMissingWriter(s, at.NodeID, at.Volume, record): // which is reported
-		return "", ""
-	case node == nil:
-		step = "let that host join again. " + ifLost(s, record, at.Volume)
-	case isDown(node):
-		step = "bring the node back, with `skep up` if it was stopped. " + ifLost(s, record, at.Volume)
-	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
-		return "", ""
-	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
-		step = "run `skep drain " + at.Hostname + " --undo`" + orMove(s, slot, at)
-	case node.GetStatus().GetState() != api.NodeStatus_READY:
-		return "", ""
-	default:
-		return waiting, fmt.Sprintf("%s cannot run on node %s, which has its data: correct its constraints or reservations%s",
-			name, at.Hostname, orMove(s, slot, at))
+	// A transfer that holds the task waits for the node of its source too.
+	isHeldForNode := at.Held != "" && isDown(s.Node(at.NodeID)) && transfers.HasSource(transfers.Active(s, slot))
+	if at.NodeID == "" || !reason.OfTask(t).Has(reason.VolumeNodeRequired) && !isHeldForNode {
+		return dataProblem{}, ""
 	}
-	return waiting, fmt.Sprintf("%s waits for node %s, which has its data: %s", name, at.Hostname, step)
+	return waitsForNode(s, slot, at), at.NodeID
 }
 
-// orMove offers to move the data that a slot waits for, if that is possible.
-func orMove(s *store.Snapshot, slot volumes.Slot, at volumes.Location) string {
-	if command := volumes.MoveAdvice(s, slot, at.Volume, at.NodeID); command != "" {
-		return ", or move the data with `" + command + "`"
+// waitsForNode returns the problem of a slot that cannot start on the node of its data. It is empty if that needs no user.
+func waitsForNode(s *store.Snapshot, slot *skepv1.Slot, at volumes.Location) dataProblem {
+	node, name := s.Node(at.NodeID), volumes.SlotName(slot)
+	record := cmp.Or(transfers.Record(s, slot), &skepv1.SlotVolumes{Service: slot.GetService(), Slot: slot.GetSlot()})
+	text := fmt.Sprintf("%s waits for node %s, which has its data", name, at.Hostname)
+	move := func(a remedy.Advisor) *skepv1.Remedy {
+		return a.Move("move the data to another node", slot, at.Volume, at.NodeID, "")
 	}
-	return ""
+	var find advice
+	switch {
+	case node == nil && hasMissingWriter(s, at.NodeID, at.Volume, record): // which is reported
+	case node == nil || isDown(node):
+		find = ifNodeIsLost(s, record, at.Volume, at.NodeID, at.Hostname)
+	case node.GetSpec().GetAvailability() == api.NodeSpec_DRAIN && movesOff(s, at.NodeID, at.Volume):
+	case node.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
+		text += ", and is drained or paused"
+		find = func(a remedy.Advisor) []*skepv1.Remedy { return []*skepv1.Remedy{a.Activate(at.NodeID), move(a)} }
+	case node.GetStatus().GetState() == api.NodeStatus_READY:
+		text = fmt.Sprintf("%s cannot run on node %s, which has its data", name, at.Hostname)
+		find = func(a remedy.Advisor) []*skepv1.Remedy { return []*skepv1.Remedy{a.Allow(slot, at.NodeID), move(a)} }
+	}
+	if find == nil {
+		return dataProblem{}
+	}
+	return aboutData(problemcode.VolumeWaiting, slot.GetService(), text, find)
+}
+
+// ifNodeIsLost advises a slot whose volume, which may be "", is on a node that is down or not in the swarm.
+func ifNodeIsLost(s *store.Snapshot, record *skepv1.SlotVolumes, volume, nodeID, host string) advice {
+	return func(a remedy.Advisor) []*skepv1.Remedy {
+		back := a.BringBack(nodeID)
+		if s.Node(nodeID) == nil {
+			back = a.Rejoin("keep all data", host)
+		}
+		owner := record
+		if record.GetCurrent() == nil { // it has not started on the volume yet
+			if resolved, err := volumes.Resolve(s, volume); err == nil {
+				owner = resolved
+			}
+		}
+		return slices.Concat([]*skepv1.Remedy{back}, a.Recoveries(owner), []*skepv1.Remedy{a.GiveUp(record, owner)})
+	}
 }
 
 // movesOff reports whether a drain moves a volume off a node.
@@ -129,41 +168,4 @@ func movesOff(s *store.Snapshot, nodeID, volume string) bool {
 	return slices.ContainsFunc(transfers.Drains(s), func(d transfers.Drain) bool {
 		return d.Record.GetCurrent().GetNodeId() == nodeID && volumes.Has(d.Record.GetCurrent(), volume)
 	})
-}
-
-// volumeNotes describes the problems and findings of a service's volumes.
-func volumeNotes(s *store.Snapshot, service *api.Service) []string {
-	var notes []string
-	for _, record := range volumes.List(s, model.NameOf(service)) {
-		for _, p := range slices.Concat(missingNodeProblems(s, record), leftCopyProblems(s, record)) {
-			if notes = append(notes, p.GetText()); p.GetCode() == nodeMissing {
-				notes = append(notes, alternatives(record))
-			}
-		}
-	}
-	if !volumes.Tracked(service.GetSpec()) {
-		return notes[:min(len(notes), MaxNamed)]
-	}
-	survey := volumes.SurveyOf(s, service)
-	for _, t := range sortedBySlot(s, service.GetId()) {
-		switch code, text := waitsForData(s, survey, service, t); code {
-		case waiting:
-			notes = append(notes, text, alternatives(&skepv1.Slot{Service: model.NameOf(service), Slot: t.GetSlot()}))
-		case undecided:
-			notes = append(notes, text)
-		}
-	}
-	for _, f := range survey.Findings {
-		if p := findingProblem(s, f); slices.Contains(p.GetNames(), model.NameOf(service)) {
-			notes = append(notes, p.GetText())
-		}
-	}
-	return notes[:min(len(notes), MaxNamed)]
-}
-
-// alternatives lists the ways to start a slot on another node. A problem names only the best one.
-func alternatives(slot volumes.Slot) string {
-	return fmt.Sprintf("to start %s elsewhere, name another node that has the data with `skep volume assign %[1]s NODE`, "+
-		"start without the data with `skep volume release %[1]s`, or allow a separate copy with the label %[2]s=false",
-		volumes.SlotName(slot), volumespec.StayLabel)
 }

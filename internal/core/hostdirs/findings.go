@@ -36,8 +36,6 @@ type Finding struct {
 	// Data is where the other data is, and Other the name of the service that uses it, if any.
 	Data  *skepv1.BindUse
 	Other string
-	// Allowed is set if the constraints of the task allow that node.
-	Allowed bool
 }
 
 // mounter is one bind mount of a running task.
@@ -93,8 +91,7 @@ func Findings(s *store.Snapshot, local func(nodeID, path string) bool) (list []F
 		for _, u := range m.uses {
 			if u.GetLeftAt() != nil && u.GetNodeId() != m.task.GetNodeId() && !left[m.service] {
 				left[m.service] = true
-				allowed := allows(s, m.service.GetSpec(), u.GetNodeId())
-				list = append(list, Finding{Kind: LeftBehind, Task: m.task, Path: m.Path, Data: u, Allowed: allowed})
+				list = append(list, Finding{Kind: LeftBehind, Task: m.task, Path: m.Path, Data: u})
 			}
 		}
 	}
@@ -138,10 +135,10 @@ func splits(s *store.Snapshot, all []mounter) (list []Finding) {
 func split(s *store.Snapshot, m, other mounter) Finding {
 	spec, node := m.service.GetSpec(), s.Node(other.task.GetNodeId())
 	f := Finding{
-		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(other.service), Allowed: allows(s, spec, node.GetId()),
+		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(other.service),
 		Data: &skepv1.BindUse{Path: other.Path, NodeId: node.GetId(), Hostname: model.NodeName(node)},
 	}
-	if f.Allowed && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(other.service.GetSpec().GetAnnotations()) {
+	if allows(s, spec, node.GetId()) && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(other.service.GetSpec().GetAnnotations()) {
 		f.Kind = Split
 	}
 	return f

@@ -15,13 +15,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
-	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/store"
 )
-
-// FailingCode is the code of the problem of a target that does not accept messages or heartbeats.
-const FailingCode = "notify-failing"
 
 // The codes of events.
 const (
@@ -60,12 +57,12 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 	}
 	var list []Finding
 	for _, p := range problems {
-		if p.GetCode() == FailingCode && slices.Contains(p.GetNames(), target.GetName()) {
+		if p.GetCode() == problemcode.NotifyFailing && slices.Contains(p.GetNames(), target.GetName()) {
 			continue // it would arrive when it is no longer true
 		}
 		f := Finding{
 			Subjects: map[string]string{}, Code: p.GetCode(), Text: truncate(p.GetText(), maxText), Command: p.GetCommand(),
-			Severity: strings.ToLower(strings.TrimPrefix(p.GetSeverity().String(), "SEVERITY_")), Urgent: p.GetCode() == runs.CodeFailed,
+			Severity: strings.ToLower(strings.TrimPrefix(p.GetSeverity().String(), "SEVERITY_")), Urgent: p.GetCode() == problemcode.RunFailed,
 		}
 		for _, name := range p.GetNames() {
 			switch {
@@ -89,11 +86,11 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 
 // family returns one code for those between which a failing service alternates.
 func family(code string) string {
-	if slices.Contains([]string{"crash-loop", "gave-up", "job-failed"}, code) {
-		return "tasks-missing"
+	if slices.Contains([]string{problemcode.CrashLoop, problemcode.GaveUp, problemcode.JobFailed}, code) {
+		return problemcode.TasksMissing
 	}
-	if code == "standby-missing" {
-		return "standby-stale"
+	if code == problemcode.StandbyMissing {
+		return problemcode.StandbyStale
 	}
 	return code
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -34,14 +35,6 @@ const (
 	// startGrace is how long a run has to start a task before a new spec replaces it. Nodes report a start after it has
 	// happened, so without it the work of a run that starts normally could be done twice.
 	startGrace = 10 * time.Second
-)
-
-// The codes of the status problems of a failed run and of notices.
-const (
-	CodeFailed     = "run-failed"
-	codeSkipped    = "run-skipped"
-	codeReplaced   = "run-replaced"
-	codeClockReset = "schedule-reset"
 )
 
 // The reasons of runs that the overlap rule, a new spec or a user has stopped.
@@ -281,7 +274,7 @@ func (d *decision) schedule() {
 	mark := r.GetMark().AsTime()
 	switch {
 	case mark.After(clock.Add(maxAhead)) && !skewed:
-		d.notice(codeClockReset, fmt.Sprintf("its last due time, %s, came from a wrong clock and was reset", Format(mark)))
+		d.notice(problemcode.ScheduleReset, fmt.Sprintf("its last due time, %s, came from a wrong clock and was reset", Format(mark)))
 		mark = clock
 	case r.GetSchedule() != d.settings.text && clock.After(mark):
 		mark = clock
@@ -324,7 +317,7 @@ func (d *decision) queue(due, clock time.Time) {
 		return
 	}
 	d.Skipped = true
-	d.notice(codeSkipped, fmt.Sprintf("the run due at %s was skipped: %s", Format(due), why))
+	d.notice(problemcode.RunSkipped, fmt.Sprintf("the run due at %s was skipped: %s", Format(due), why))
 }
 
 func (d *decision) notice(code, text string) {
@@ -341,7 +334,7 @@ func (d *decision) startQueued() {
 		d.conclude(old, Stopped, replacedReason)
 		// One slow run is what the rule is for. If every run is replaced, the work is never done.
 		if list := r.GetRuns(); len(list) > 1 && list[1].GetReason() == replacedReason {
-			d.notice(codeReplaced, fmt.Sprintf("runs %d and %d were replaced before they finished", list[1].GetNumber(), old.GetNumber()))
+			d.notice(problemcode.RunReplaced, fmt.Sprintf("runs %d and %d were replaced before they finished", list[1].GetNumber(), old.GetNumber()))
 		}
 		d.follow()
 	}

@@ -62,6 +62,21 @@ func Groups(s *store.Snapshot) []Group {
 	return groups
 }
 
+// Outdated returns the sealed volumes of the current standby that the next round drops.
+func (g Group) Outdated() []*skepv1.TransferredVolume {
+	return slices.DeleteFunc(slices.Clone(g.Current.GetSeal().GetVolumes()), func(v *skepv1.TransferredVolume) bool { return !g.lacks(v) })
+}
+
+// lacks reports whether a sealed volume is a copy of other data than the group's, so that a round does not renew it.
+func (g Group) lacks(sealed *skepv1.TransferredVolume) bool {
+	return transfers.CopyOf(g.Failover.GetVolumes(), sealed) == nil
+}
+
+// endangers reports whether a round of the group would overwrite a last copy in a standby.
+func (g Group) endangers(s *store.Snapshot, b *skepv1.Standby) bool {
+	return g.Refusal == nil && slices.ContainsFunc(LastCopies(s, b), g.lacks)
+}
+
 // dependsOn reports whether a standby, which may be nil, has a copy of the group while its current one has none.
 func (g Group) dependsOn(b *skepv1.Standby) bool {
 	return transfers.Covers(b.GetSeal(), g.Failover) && !transfers.Covers(g.Current.GetSeal(), g.Failover)
@@ -74,7 +89,8 @@ func newGroup(s *store.Snapshot, gatherer *transfers.Gatherer, slot *skepv1.Slot
 	}
 	g.Newest = transfers.NewestAmong(s, records, g.Failover)
 	for _, b := range records {
-		if g.Current == nil && b.GetState() == skepv1.Standby_CURRENT && transfers.Involves(g.Failover, b.GetSlot()) {
+		isOwn := b.GetState() == skepv1.Standby_CURRENT && transfers.Involves(g.Failover, b.GetSlot())
+		if g.Current == nil && isOwn && !g.endangers(s, b) {
 			g.Current = b
 		}
 	}

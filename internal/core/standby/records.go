@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // This file creates, updates and deletes standbys.
@@ -54,21 +53,8 @@ func Edit(tx *store.Tx, random io.Reader, seen *skepv1.Standby, change func(*ske
 func Obsolete(s *store.Snapshot, groups []Group) []*skepv1.Standby {
 	return slices.DeleteFunc(transfers.Standbys(s), func(b *skepv1.Standby) bool {
 		servesGroup := slices.ContainsFunc(groups, func(g Group) bool { return g.Current.GetId() == b.GetId() || g.dependsOn(b) })
-		mayBeLastCopy := s.Node(b.GetNodeId()) != nil && slices.ContainsFunc(Sources(s, b), func(c *skepv1.RecordedCopy) bool {
-			return c.GetLost() || !model.NodeReady(s.Node(c.GetNodeId()))
-		})
-		return servesGroup || mayBeLastCopy || transfers.StandbyInUse(s, b.GetId())
+		return servesGroup || len(LastCopies(s, b)) > 0 || transfers.StandbyInUse(s, b.GetId())
 	})
-}
-
-// Sources returns the copies that a standby has copied, and that are still the data of some slot.
-func Sources(s *store.Snapshot, b *skepv1.Standby) (list []*skepv1.RecordedCopy) {
-	for _, v := range b.GetSeal().GetVolumes() {
-		if c := volumes.BoundCopy(s, v.GetName(), v.GetOldId()); c != nil {
-			list = append(list, c)
-		}
-	}
-	return list
 }
 
 // BeginDeletion takes an obsolete standby out of use, so that its node can delete it. It fails with

@@ -196,3 +196,13 @@ func CheckRelease(s *store.Snapshot, record *skepv1.SlotVolumes) error {
 	}
 	return CheckIdle(s, record)
 }
+
+// CheckEnded returns an error while a node may still work on a transfer of a volume.
+func CheckEnded(s *store.Snapshot, volume string) error {
+	for _, t := range List(s.Whole()) {
+		if slices.Contains(Names(t), volume) && (!Ended(t) || t.GetCleanup()) {
+			return model.Errorf(model.Precondition, "the %s has not ended on all nodes: try again afterwards", Title(t))
+		}
+	}
+	return nil
+}

@@ -126,16 +126,16 @@ func FailoverCommand(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	return "run `" + command + "`"
 }
 
-// checkFailover returns why a failover may not begin, and nil for other transfers.
+// checkFailover returns why a transfer may not use its standby, and nil if it has none.
 func checkFailover(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	switch {
+	case UsesStandby(t) && StandbyInUse(s, t.GetStandby().GetId()):
+		return model.Errorf(model.Precondition, "node %s is still undoing an earlier failover: try again", t.GetTo())
 	case !IsFailover(t):
 		return nil
 	case NeedsConfirmation(s, t) && !t.GetNodeIsOff():
 		return model.Errorf(model.Precondition, "%s may still run on node %s, and accept writes that would be lost: %s",
 			volumes.SlotName(t.GetSlots()[0]), t.GetFrom(), FailoverCommand(s, t))
-	case StandbyInUse(s, t.GetStandby().GetId()):
-		return model.Errorf(model.Precondition, "node %s is still undoing an earlier failover: try again", t.GetTo())
 	case NewestStandby(s, t).GetId() != t.GetStandby().GetId():
 		return model.Errorf(model.Precondition, "the standby copy has changed meanwhile: try again")
 	default:

@@ -1,8 +1,11 @@
 package transfers
 
 import (
+	"cmp"
 	"io"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -61,7 +64,7 @@ func Unsealed(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) (names []strin
 
 // Covers reports whether a seal, which may be nil, has all volumes of a transfer.
 func Covers(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer) bool {
-	isUnsealed := func(v *skepv1.TransferredVolume) bool { return CopyOf(seal.GetVolumes(), v) == nil }
+	isUnsealed := func(v *skepv1.TransferredVolume) bool { return SealedFor(seal, t, v) == nil }
 	return len(t.GetVolumes()) > 0 && !slices.ContainsFunc(t.GetVolumes(), isUnsealed)
 }
 
@@ -81,21 +84,70 @@ func NewestAmong(s *store.Snapshot, all []*skepv1.Standby, t *skepv1.VolumeTrans
 	return newest
 }
 
-// StandbyInUse reports whether a failover may have renamed the directories of a standby, and has not put them back.
-func StandbyInUse(s *store.Snapshot, id string) bool {
-	return slices.ContainsFunc(List(s.Whole()), func(t *skepv1.VolumeTransfer) bool {
-		return IsFailover(t) && t.GetStandby().GetId() == id && (!Ended(t) || t.GetCleanup())
-	})
-}
+// UsesStandby reports whether the new copy of a transfer is a standby: in a failover, or in the restore of a kept one.
+func UsesStandby(t *skepv1.VolumeTransfer) bool { return t.GetStandby() != nil }
 
-// consumeStandby takes the volumes of a completed failover out of its standby.
-func consumeStandby(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	for _, b := range Standbys(tx.Snapshot().Whole()) {
-		if b.GetId() == t.GetStandby().GetId() && b.GetSeal() != nil {
-			b.State = skepv1.Standby_FORMER
-			b.Seal.Volumes = slices.DeleteFunc(b.Seal.Volumes, func(v *skepv1.TransferredVolume) bool { return CopyOf(t.GetVolumes(), v) != nil })
-			return PutStandby(tx, random, b)
+// SealedFor returns the entry of a seal that becomes a volume of a transfer, or nil. A failover needs a copy of the data
+// that it replaces, and a restore has other data by its nature.
+func SealedFor(seal *skepv1.StandbySeal, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) *skepv1.TransferredVolume {
+	for _, sealed := range seal.GetVolumes() {
+		isWanted := t.GetKind() == skepv1.VolumeTransfer_RESTORE || sealed.GetOldId() == v.GetOldId()
+		if sealed.GetName() == v.GetName() && isWanted {
+			return sealed
 		}
 	}
 	return nil
+}
+
+// SourceID returns the ID of the copy that has the data of a sealed volume, with the later writes.
+func SourceID(sealed *skepv1.TransferredVolume) string {
+	return cmp.Or(sealed.GetSuccessorId(), sealed.GetOldId())
+}
+
+// StandbyInUse reports whether a transfer may have renamed the directories of a standby, and has not put them back.
+func StandbyInUse(s *store.Snapshot, id string) bool {
+	return slices.ContainsFunc(List(s.Whole()), func(t *skepv1.VolumeTransfer) bool {
+		isUndoing := t.GetCleanup() && t.GetStep() != skepv1.VolumeTransfer_DONE
+		return UsesStandby(t) && t.GetStandby().GetId() == id && (!Ended(t) || isUndoing)
+	})
+}
+
+// updateStandbys records what a completed transfer has done with the data that standbys have copied.
+func updateStandbys(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	for _, b := range Standbys(tx.Snapshot().Whole()) {
+		was := proto.CloneOf(b)
+		for _, v := range t.GetVolumes() {
+			updateStandby(b, t, v)
+		}
+		if proto.Equal(b, was) {
+			continue
+		}
+		if err := PutStandby(tx, random, b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func updateStandby(b *skepv1.Standby, t *skepv1.VolumeTransfer, v *skepv1.TransferredVolume) {
+	for _, sealed := range slices.Clone(b.GetSeal().GetVolumes()) {
+		isOfOldCopy := SourceID(sealed) == v.GetOldId()
+		switch {
+		case sealed.GetName() != v.GetName():
+		case b.GetId() == t.GetStandby().GetId(): // it has become the volume
+			b.State, b.KeptBytes = skepv1.Standby_FORMER, nil
+			Unseal(b, v.GetName())
+		case isOfOldCopy && Relocates(t):
+			sealed.SuccessorId = v.GetNewId()
+		case isOfOldCopy && HasSource(t): // a user has replaced that data, and its node keeps it for a day
+			Unseal(b, v.GetName())
+		}
+	}
+}
+
+// Unseal takes a volume out of the record of a standby, so that the standby is not kept for it.
+func Unseal(b *skepv1.Standby, name string) {
+	if b.GetSeal() != nil {
+		b.Seal.Volumes = slices.DeleteFunc(b.Seal.Volumes, func(v *skepv1.TransferredVolume) bool { return v.GetName() == name })
+	}
 }

@@ -139,7 +139,7 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	if err := volumes.Switch(tx, random, t); err != nil {
 		return err
 	}
-	if err := consumeStandby(tx, random, t); err != nil {
+	if err := updateStandbys(tx, random, t); err != nil {
 		return err
 	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()
@@ -175,6 +175,15 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 		return err
 	}
 	return Undone(tx, random, t)
+}
+
+// Cancel gives up a transfer at a user's request.
+func Cancel(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
+	if t.GetDrain() && Leaving(tx.Snapshot(), Record(tx.Snapshot(), t.GetSlots()[0])) {
+		return model.Errorf(model.Precondition, "the drain of node %s would start the move again: "+
+			"cancel it with `skep drain %[1]s --undo`", t.GetFrom())
+	}
+	return Fail(tx, random, t, Canceled)
 }
 
 // maxError bounds the error of a transfer, which may come from a node.

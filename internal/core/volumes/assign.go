@@ -172,7 +172,7 @@ func (a *assignment) returnsTo(r *record, u *consumer, c *nodeCopy) bool {
 	next := standIn(service, u.GetSlot())
 	u.Assigned = false
 	chosen := a.query(service.GetSpec(), next).choose(r, first(mountsOf(next), func(m mount) bool { return m.name == r.GetName() }))
-	return chosen.copy == c && chosen.undecided == ""
+	return chosen.copy == c && chosen.undecided == nil
 }
 
 // target returns the copy on the node, and adds it if the record has none.

@@ -17,8 +17,9 @@ type choice struct {
 
 	copy *nodeCopy
 	// own is set if the slot has this copy already, and required if the task waits for it.
-	own, required   bool
-	held, undecided string
+	own, required bool
+	held          string
+	undecided     *Question
 }
 
 // choose applies the rules of docs/decisions/volume-records.md to one volume.
@@ -187,7 +188,7 @@ func (q *query) adopt(r *record, m mount) choice {
 		return choice{}
 	case len(list) > 1 && required:
 		return choice{undecided: q.askToChoose(m, list...)}
-	case q.protected && q.awaitReports(r) != "":
+	case q.protected && q.awaitReports(r) != nil:
 		return choice{undecided: q.awaitReports(r)}
 	case len(list) != 1:
 		return choice{}

@@ -51,6 +51,7 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, claimed []*skepv1.LocalV
 		wait = at.Undecided
 	}
 	for i := 0; wait == "" && i < len(mounts); i++ {
+		c.notePredecessors(mounts[i])
 		c.bind(mounts[i])
 	}
 	rs.notePrimary(service)
@@ -114,8 +115,8 @@ func (c *claim) compare(m mount, id string) (wait string) {
 			if here.Lost = true; volumespec.OptsOutOfStay(c.service.GetSpec().GetAnnotations()) {
 				return ""
 			}
-			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: restore its data, "+
-				"or accept it as it is, with `skep volume assign %s %[2]s`", here.GetName(), here.GetHostname(), SlotName(u))
+			return fmt.Sprintf("volume %s on node %s was deleted or replaced, so the task does not start: `skep explain %s` says what to do",
+				here.GetName(), here.GetHostname(), u.GetService())
 		}
 		for _, u := range consumers {
 			leave(u, here, c.now, true)
@@ -141,11 +142,11 @@ func (c *claim) forgetFormerWriters(r *record, replaced *nodeCopy) {
 
 // misses reports whether a consumer has lost data if its copy was replaced. Removing a service and its volume is the
 // usual way to reset it, unless the service is created again and labels protect the data.
-func (c *claim) misses(u *consumer) bool {
-	if !writes(u) || c.isFormer(u) {
+func (rs *recordSet) misses(u *consumer) bool {
+	if !writes(u) || rs.isFormer(u) {
 		return false
 	}
-	recreated := Service(c.s, u).GetId() != u.GetServiceId()
+	recreated := Service(rs.s, u).GetId() != u.GetServiceId()
 	return !recreated || u.GetStay() || u.GetGuarded()
 }
 

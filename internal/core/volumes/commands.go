@@ -44,13 +44,6 @@ func UsedBy(s *store.Snapshot, slot Slot) (names []string) {
 	return names
 }
 
-// HasDroppedMounts reports whether a task mounts a volume that its service no longer does. Assign and Release make no
-// choice for such a volume.
-func HasDroppedMounts(service *api.Service, t *api.Task) bool {
-	next := standIn(service, t.GetSlot())
-	return slices.ContainsFunc(mountsOf(t), func(m mount) bool { return !mounts(next, m) })
-}
-
 // mountedUses returns the uses of the volumes that a slot's next task mounts, and adds those that it has not started on.
 // For a removed service it returns the last ones.
 func (rs *recordSet) mountedUses(slot Slot) (list []use) {
@@ -114,4 +107,9 @@ func excludeStarted(u *consumer, tasks []*api.Task) {
 			u.After = timestamppb.New(createdAt(t))
 		}
 	}
+}
+
+// Mounts reports whether the next task of a slot mounts a volume. service may be nil.
+func Mounts(service *api.Service, slot Slot, volume string) bool {
+	return service != nil && mounts(standIn(service, slot.GetSlot()), mount{name: volume})
 }

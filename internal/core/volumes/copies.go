@@ -145,8 +145,12 @@ func CopiesIn(resp *skepv1.SlotVolumesResponse) []*skepv1.ListedCopy {
 	return list
 }
 
-// BoundCopy returns the copy of a volume that has an ID, if that is the data of some slot; otherwise nil.
-func BoundCopy(s *store.Snapshot, name, id string) *skepv1.RecordedCopy {
+// CopyWithID returns the copy of a volume that has an ID, or nil, and the consumers that are bound to it.
+func CopyWithID(s *store.Snapshot, name, id string) (*skepv1.RecordedCopy, []*skepv1.VolumeUser) {
 	r := open(s).get(name)
-	return first(r.GetCopies(), func(c *nodeCopy) bool { return c.GetId() == id && len(consumersOn(r, c.GetNodeId())) > 0 })
+	c := first(r.GetCopies(), func(c *nodeCopy) bool { return c.GetId() == id })
+	if c == nil {
+		return nil, nil
+	}
+	return c, consumersOn(r, c.GetNodeId())
 }

@@ -5,9 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -21,8 +18,8 @@ func Doubt(s *store.Snapshot, slot Slot) string {
 	q := &query{recordSet: open(s), slot: SlotOf(slot)}
 	for _, u := range q.uses(slot) {
 		if u.GetUnconfirmed() && u.GetProtected() && !u.GetUnmounted() && u.current() != nil {
-			if why := q.doubt(u.record, u.current()); why != "" {
-				return why
+			if question := q.doubt(u.record, u.current()); question != nil {
+				return question.String()
 			}
 		}
 	}
@@ -36,8 +33,8 @@ func isUnconfirmed(r *record, c *nodeCopy) bool {
 	return restored && !confirmed
 }
 
-// doubt says why the copy that a restored state names may not be the newest, or returns "".
-func (q *query) doubt(r *record, recorded *nodeCopy) string {
+// doubt says why the copy that a restored state names may not be the newest, or returns nil.
+func (q *query) doubt(r *record, recorded *nodeCopy) *Question {
 	others := slices.DeleteFunc(slices.Clone(r.GetCopies()), func(c *nodeCopy) bool {
 		isAnothersData := written(r, c) && !recorded.GetLost()
 		return c == recorded || isAnothersData || !q.assignable(c)
@@ -51,36 +48,38 @@ func (q *query) doubt(r *record, recorded *nodeCopy) string {
 	} else if q.s.Node(recorded.GetNodeId()) == nil {
 		state = "on a former node named " + recorded.GetHostname()
 	}
-	return fmt.Sprintf("the restored state has volume %s %s, but there is other data on %s: choose with `skep volume assign %s NODE`",
-		r.GetName(), state, q.describe(others...), SlotName(q.slot)) + q.remarkBesides(append(others, recorded)...)
+	return q.ask(fmt.Sprintf("the restored state has volume %s %s, but there is other data on %s", r.GetName(), state, q.describe(others...)),
+		append(others, recorded)...)
 }
 
-// awaitReports names the nodes that may have a copy of which a restored state does not know, or returns "".
-func (q *query) awaitReports(r *record) string {
+// awaitReports names the nodes that may have a copy of which a restored state does not know, or returns nil.
+func (q *query) awaitReports(r *record) *Question {
 	names := unreported(q.s)
 	if len(names) == 0 {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("volume %s may be on a node that has not reported since the state was restored (%s): bring it back, "+
-		"remove it with `skep nodes rm`, or choose a node with `skep volume assign %s NODE`",
-		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", "), SlotName(q.slot))
+	question := q.ask(fmt.Sprintf("volume %s may be on a node that has not reported since the state was restored (%s)",
+		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", ")), r.GetCopies()...)
+	question.AwaitsReports = true
+	return question
 }
 
-// awaitFormerManagers names the hosts that the restore removed and that may have newer data than a copy, or returns "".
-func (q *query) awaitFormerManagers(r *record, recorded *nodeCopy) string {
+// awaitFormerManagers names the hosts that the restore removed and that may have newer data than a copy, or returns nil.
+func (q *query) awaitFormerManagers(r *record, recorded *nodeCopy) *Question {
 	names := Settings(q.s).GetFormerManagers()
 	isOnDisk := q.s.Node(recorded.GetNodeId()) != nil && recorded.GetId() != ""
 	if len(names) == 0 || !isOnDisk {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("volume %s may have newer data on a former manager that has not joined since the state was restored (%s): "+
-		"let it join again, or choose a node with `skep volume assign %s NODE`",
-		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", "), SlotName(q.slot))
+	question := q.ask(fmt.Sprintf("volume %s may have newer data on a former manager that has not joined since the state was restored (%s)",
+		r.GetName(), strings.Join(names[:min(len(names), maxLeft)], ", ")), recorded)
+	question.AwaitsFormerManagers = true
+	return question
 }
 
-// doubtBeforeJoining says why another copy than target may have the data of a task that is new to a volume, or returns "".
+// doubtBeforeJoining says why another copy than target may have the data of a task that is new to a volume, or returns nil.
 // Without a protected writer, target may have started empty.
-func (q *query) doubtBeforeJoining(r *record, m mount, target *nodeCopy) string {
+func (q *query) doubtBeforeJoining(r *record, m mount, target *nodeCopy) *Question {
 	trusted := anyOn(r, target, func(u *consumer) bool { return writes(u) && u.GetProtected() && !q.isExtraReplica(u) })
 	var conflicting []*nodeCopy
 	if !trusted && len(q.foundCopies(r)) > 0 && !q.onEveryNode(m) {
@@ -98,7 +97,7 @@ func (q *query) doubtBeforeJoining(r *record, m mount, target *nodeCopy) string 
 	case !trusted:
 		return q.awaitReports(r)
 	default:
-		return ""
+		return nil
 	}
 }
 
@@ -185,33 +184,4 @@ func (q *query) onEveryNode(m mount) bool {
 		}
 	}
 	return false
-}
-
-func (q *query) askToChoose(m mount, copies ...*nodeCopy) string {
-	text := fmt.Sprintf("volume %s has data on %s: choose with `skep volume assign %s NODE`", m.name, q.describe(copies...), SlotName(q.slot))
-	if MayRelease(q.s, q.slot) {
-		text += ", or start without it with `skep volume release " + SlotName(q.slot) + "`"
-	}
-	return text + q.remarkBesides(copies...)
-}
-
-func (q *query) askToUnite(m mount, copies []*nodeCopy) string {
-	return fmt.Sprintf("the shared volume %s has data on %s: choose the copy for all its tasks with `skep volume assign %s NODE`. "+
-		"The other copies are kept, and not merged", m.name, q.describe(copies...), SlotName(q.slot)) + q.remarkBesides(copies...)
-}
-
-// describe names the nodes of copies, with their sizes and last writes as far as they are known.
-func (rs *recordSet) describe(copies ...*nodeCopy) string {
-	texts := make([]string, len(copies))
-	for i, c := range copies {
-		if texts[i] = "node " + c.GetHostname(); c.GetLost() {
-			texts[i] += " (deleted or replaced)"
-		} else if rs.s.Node(c.GetNodeId()) == nil {
-			texts[i] += " (no longer in the swarm)"
-		} else if c.GetWrittenAt() != nil {
-			texts[i] += fmt.Sprintf(" (%s, last written %s)", units.HumanSizeWithPrecision(float64(c.GetBytes()), 3),
-				c.GetWrittenAt().AsTime().Format(time.RFC3339))
-		}
-	}
-	return strings.Join(texts, " and on ")
 }

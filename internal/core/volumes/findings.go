@@ -31,6 +31,8 @@ const (
 	Unmounted
 	// Duplicate is a copy to which two services write with the same program, as after a rename without --prune.
 	Duplicate
+	// StartedEmpty is a volume with the data of a protected service, which has started on a new, empty one instead.
+	StartedEmpty
 )
 
 // Finding is a condition that lasts until a user corrects or dismisses it.
@@ -46,6 +48,8 @@ type Finding struct {
 	// the node of that copy.
 	Other                  *skepv1.Slot
 	OtherNode, OtherNodeID string
+	// NewVolume is the name of the new volume of StartedEmpty.
+	NewVolume string
 }
 
 // Findings returns the findings about the consumers within a snapshot's scope, by volume.
@@ -60,7 +64,7 @@ func (rs *recordSet) findings(s *store.Snapshot, records []*record) (list []Find
 		if !mayHaveHome(r) || hasSingleUse(r) {
 			continue
 		}
-		for _, f := range slices.Concat(rs.splits(r), rs.unused(r), rs.duplicates(r)) {
+		for _, f := range slices.Concat(rs.startedEmpty(r), rs.splits(r), rs.unused(r), rs.duplicates(r)) {
 			if f.Other != nil && !sees(s, f.Other) {
 				f.Other = nil
 			}
@@ -198,13 +202,10 @@ func (rs *recordSet) isAbandoned(r *record, c *nodeCopy) bool {
 	})
 }
 
-// unmounted returns a finding if an existing service has written to a volume and no longer mounts it.
+// unmounted returns a finding if an existing service has written to a volume and no longer mounts it, unless startedEmpty does.
 func (rs *recordSet) unmounted(r *record) []Finding {
-	u := first(r.GetUsers(), func(u *consumer) bool {
-		hasLeftData := u.GetUnmounted() && writes(u) && hasData(copyOn(r, u.GetNodeId()))
-		return hasLeftData && !u.GetAccepted() && Service(rs.s, u) != nil
-	})
-	if u == nil {
+	u := first(r.GetUsers(), func(u *consumer) bool { return use{u, r}.hasUnmountedData() && Service(rs.s, u) != nil })
+	if u == nil || len(rs.startedEmpty(r)) > 0 {
 		return nil
 	}
 	return []Finding{finding(Unmounted, r, u, nil)}

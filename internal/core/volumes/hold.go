@@ -119,7 +119,7 @@ func (rs *recordSet) switchCopy(u use, t *skepv1.VolumeTransfer, v *skepv1.Trans
 	to := ensureCopy(r, t.GetToNodeId(), t.GetTo(), v.GetName())
 	to.Id, to.Lost, to.External, to.Empty = v.GetNewId(), false, false, false
 	replaced := from == nil || from.GetNodeId() == t.GetFromNodeId()
-	mayReturn := t.GetFromLost() && from != to && rs.s.Node(from.GetNodeId()) != nil // with newer data
+	mayReturn := t.GetFromLost() && from != to && rs.s.Node(from.GetNodeId()) != nil && !from.GetLost() // with newer data
 	for _, o := range consumersOn(r, u.GetNodeId()) {
 		isSibling := o != u.consumer && sameService(o, u)
 		isOtherReplica := from == nil && isSibling && !rs.shares(o) // it has backups of its own

@@ -2,7 +2,6 @@ package volumes
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -20,6 +19,8 @@ type Location struct {
 	// Held is set while a transfer or a backup keeps the task from starting, and Undecided while a user must choose a copy.
 	// Each says why.
 	Held, Undecided string
+	// Question has the details of Undecided, and is nil without that.
+	Question *Question
 	// NodeID and Hostname name the node that has the data of Volume, which is "" for a pinned slot.
 	NodeID, Hostname, Volume string
 	// Required is set if the task waits for that node, and never starts on a node in Avoid.
@@ -87,7 +88,7 @@ func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	for _, m := range labeledMounts(spec, t) {
 		r := rs.get(m.name)
 		c := q.choose(r, m)
-		at.Held, at.Undecided = cmp.Or(at.Held, c.held), cmp.Or(at.Undecided, c.undecided, q.conflict(best, c))
+		at.Held, at.Question = cmp.Or(at.Held, c.held), cmp.Or(at.Question, c.undecided, q.conflict(best, c))
 		if c.weight() > best.weight() {
 			best = c
 		}
@@ -101,6 +102,7 @@ func (rs *recordSet) locate(spec *api.ServiceSpec, t *api.Task) (at Location) {
 	if best.copy == nil && q.staysWithUnmounted(uses) {
 		best = choice{copy: inUse(uses)[0].current(), required: true}
 	}
+	at.Undecided = at.Question.String()
 	at.NodeID, at.Hostname, at.Volume = best.copy.GetNodeId(), best.copy.GetHostname(), best.copy.GetName()
 	at.Required = best.required || best.copy == nil && q.protected
 	at.Known = at.Known || best.copy != nil
@@ -129,36 +131,6 @@ func (c choice) weight() (n int) {
 		}
 	}
 	return n
-}
-
-// conflict describes two choices that need different nodes.
-func (q *query) conflict(a, b choice) string {
-	needsNode := func(c choice) bool { return c.required && c.copy != nil }
-	if !needsNode(a) || !needsNode(b) || a.copy.GetNodeId() == b.copy.GetNodeId() {
-		return ""
-	}
-	if a.own && !b.own || isPin(a.name) {
-		a, b = b, a
-	}
-	step := fmt.Sprintf("use what one node has with `skep volume assign %s NODE`", SlotName(q.slot))
-	for _, pair := range [][2]*nodeCopy{{a.copy, b.copy}, {b.copy, a.copy}} {
-		areMembers := q.s.Node(pair[0].GetNodeId()) != nil && q.s.Node(pair[1].GetNodeId()) != nil
-		if move := q.moveAdvice(q.slot, pair[0].GetName(), pair[0].GetNodeId()); move != "" && areMembers && !pair[0].GetLost() {
-			step = fmt.Sprintf("bring them together with `%s --to %s`, or %s", move, pair[1].GetHostname(), step)
-			break
-		}
-	}
-	other := "its other data"
-	if !isPin(b.name) {
-		other = "volume " + b.copy.GetName()
-	}
-	where := func(c *nodeCopy) string {
-		if c.GetLost() {
-			return "was on node " + c.GetHostname() + ", which no longer has it"
-		}
-		return "is on " + q.describe(c)
-	}
-	return fmt.Sprintf("volume %s %s, but %s %s: %s", a.copy.GetName(), where(a.copy), other, where(b.copy), step)
 }
 
 // isLaterReplica reports whether a slot is not the first of a service with several replicas.
@@ -201,6 +173,12 @@ func (q *query) avoid(r *record, chosen *nodeCopy) (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+// Eligible reports whether the constraints of a slot's service and its team allow a node.
+func Eligible(s *store.Snapshot, slot Slot, nodeID string) bool {
+	service := Service(s.Whole(), slot)
+	return service == nil || open(s).query(service.GetSpec(), standIn(service, slot.GetSlot())).eligible(&nodeCopy{NodeId: nodeID})
 }
 
 // isSibling reports whether a consumer belongs to the task's service.

@@ -47,15 +47,6 @@ func Release(tx *store.Tx, random io.Reader, slot Slot) error {
 	return rs.redirect(tx, random, slots, func(*api.Task) bool { return true })
 }
 
-// MayRelease reports whether Release would accept a slot.
-func MayRelease(s *store.Snapshot, slot Slot) bool {
-	rs := open(s) // mountedUses changes it
-	return rs.checkStopped(slot) == nil && !slices.ContainsFunc(rs.mountedUses(slot), func(u use) bool {
-		_, err := rs.releasedWith(u)
-		return err != nil
-	})
-}
-
 func (rs *recordSet) checkStopped(slot Slot) error {
 	if node := runningOn(rs.s, slot); node != nil {
 		return model.Errorf(model.Precondition,

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -157,4 +158,9 @@ func (n namedCopy) forget() {
 		removeConsumer(n.record, u)
 	}
 	removeCopy(n.record, n.copy)
+}
+
+// DeleteCopyAdvice returns how to get rid of an unused copy that is in the way. It begins with a verb.
+func DeleteCopyAdvice(volume, node string) string {
+	return fmt.Sprintf("delete that copy with `skep volume rm --node %s %s` if it holds nothing of value", node, volume)
 }

@@ -159,6 +159,10 @@ func (p *report) compare(r *record, c *nodeCopy) {
 		c.Id, c.Empty, c.Found, c.Lost = have.GetId(), have.GetEmpty(), c.GetFound() || !same, false
 	case !written(r, c) && c.GetId() != "": // only readers had it, and it is gone
 		c.Empty = true
+	case same: // its disk may have been put back
+		c.Lost = false
+	case have == nil && c.GetId() != "" && slices.ContainsFunc(consumers, p.waitsForLostCopy):
+		c.Lost = true // no claim will say so, because no container can be created without the directory
 	}
 	for _, u := range consumers {
 		switch {
@@ -172,6 +176,12 @@ func (p *report) compare(r *record, c *nodeCopy) {
 			c.Lost, u.Unconfirmed = !same, !same || !have.GetInUse() || runningOn(p.s, u).GetId() != c.GetNodeId()
 		}
 	}
+}
+
+// waitsForLostCopy reports whether a consumer would not start, or not start again, without its copy.
+func (p *report) waitsForLostCopy(u *consumer) bool {
+	isGuardedWriter := u.GetGuarded() && !u.GetReadOnly() && !u.GetUnmounted()
+	return u.GetProtected() && (p.misses(u) || isGuardedWriter)
 }
 
 // dropObsolete removes the consumers of a copy that is gone if they protect no data: they no longer mount it, or their

@@ -52,9 +52,8 @@ func (a *assignment) failBack(slot, assigned Slot) (names []string) {
 		if !canReturn || from == nil || from == old {
 			continue
 		}
-		if reinstate(r, old); !u.hasLeft(a.node) { // so status has not shown both copies
-			leave(u.consumer, from, a.now, false)
-		}
+		reinstate(r, old)
+		leave(u.consumer, from, a.now, false) // it has the writes since the failover
 		moved := rebind(r, from, old, func(*consumer) bool { return true })
 		if names = append(names, r.GetName()); from == homeOf(r) {
 			setHome(r, old)

@@ -10,16 +10,17 @@ import (
 // Survey is what may need a user's attention in the volumes within a snapshot's scope. It reads each record once.
 type Survey struct {
 	Findings []Finding
-	// Displaced are the results of List that have left a copy behind, or have one on a node that is not in the swarm.
+	// Displaced are the results of List that have left a copy behind, or whose own is lost or on a node that is not
+	// in the swarm.
 	Displaced []*skepv1.SlotVolumes
 
 	records *recordSet
 }
 
-// Undecided is like the function Undecided, for the snapshot of the survey.
-func (v Survey) Undecided(slot Slot) string {
+// Question returns why the next task of a slot waits for a user to choose a copy, or nil.
+func (v Survey) Question(slot Slot) *Question {
 	service := Service(v.records.s, slot)
-	return v.records.locate(service.GetSpec(), standIn(service, slot.GetSlot())).Undecided
+	return v.records.locate(service.GetSpec(), standIn(service, slot.GetSlot())).Question
 }
 
 // SurveyAll surveys all volumes, including those of removed services.
@@ -55,8 +56,9 @@ func (rs *recordSet) survey(s *store.Snapshot, records []*record) Survey {
 	var displaced []*skepv1.Slot
 	for _, r := range records {
 		for _, u := range r.GetUsers() {
-			lacksNode := copyOn(r, u.GetNodeId()) != nil && s.Node(u.GetNodeId()) == nil
-			if lacksNode || len(u.GetLeft()) > 0 {
+			own := copyOn(r, u.GetNodeId())
+			lacksNode := own != nil && s.Node(u.GetNodeId()) == nil
+			if lacksNode || own.GetLost() || len(u.GetLeft()) > 0 {
 				displaced = append(displaced, SlotOf(u))
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skep-dev/skep/internal/core/health"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // ExplainMixed adds to the error of a deployment what status reports if the stack is left with two releases.
@@ -17,7 +17,7 @@ func (p *Deployment) ExplainMixed(ctx context.Context, err error) error {
 	defer cancel()
 	overview, _ := p.skep.Overview(ctx) // the deployment's own error says more
 	for _, problem := range overview.GetDetails() {
-		if problem.GetCode() == health.MixedStack && slices.Contains(problem.GetNames(), p.stack.Name) {
+		if problem.GetCode() == problemcode.StackMixedVersions && slices.Contains(problem.GetNames(), p.stack.Name) {
 			return fmt.Errorf("%w\n%s", err, problem.GetText())
 		}
 	}

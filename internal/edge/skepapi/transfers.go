@@ -40,6 +40,14 @@ func (a *API) transferEndpoints() []Endpoint {
 			authz.SetObject(r, req.GetName())
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/standby/recover", Role: users.Operator, Scope: httpapi.Filtered, Timeout: nodeTimeout,
+			Summary: "recovered the standby copy of volume", Doc: "Starts to replace volumes with a standby copy that was kept.",
+		}, client, skepv1.TransfersClient.RecoverStandby, auditKept),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/standby/remove", Role: users.Operator, Scope: httpapi.Filtered,
+			Summary: "removed the standby copy of volume", Doc: "Deletes a standby copy that was kept.",
+		}, client, skepv1.TransfersClient.RemoveStandby, auditKept),
+		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/volumes/cancel", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled the transfer of volume", Doc: "Cancels a move, restore or revert that has not completed.",
 		}, client, skepv1.TransfersClient.CancelTransfer, auditVolume),
@@ -51,3 +59,5 @@ func (a *API) transferEndpoints() []Endpoint {
 		}),
 	}
 }
+
+func auditKept(r *http.Request, req *skepv1.KeptStandbySelector) { authz.SetObject(r, req.GetName()) }

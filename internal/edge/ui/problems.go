@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/remedy"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -102,7 +103,7 @@ func splitLog(failure string) (sentence, log string) {
 
 // describe formats the text of a problem, with links to its objects instead of their IDs.
 func (v *view) describe(p *skepv1.Problem) cell {
-	sentence, rest := splitLog(cmp.Or(p.GetCause(), p.GetText()))
+	sentence, rest := splitLog(cmp.Or(p.GetSummary(), p.GetCause(), p.GetText()))
 	var links []span
 	for _, n := range v.nodesOf(p) {
 		sentence = strings.ReplaceAll(sentence, " ("+n.GetId()+")", "")
@@ -120,6 +121,14 @@ func (v *view) describe(p *skepv1.Problem) cell {
 	return out
 }
 
+// remedyLines returns a line for each remedy of a problem.
+func remedyLines(p *skepv1.Problem) (lines cell) {
+	for _, r := range p.GetRemedies() {
+		lines = append(lines, line(prose(r.GetText()+".")...))
+	}
+	return lines
+}
+
 func sinceLine(at time.Time) cell {
 	return cell{text("Since "), when(at), text(" ("), ago(at), text(")")}
 }
@@ -128,6 +137,9 @@ func sinceLine(at time.Time) cell {
 func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[string]bool) problem {
 	out := problem{
 		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()), Cause: v.describe(p), Command: p.GetCommand(),
+	}
+	if len(p.GetRemedies()) > 0 {
+		out.Lines = append(out.Lines, remedyLines(p))
 	}
 	if p.GetSince() != nil {
 		out.Lines = append(out.Lines, sinceLine(p.GetSince().AsTime()))
@@ -153,45 +165,39 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 			linkButton("View service", address("service", "name", names[0])), linkButton("Logs", address("logs", "name", names[0])))
 	}
 	for _, c := range p.GetConsequences() {
-		out.Consequences = append(out.Consequences, v.describe(c))
+		out.Consequences = append(out.Consequences, append(v.describe(c), remedyLines(c)...))
 	}
 	for _, c := range append([]*skepv1.Problem{p}, p.GetConsequences()...) {
-		if c.GetKind() == health.OfServices {
-			v.offerRestores(&out, c.GetNames(), offered)
+		for _, r := range c.GetRemedies() {
+			if remedy.Ends(r, skepv1.RemedyStep_RESTORE) {
+				v.offerRestore(&out, r, offered)
+			}
 		}
 	}
 	return out
 }
 
-// offerRestores adds the latest backups of the services' volumes whose nodes are down or removed, with the next step
-// towards restoring them. offered holds the slots and nodes that have a button already.
-func (v *view) offerRestores(p *problem, services []string, offered map[string]bool) {
-	for _, service := range services {
-		for _, record := range volumes.List(v.s, service) {
-			status := backups.Status(v.s, record)
-			good, slot := status.GetGood(), volumes.SlotName(record)
-			if good == nil || v.volumeAvailable(record) || offered[slot] {
-				continue
-			}
-			offered[slot] = true
-			backup := cell{
-				text("Latest backup of "), link(volumeName(record), address("volume", "name", slot)), text(": "),
-				whenStamp(good.GetStartedAt()), text(" ("), ago(good.GetStartedAt().AsTime()), text(")"),
-			}
-			switch n := v.s.Node(record.GetCurrent().GetNodeId()); {
-			case good.GetDump(): // the application's own tool restores it
-				backup = append(backup, prose(". It is a dump: if the node does not come back, "+backups.RestoreAdvice(v.s, record, status)+".")...)
-			case n != nil && transfers.MayRunOn(v.s, record, n.GetId()):
-				backup = append(backup, text(". If "+model.NodeName(n)+" does not come back, remove it, and then restore the backup."))
-				if n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()] {
-					offered[n.GetId()] = true
-					p.Toolbar = append(p.Toolbar, v.button("removenode", "node", n.GetId()).as("Remove "+model.NodeName(n), "problem"))
-				}
-			default:
-				p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record), "problem"))
-			}
-			p.Lines = append(p.Lines, backup)
-		}
+// offerRestore adds the backup that a remedy restores, and a button for its first command if the web UI has that. offered
+// holds the slots and nodes that have been offered already.
+func (v *view) offerRestore(p *problem, r *skepv1.Remedy, offered map[string]bool) {
+	source := r.GetSteps()[len(r.GetSteps())-1].GetSlot()
+	record, good := transfers.Record(v.s, source), backups.Status(v.s, source).GetGood()
+	slot := volumes.SlotName(source)
+	if record == nil || good == nil || offered[slot] {
+		return
+	}
+	offered[slot] = true
+	p.Lines = append(p.Lines, cell{
+		text("Latest backup of "), link(volumeName(record), address("volume", "name", slot)), text(": "),
+		whenStamp(good.GetStartedAt()), text(" ("), ago(good.GetStartedAt().AsTime()), text(")"),
+	})
+	next := r.GetSteps()[slices.IndexFunc(r.GetSteps(), func(st *skepv1.RemedyStep) bool { return st.GetCommand() != "" })]
+	switch n := v.s.Node(next.GetNodeId()); {
+	case next.GetAction() == skepv1.RemedyStep_RESTORE:
+		p.Toolbar = append(p.Toolbar, v.button("restore", "volume", slot).as("Restore "+volumeName(record), "problem"))
+	case next.GetAction() == skepv1.RemedyStep_REMOVE_NODE && n != nil && n.GetRole() == api.NodeRole_WORKER && !offered[n.GetId()]:
+		offered[n.GetId()] = true
+		p.Toolbar = append(p.Toolbar, v.button("removenode", "node", n.GetId()).as("Remove "+model.NodeName(n), "problem"))
 	}
 }
 

@@ -74,7 +74,7 @@ func (v *view) notesCard(s *api.Service, explained *skepv1.ExplainResponse) sect
 			repeated = repeated || strings.HasPrefix(note, prefix)
 		}
 		if !repeated && !slices.Contains(v.observed.GetScaling()[s.GetId()].GetNotes(), note) {
-			notes = append(notes, prose(capitalized(note)))
+			notes = append(notes, prose(capitalized(strings.TrimSpace(note))))
 		}
 	}
 	if len(notes) == 0 {

@@ -13,7 +13,7 @@ import (
 
 // volumeCopies is volumes.CopiesOf with the standby copies.
 func (v *view) volumeCopies(match func(service string) bool) []*skepv1.ListedCopy {
-	return standby.AddCopies(v.s, volumes.CopiesOf(v.s, match))
+	return standby.AddCopies(v.s, volumes.CopiesOf(v.s, match), match)
 }
 
 // volumeTable lists copies of volumes, with their sizes and restore tests if found is set.
@@ -39,9 +39,12 @@ func (v *view) volumeTable(copies []*skepv1.ListedCopy, found *result[*skepv1.Li
 			if i := slices.IndexFunc(found.Value.GetVolumes(), func(n *skepv1.NodeVolume) bool { return isCopy(c, n) }); i >= 0 {
 				size = sizeSpan(found.Value.GetVolumes()[i].GetBytes())
 			}
+			if c.KeptBytes != nil {
+				size = sizeSpan(int64(c.GetKeptBytes()))
+			}
 			cells = append(cells, test, cell{size})
 		}
-		t.add(cmp.Or(c.GetVolume(), strings.Join(volumes.ConsumerNames(c), " "))+" "+c.GetHostname(), cells...)
+		t.add(cmp.Or(c.GetVolume(), strings.Join(volumes.ConsumerNames(c), " "))+" "+c.GetHostname()+c.GetKeptId(), cells...)
 	}
 	return t
 }
@@ -71,6 +74,8 @@ func copyName(c *skepv1.ListedCopy, backup *skepv1.BackupStatus) cell {
 		return cell{name, text(" "), tag("separate copy")}
 	case c.GetRole() == skepv1.ListedCopy_UNUSED:
 		return cell{name, text(" "), tag("unused copy")}
+	case c.GetKeptId() != "":
+		return cell{name, text(" "), tag("kept standby copy")}
 	case c.GetRole() == skepv1.ListedCopy_STANDBY:
 		return cell{name, text(" "), tag("standby copy")}
 	case c.GetShared():

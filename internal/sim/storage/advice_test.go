@@ -1,10 +1,9 @@
 package storage
 
 import (
-	"regexp"
+	"cmp"
+	"crypto/rand"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -12,194 +11,193 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/remedy"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// This file follows the next steps that status gives for volumes.
+// This file follows the remedies that status gives for volumes and standbys.
 
-var (
-	// advisedStep matches a command or a label, with the words that make it depend on another step.
-	advisedStep = regexp.MustCompile("( and run )?`skep (volume (?:assign|dismiss|release|move|failover|rm) [^`]+|drain [^`]+)`|" +
-		`label skep\.copies=(\w+)`)
-	namedNode    = regexp.MustCompile(`node (n\d)\b(, which no longer has it| \(deleted or replaced| \(no longer in the swarm)?`)
-	replacesCopy = regexp.MustCompile(`^volume (move|failover|rm)`)
-	namedVolume  = regexp.MustCompile(`volume (data|logs|own-)`)
-	// advisedRollback matches a message whose steps must follow the rollback of a service.
-	advisedRollback = regexp.MustCompile("^(.*)\\. Before you choose, run `skep rollback (\\w+)`")
-)
-
-// volumeMessages returns the problems and notes of status about volumes.
-func (u *user) volumeMessages() (texts []string) {
+// storageProblems returns the problems and notes of status that have remedies, including the consequences of others.
+func (u *user) storageProblems() (list []*skepv1.Problem) {
 	overview := health.Evaluate(health.Input{State: u.state.View()}, time.Now())
-	for _, p := range slices.Concat(overview.GetDetails(), overview.GetNotes()) {
-		if strings.HasPrefix(p.GetCode(), "volume-") {
-			texts = append(texts, p.GetText())
+	for _, top := range slices.Concat(overview.GetDetails(), overview.GetNotes()) {
+		for _, p := range append([]*skepv1.Problem{top}, top.GetConsequences()...) {
+			if len(p.GetRemedies()) > 0 {
+				list = append(list, p)
+			}
 		}
 	}
-	return texts
+	return list
 }
 
-// followAdvice takes one step of one message literally. It must succeed and end the message, and no task may lose access to
-// data that the message has not named.
+func (u *user) reports(p *skepv1.Problem) bool {
+	return slices.ContainsFunc(u.storageProblems(), func(o *skepv1.Problem) bool { return o.GetSummary() == p.GetSummary() })
+}
+
+// offering returns a remedy of status that has some steps, or nil, and its problem.
+func (u *user) offering(steps []*skepv1.RemedyStep) (*skepv1.Problem, *skepv1.Remedy) {
+	for _, p := range u.storageProblems() {
+		for _, r := range p.GetRemedies() {
+			if slices.EqualFunc(r.GetSteps(), steps, func(a, b *skepv1.RemedyStep) bool { return proto.Equal(a, b) }) {
+				return p, r
+			}
+		}
+	}
+	return nil, nil
+}
+
+// followAdvice follows one remedy of one problem.
 func (u *user) followAdvice() error {
-	if len(u.volumeMessages()) == 0 {
+	if len(u.storageProblems()) == 0 {
 		return errSkipped
 	}
 	u.settle()
-	messages := u.volumeMessages()
-	if len(messages) == 0 || slices.ContainsFunc(transfers.List(u.state.View()), func(t *skepv1.VolumeTransfer) bool { return !transfers.Ended(t) }) {
+	problems := u.storageProblems()
+	if len(problems) == 0 {
 		return errSkipped
 	}
-	text := pick(u, messages...)
-	if match := advisedRollback.FindStringSubmatch(text); match != nil {
-		u.rollBackAsAdvised(text, u.service(match[2]))
-		if text = match[1]; !slices.Contains(u.volumeMessages(), text) {
+	for _, p := range problems {
+		u.checkStandbyComesFirst(p)
+	}
+	p := pick(u, problems...)
+	return u.follow(p, pick(u, p.GetRemedies()...))
+}
+
+// follow takes the steps of a remedy. They must succeed and end the problem, and no task may lose access to data that
+// status has not named.
+func (u *user) follow(p *skepv1.Problem, r *skepv1.Remedy) error {
+	u.oracle.note("status says: %s. %s", p.GetSummary(), r.GetText())
+	for i, step := range r.GetSteps() {
+		written := u.writtenCopies()
+		switch err := u.takeStep(step); {
+		case err == errSkipped: //nolint:errorlint // refusals have the same code
+			return errSkipped
+		case err != nil:
+			u.oracle.fail("the step %q fails: %v", step.GetText(), err)
+		}
+		if slices.Contains([]skepv1.RemedyStep_Action{skepv1.RemedyStep_ASSIGN, skepv1.RemedyStep_RELEASE, skepv1.RemedyStep_DISMISS}, step.GetAction()) {
+			u.checkHidden(r, written)
+		}
+		u.settle()
+		// The swarm reacts to a node that returns and to a rollback, so the user reads status again.
+		changesMuch := slices.Contains([]skepv1.RemedyStep_Action{skepv1.RemedyStep_START_NODE, skepv1.RemedyStep_ACTIVATE_NODE, skepv1.RemedyStep_ROLLBACK}, step.GetAction())
+		if rest := r.GetSteps()[i+1:]; changesMuch && len(rest) > 0 {
+			if p, r := u.offering(rest); r != nil {
+				return u.follow(p, r)
+			}
 			return nil
 		}
 	}
-	steps := slices.DeleteFunc(advisedStep.FindAllStringSubmatch(text, -1), func(step []string) bool { return step[1] != "" })
-	if len(steps) == 0 {
-		return errSkipped
+	// The loss of data is reported until it is dismissed.
+	isReplacement := remedy.Ends(r, skepv1.RemedyStep_RESTORE) || remedy.Ends(r, skepv1.RemedyStep_FAILOVER) || remedy.Ends(r, skepv1.RemedyStep_RECOVER)
+	if u.reports(p) && (!isReplacement || p.GetCode() == problemcode.VolumeWaiting) {
+		u.oracle.fail("the remedy has not ended the problem")
 	}
-	step, written := pick(u, steps...), u.writtenCopies()
-	u.oracle.note("status says: %s", text)
-	switch err := u.takeStep(text, step); {
-	case err == errSkipped: //nolint:errorlint // refusals have the same code
-		return errSkipped
-	case err != nil:
-		u.oracle.fail("the advice %s fails: %v", step[0], err)
-	}
-	if !replacesCopy.MatchString(step[2]) {
-		u.checkHidden(text, written)
-	}
-	if u.settle(); slices.Contains(u.volumeMessages(), text) {
-		u.oracle.fail("the advice %s has not ended the message", step[0])
-	}
+	u.counts["remedy: "+r.GetSteps()[len(r.GetSteps())-1].GetAction().String()]++
 	u.pass(0)
 	return nil
 }
 
-// rollBackAsAdvised returns a service to its previous revision, which must end the message.
-func (u *user) rollBackAsAdvised(text string, service *api.Service) {
-	u.oracle.note("status says: %s", text)
-	err := u.update("roll back", service, func(s *api.ServiceSpec) {
-		proto.Reset(s)
-		proto.Merge(s, service.GetPreviousSpec())
-	})
-	if u.settle(); err != nil || slices.Contains(u.volumeMessages(), text) {
-		u.oracle.fail("the rollback has not ended the message: %v", err)
+// takeStep runs a command, or meets a precondition. It returns errSkipped for what the model cannot do.
+func (u *user) takeStep(step *skepv1.RemedyStep) error {
+	s, h := u.state.View(), u.host(step.GetNodeId())
+	slot := cmp.Or(transfers.Record(s, step.GetSlot()), &skepv1.SlotVolumes{Service: step.GetSlot().GetService(), Slot: step.GetSlot().GetSlot()})
+	if step.GetNodeId() != "" && (h == nil || h.id != step.GetNodeId()) && step.GetAction() != skepv1.RemedyStep_POWER_OFF_NODE {
+		return errSkipped // its host has another identity now
 	}
+	switch step.GetAction() {
+	case skepv1.RemedyStep_START_NODE:
+		u.change(h.name, reconnect)
+	case skepv1.RemedyStep_ACTIVATE_NODE:
+		u.setNode(h, func(n *api.Node) { n.Spec.Availability = api.NodeSpec_ACTIVE })
+	case skepv1.RemedyStep_POWER_OFF_NODE: // which failOver and removeHost do
+	case skepv1.RemedyStep_REMOVE_NODE:
+		return u.removeHost(h)
+	case skepv1.RemedyStep_LABEL_VOLUME:
+		return u.labelVolume(step.GetVolume(), step.GetLabel())
+	case skepv1.RemedyStep_ASSIGN:
+		return u.assignWith(slot, h, step.GetIgnoreStandby())
+	case skepv1.RemedyStep_RELEASE:
+		return u.releaseWith(slot, step.GetIgnoreStandby())
+	case skepv1.RemedyStep_DISMISS:
+		return u.dismissAsAdvised(step, slot)
+	case skepv1.RemedyStep_CANCEL:
+		return u.write(func(tx *store.Tx) error { return transfers.Cancel(tx, rand.Reader, transfers.Active(s, slot)) })
+	case skepv1.RemedyStep_MOVE:
+		t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, slot)
+		if t.ToNodeId = step.GetNodeId(); err != nil {
+			return err
+		}
+		return u.completed(u.transfer(t))
+	case skepv1.RemedyStep_FAILOVER:
+		return u.completed(u.failOver(slot, step.GetNodeIsOff()))
+	case skepv1.RemedyStep_RESTORE:
+		return u.completed(u.restore(slot))
+	case skepv1.RemedyStep_RECOVER:
+		return u.completed(u.recoverKept(step.GetVolume()))
+	case skepv1.RemedyStep_REMOVE_STANDBY:
+		return u.removeKept(step.GetVolume())
+	case skepv1.RemedyStep_REMOVE_VOLUME:
+		return u.removeVolume(step.GetVolume())
+	case skepv1.RemedyStep_REMOVE_SERVICE:
+		return u.remove(volumes.Service(s, slot))
+	case skepv1.RemedyStep_ROLLBACK:
+		service := volumes.Service(s, slot)
+		return u.update("roll back", service, func(s *api.ServiceSpec) {
+			proto.Reset(s)
+			proto.Merge(s, service.GetPreviousSpec())
+		})
+	default:
+		return errSkipped
+	}
+	return nil
 }
 
-// takeStep runs a match of advisedStep in a message.
-func (u *user) takeStep(text string, step []string) error {
-	if label := step[3]; label != "" {
-		err := u.labelVolume(strings.Replace(namedVolume.FindStringSubmatch(text)[1], "own-", "own-{{.Task.Slot}}", 1), label)
-		if err != nil && label == volumespec.CopiesShared && strings.Contains(err.Error(), volumes.SharedLabel) {
-			return errSkipped // the refusal names what else to change
-		}
-		return err
+func (u *user) dismissAsAdvised(step *skepv1.RemedyStep, slot *skepv1.SlotVolumes) error {
+	if !step.GetAllSlots() {
+		return u.dismiss(slot)
 	}
-	words := strings.Fields(step[2])
-	if words[0] == "drain" {
-		u.setNode(u.host(words[1]), func(n *api.Node) { n.Spec.Availability = api.NodeSpec_ACTIVE })
-		return nil
-	}
-	switch words[1] {
-	case "rm":
-		return u.removeVolume(words[2])
-	case "failover":
-		return u.failOverAsAdvised(words[2], len(words) > 3)
-	case "move":
-		return u.moveAsAdvised(words[2:])
-	}
-	service, number, hasSlot := strings.Cut(words[2], ".")
-	slots := volumes.List(u.state.View(), service)
-	if hasSlot {
-		n, _ := strconv.ParseUint(number, 10, 32)
-		slots = slices.DeleteFunc(append(slots, volumes.Waiting(u.state.View(), service)...), func(r *skepv1.SlotVolumes) bool { return r.GetSlot() != n })
-	}
-	for _, slot := range slots {
-		var err error
-		switch words[1] {
-		case "assign":
-			node := words[3]
-			if node == "NODE" {
-				node = u.chooseNode(text)
-			}
-			if node == "" {
-				return errSkipped
-			}
-			err = u.assignOn(slot, u.host(node))
-		case "release":
-			err = u.release(slot)
-		default:
-			err = u.dismiss(slot)
-		}
-		if err != nil {
+	for _, slot := range volumes.List(u.state.View(), slot.GetService()) {
+		if err := u.dismiss(slot); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// chooseNode returns a node of the swarm that a message names as having data, or "".
-func (u *user) chooseNode(text string) string {
-	var names []string
-	for _, match := range namedNode.FindAllStringSubmatch(text, -1) {
-		isAmbiguous := len(slices.Collect(u.state.View().NodesByHostname(match[1]))) > 1
-		if match[2] == "" && !isAmbiguous && u.state.View().Node(u.host(match[1]).id) != nil {
-			names = append(names, match[1])
+// completed waits for the transfer that has just begun. Whether its nodes can do their part is not for status to know.
+func (u *user) completed(refusal error) error {
+	if refusal != nil {
+		return refusal
+	}
+	all := transfers.List(u.state.View())
+	u.settle()
+	if !u.installed[all[len(all)-1].GetId()] {
+		return errSkipped
+	}
+	return nil
+}
+
+// checkStandbyComesFirst checks that a problem offers a usable standby, and that before anything that gives up its data.
+func (u *user) checkStandbyComesFirst(p *skepv1.Problem) {
+	s, offered := u.state.View(), false
+	for _, r := range p.GetRemedies() {
+		last := r.GetSteps()[len(r.GetSteps())-1]
+		offered = offered || last.GetAction() == skepv1.RemedyStep_FAILOVER
+		givesUp := last.GetAction() == skepv1.RemedyStep_RELEASE || last.GetAction() == skepv1.RemedyStep_ASSIGN && len(r.GetSteps()) == 1
+		if !givesUp || offered {
+			continue
+		}
+		if t, err := transfers.NewFailover(s, last.GetSlot()); err == nil && volumes.HasWritten(s, last.GetSlot(), t.GetFromNodeId()) {
+			leavesData := last.GetNodeId() != t.GetFromNodeId() && len(r.GetAbandoned()) > 0
+			if leavesData {
+				u.oracle.fail("status gives up data before it offers the standby: %s", p.GetText())
+			}
 		}
 	}
-	if len(names) == 0 {
-		return ""
-	}
-	return pick(u, names...)
-}
-
-// moveAsAdvised begins a move. Whether a node can take the volumes is not for status to know.
-func (u *user) moveAsAdvised(args []string) error {
-	slot, err := volumes.Resolve(u.state.View(), args[0])
-	if err != nil {
-		return err
-	}
-	t, err := transfers.New(u.state.View(), skepv1.VolumeTransfer_MOVE, slot)
-	if len(args) == 3 {
-		t.ToNodeId, t.To = u.host(args[2]).id, args[2]
-	}
-	if err != nil || u.transfer(t) != nil {
-		return errSkipped
-	}
-	u.settle()
-	if transfers.Record(u.state.View(), slot).GetCurrent().GetNodeId() != t.GetToNodeId() { // another volume was in the way
-		return errSkipped
-	}
-	return nil
-}
-
-// failOverAsAdvised fails over. As with a move, whether the node still takes the tasks is not for status to know.
-func (u *user) failOverAsAdvised(name string, nodeIsOff bool) error {
-	slot, err := volumes.Resolve(u.state.View(), name)
-	if err != nil {
-		return err
-	}
-	t, err := transfers.NewFailover(u.state.View(), slot)
-	if err != nil {
-		return err
-	}
-	if transfers.NeedsConfirmation(u.state.View(), t) != nodeIsOff {
-		u.oracle.fail("the advice is wrong about the confirmation")
-	}
-	if u.failOver(slot, nodeIsOff) != nil {
-		return errSkipped
-	}
-	if u.settle(); transfers.Record(u.state.View(), slot).GetCurrent().GetNodeId() != t.GetToNodeId() {
-		return errSkipped
-	}
-	return nil
 }
 
 // writtenCopies returns the copies that have the data of a writer that is still needed.
@@ -211,19 +209,18 @@ func (u *user) writtenCopies() []*skepv1.ListedCopy {
 	})
 }
 
-// checkHidden checks that a message names each copy that has lost its last writer since.
-func (u *user) checkHidden(text string, before []*skepv1.ListedCopy) {
+// checkHidden checks that a remedy names each copy that has lost its last writer since.
+func (u *user) checkHidden(r *skepv1.Remedy, before []*skepv1.ListedCopy) {
 	after := u.writtenCopies()
 	for _, c := range before {
-		if slices.ContainsFunc(after, func(o *skepv1.ListedCopy) bool {
+		isWritten := slices.ContainsFunc(after, func(o *skepv1.ListedCopy) bool {
 			return o.GetVolume() == c.GetVolume() && o.GetNodeId() == c.GetNodeId()
-		}) {
-			continue
-		}
-		namesVolume := regexp.MustCompile(`volume (\S+, )*` + c.GetVolume() + `\b`).MatchString(text)
-		givesUp := strings.Contains(text, "without the data")
-		if !givesUp && (!namesVolume || !regexp.MustCompile("node (named )?"+c.GetHostname()).MatchString(text)) {
-			u.oracle.fail("the advice has hidden volume %s on node %s", c.GetVolume(), c.GetHostname())
+		})
+		isNamed := slices.ContainsFunc(r.GetAbandoned(), func(o *skepv1.AbandonedCopy) bool {
+			return o.GetVolume() == c.GetVolume() && o.GetNode() == c.GetHostname()
+		})
+		if !isWritten && !isNamed {
+			u.oracle.fail("the remedy has hidden volume %s on node %s", c.GetVolume(), c.GetHostname())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package storage
 import (
 	"cmp"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	random "math/rand/v2"
@@ -17,9 +18,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/placement"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -39,13 +41,14 @@ const (
 	basicSet commandSet = iota
 	extraSet
 	standbySet
+	lastCopySet
 )
 
 // TestRandomVolumes checks the rules of volumes under random commands and faults. SKEP_SEED selects the sequences.
 func TestRandomVolumes(t *testing.T) {
 	sequences.Reduced(slow.Pick(1, 2)).Run(t, func(t *testing.T, seed, n uint64, counts map[string]int) {
 		t.Helper()
-		playWith(t, seed, n, counts, []commandSet{extraSet, standbySet}[n%2])
+		playWith(t, seed, n, counts, []commandSet{extraSet, lastCopySet}[n%2])
 	})
 }
 
@@ -200,6 +203,10 @@ func (u *user) play() {
 		maps.Copy(commands, u.standbyCommands())
 		names = append(names, slices.Repeat(append(slices.Sorted(maps.Keys(u.standbyCommands())), "fail over", "fail over"), 6)...)
 	}
+	if u.set >= lastCopySet {
+		maps.Copy(commands, u.lastCopyCommands())
+		names = append(names, slices.Repeat(append(slices.Sorted(maps.Keys(u.lastCopyCommands())), "follow advice", "follow advice"), 3)...)
+	}
 	for done := 0; done < commandsPerSequence; {
 		name := pick(u, names...)
 		err := commands[name]()
@@ -346,7 +353,12 @@ func (u *user) removeVolume(name string) error {
 			h.changed()
 		}
 	}
-	return u.write(func(tx *store.Tx) error { return volumes.Forget(tx, rand.Reader, name) })
+	for _, b := range standby.Holding(s, name) { // which the command lists
+		u.oracle.discard(u.sealed[b.GetId()].writes[name])
+	}
+	return u.write(func(tx *store.Tx) error {
+		return errors.Join(volumes.Forget(tx, rand.Reader, name), standby.Forget(tx, rand.Reader, name))
+	})
 }
 
 func (u *user) sleep(d time.Duration) {
@@ -473,8 +485,8 @@ func (u *user) withSlot(f func(*skepv1.SlotVolumes) error) error {
 	return f(pick(u, list...))
 }
 
-func selector(slot *skepv1.SlotVolumes) *skepv1.SlotSelector {
-	return &skepv1.SlotSelector{Service: slot.GetService(), Slot: new(slot.GetSlot())}
+func selector(slot *skepv1.SlotVolumes, ignoreStandby bool) *skepv1.SlotSelector {
+	return &skepv1.SlotSelector{Service: slot.GetService(), Slot: new(slot.GetSlot()), IgnoreStandby: ignoreStandby}
 }
 
 // namesOf returns the volumes that a slot mounts or has used.
@@ -509,9 +521,11 @@ func (u *user) decided(what string, slot *skepv1.SlotVolumes, err error) error {
 
 func (u *user) assign(slot *skepv1.SlotVolumes) error { return u.assignOn(slot, pick(u, u.hosts...)) }
 
-func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error {
+func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error { return u.assignWith(slot, h, false) }
+
+func (u *user) assignWith(slot *skepv1.SlotVolumes, h *host, ignoreStandby bool) error {
 	returning := volumes.FailBackVolumes(u.state.View(), slot, h.id) // which status names
-	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: selector(slot), Node: h.id})
+	_, err := u.volumes.AssignVolumes(u.Context(), &skepv1.AssignVolumesRequest{Selector: selector(slot, ignoreStandby), Node: h.id})
 	if err == nil {
 		u.oracle.chose(h, append(returning, u.namesOf(slot)...))
 	}
@@ -523,13 +537,15 @@ func (u *user) assignOn(slot *skepv1.SlotVolumes, h *host) error {
 	return u.decided("assign to "+h.name, slot, err)
 }
 
-func (u *user) release(slot *skepv1.SlotVolumes) error {
-	_, err := u.volumes.ReleaseVolumes(u.Context(), selector(slot))
+func (u *user) release(slot *skepv1.SlotVolumes) error { return u.releaseWith(slot, false) }
+
+func (u *user) releaseWith(slot *skepv1.SlotVolumes, ignoreStandby bool) error {
+	_, err := u.volumes.ReleaseVolumes(u.Context(), selector(slot, ignoreStandby))
 	return u.decided("release", slot, err)
 }
 
 func (u *user) dismiss(slot *skepv1.SlotVolumes) error {
-	_, err := u.volumes.DismissVolumes(u.Context(), selector(slot))
+	_, err := u.volumes.DismissVolumes(u.Context(), selector(slot, false))
 	for _, name := range u.namesOf(slot) {
 		if u.oracle.accepted[name] = true; u.oracle.unknown[name] { // the other copies are given up, and one may be the newest
 			u.oracle.forget(name)
@@ -590,7 +606,7 @@ func (u *user) transfer(t *skepv1.VolumeTransfer) error {
 	if err := transfers.Gather(s, t); err != nil || len(t.GetVolumes()) == 0 {
 		return errSkipped
 	}
-	to, err := transfers.Place(s, preview.Scheduler(s, s.Tasks()), t, nil)
+	to, err := transfers.Place(s, placement.Scheduler(s, s.Tasks()), t, nil)
 	if err != nil {
 		return err
 	}
@@ -599,6 +615,9 @@ func (u *user) transfer(t *skepv1.VolumeTransfer) error {
 		if from := u.host(t.GetFromNodeId()); t.GetKind() == skepv1.VolumeTransfer_MOVE &&
 			(from.disks[v.GetName()] == nil || v.GetOldId() != "" && from.disks[v.GetName()].id != v.GetOldId()) {
 			return errSkipped
+		}
+		if from := u.host(t.GetFromNodeId()); !transfers.Relocates(t) && transfers.HasSource(t) && from.disks[v.GetName()] != nil {
+			v.OldId = from.disks[v.GetName()].id
 		}
 		v.NewId = fmt.Sprint("v", u.next())
 	}

@@ -74,6 +74,10 @@ func TestFailover(t *testing.T) {
 		for _, service := range []string{"db", "web", "app"} {
 			u.wantOn(service, "n1")
 		}
+		u.wantStatus("db.1 has two copies of volume data: it uses the one on node n1, and left its other data on node n2")
+		for _, service := range []string{"db", "web", "app"} {
+			u.must(u.dismiss(u.slot(service)))
+		}
 		u.wantNoProblem()
 	})
 	standbyScenario(t, "the restore of an older backup must name it", func(u *user) {

@@ -14,7 +14,7 @@ func TestFormerWriter(t *testing.T) {
 		u.settle()
 		u.change(home, cut)
 		u.change(home, reconnect)
-		u.wantStatus("but its data of volume logs is on node " + home + ": to go back, run `skep volume assign web.1 " + home + "`")
+		u.wantStatus("but its data of volume logs is on node " + home + ". To go back, run `skep volume assign web.1 " + home + "`")
 		u.must(u.assignOn(u.slot("web"), u.host(home)))
 		u.settle()
 		u.wantOn("web", "n2", "n3")

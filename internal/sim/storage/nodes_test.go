@@ -299,7 +299,7 @@ func (s *swarm) lock(h *host, t *skepv1.VolumeTransfer, locked bool) {
 
 func (s *swarm) proceed(tx *store.Tx, t *skepv1.VolumeTransfer, backup map[string][]int) error {
 	from, to := s.host(t.GetFromNodeId()), s.host(t.GetToNodeId())
-	if transfers.IsFailover(t) {
+	if transfers.UsesStandby(t) {
 		backup = s.sealed[t.GetStandby().GetId()].writes
 	}
 	for _, name := range transfers.Names(t) {
@@ -323,8 +323,14 @@ func (s *swarm) proceed(tx *store.Tx, t *skepv1.VolumeTransfer, backup map[strin
 		}
 		if transfers.IsFailover(t) {
 			s.oracle.failedOver(t, v)
+		}
+		if transfers.UsesStandby(t) {
 			s.sealed[t.GetStandby().GetId()].take(v.GetName())
 		}
+		if !transfers.Relocates(t) && transfers.HasSource(t) && from.disks[v.GetName()] != nil {
+			s.oracle.discard(from.disks[v.GetName()].writes)
+		}
+		s.installed[t.GetId()] = true
 		writes := backup[v.GetName()]
 		if backup == nil {
 			writes = from.disks[v.GetName()].writes

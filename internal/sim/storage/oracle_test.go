@@ -41,6 +41,8 @@ type oracle struct {
 	replaced map[string]bool
 	// superseded are the IDs of the copies that a failover has replaced, until a user assigns them.
 	superseded map[string]bool
+	// discarded are the writes that a user has deleted or replaced.
+	discarded map[int]bool
 	// only has, by service, the slot that last wrote as its only replica, as long as scaling must keep that slot.
 	only map[string]uint64
 	// asked is set once a user has given up data or chosen a copy, which may leave a writer on a node that is cut off.
@@ -60,7 +62,7 @@ func newOracle(s *swarm) *oracle {
 	return &oracle{
 		swarm: s, last: map[string]map[string]int{}, latest: map[string]write{}, split: map[string]bool{}, accepted: map[string]bool{},
 		unsaved: map[slotUse]unsavedWrite{}, wrote: map[slotUse]int{}, unknown: map[string]bool{}, replaced: map[string]bool{},
-		only: map[string]uint64{}, disposable: map[int]string{}, superseded: map[string]bool{},
+		only: map[string]uint64{}, disposable: map[int]string{}, superseded: map[string]bool{}, discarded: map[int]bool{},
 	}
 }
 

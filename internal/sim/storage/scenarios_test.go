@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -29,6 +30,7 @@ func scenario(t *testing.T, name string, test func(u *user)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			u := newUser(t)
+			u.counts = map[string]int{}
 			u.deploy(serviceSpec("db", 1, nil, "data"))
 			u.wantOn("db", "n1")
 			test(u)
@@ -290,7 +292,7 @@ func TestSharing(t *testing.T) {
 		u.deploy(pinned(serviceSpec("app", 1, nil, "logs"), "n2"))
 		u.deploy(serviceSpec("app", 1, nil, "logs"), serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.wantOn("web")
-		u.wantStatus("skep volume move data --to n2")
+		u.wantStatus("To bring them together, run `skep volume move db.1 --to n2`")
 		u.must(u.moveTo("db", "n2"))
 		u.settle()
 		u.wantOn("web", "n2")
@@ -305,7 +307,7 @@ func TestSharing(t *testing.T) {
 	})
 	scenario(t, "a volume that is no longer mounted", func(u *user) {
 		u.deploy(serviceSpec("db", 1, nil, "logs"))
-		u.wantStatus("db.1 no longer mounts volume data")
+		u.wantStatus("It no longer mounts volume data")
 		u.must(u.moveTo("db", "n3"))
 		u.settle()
 		u.wantOn("db", "n3")
@@ -470,7 +472,7 @@ func TestNewVolumes(t *testing.T) {
 		u.deploy(serviceSpec("db", 1, nil, "data", "logs:ro"))
 		u.change("n1", func(h *host, _ *api.Node) { clear(h.containers) })
 		u.wantOn("db", "n1") // with its former spec
-		u.wantStatus("bring them together with `skep volume move logs --to n1`")
+		u.wantStatus("To bring them together, run `skep volume move db.1 --to n2`")
 	})
 	scenario(t, "a later service's constraints count", func(u *user) {
 		first, last := serviceSpec("shop_api", 1, nil, "files"), pinned(serviceSpec("shop_db", 1, nil, "files"), "n1")
@@ -557,7 +559,8 @@ func TestLostNode(t *testing.T) {
 		u.loseNode("n1")
 		u.deploy(serviceSpec("web", 1, nil, "data:ro", "logs:ro"))
 		u.wantOn("web")
-		u.wantStatus("bring them together with `skep volume move")
+		// The constraints of the writers allow no move.
+		u.wantRemedies(problemcode.VolumeUndecided, "skep volume assign web.1 n2", "skep volume assign web.1 n3")
 	})
 }
 

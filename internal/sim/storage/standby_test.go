@@ -10,9 +10,9 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -72,13 +72,21 @@ func (s *swarm) stepStandbys() error {
 			}
 		}
 		for _, b := range standby.Obsolete(tx.Snapshot(), standby.Groups(tx.Snapshot())) {
-			isUnconfirmed := func(c *skepv1.RecordedCopy) bool { return !s.host(c.GetNodeId()).has(c.GetName(), c.GetId()) }
-			if !slices.ContainsFunc(standby.Sources(tx.Snapshot(), b), isUnconfirmed) {
+			if tx.Snapshot().Node(b.GetNodeId()) == nil || s.confirmsSources(tx.Snapshot(), b.GetSeal().GetVolumes()) {
+				s.oracle.checkExpendable(tx.Snapshot(), b)
 				errs = append(errs, standby.BeginDeletion(tx, rand.Reader, b.GetId()), transfers.RemoveStandby(tx, b))
 				delete(s.sealed, b.GetId())
 			}
 		}
 		return errors.Join(errs...)
+	})
+}
+
+// confirmsSources reports whether the nodes have the data of some sealed volumes.
+func (s *swarm) confirmsSources(view *store.Snapshot, sealed []*skepv1.TransferredVolume) bool {
+	return !slices.ContainsFunc(sealed, func(v *skepv1.TransferredVolume) bool {
+		c, _ := standby.Source(view, v)
+		return !s.host(c.GetNodeId()).has(c.GetName(), c.GetId())
 	})
 }
 
@@ -111,6 +119,10 @@ func (s *swarm) replicate(tx *store.Tx, g standby.Group) error {
 	case to.GetId() != g.Current.GetNodeId():
 		return standby.Replace(tx, rand.Reader, g, to)
 	}
+	if !s.confirmsSources(tx.Snapshot(), g.Outdated()) {
+		return fail(errors.New("the earlier data is gone"))
+	}
+	s.oracle.checkExpendable(tx.Snapshot(), g.Current)
 	s.sealed[g.Current.GetId()] = made
 	return standby.Edit(tx, rand.Reader, g.Current, func(b *skepv1.Standby) { b.Seal, b.Error = made.seal, "" })
 }
@@ -123,7 +135,7 @@ func (s *swarm) standbyNode(view *store.Snapshot, g standby.Group) (*api.Node, e
 			taken = append(taken, h.id)
 		}
 	}
-	scheduler, current := preview.Scheduler(view, view.Tasks()), model.Clone(g.Failover)
+	scheduler, current := placement.Scheduler(view, view.Tasks()), model.Clone(g.Failover)
 	current.ToNodeId = g.Current.GetNodeId()
 	if n, err := transfers.Place(view, scheduler, current, taken); err == nil && !slices.Contains(taken, n.GetId()) {
 		return n, nil

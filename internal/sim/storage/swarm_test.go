@@ -42,6 +42,8 @@ type swarm struct {
 	serial int
 	// sealed are the copies of the standbys, by ID.
 	sealed map[string]sealedCopy
+	// installed has the IDs of the transfers that have switched.
+	installed map[string]bool
 	// restored is set once the state has been replaced by a backup.
 	restored bool
 	// jumped is how far the wall clock is ahead, and targetFails is set while no backup can be stored.
@@ -52,7 +54,7 @@ type swarm struct {
 // startSwarm starts a swarm that runs until the test ends.
 func startSwarm(t *testing.T) *swarm {
 	t.Helper()
-	s := &swarm{T: t, sealed: map[string]sealedCopy{}}
+	s := &swarm{T: t, sealed: map[string]sealedCopy{}, installed: map[string]bool{}}
 	var objects []model.Object
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s.hosts = append(s.hosts, &host{name: name, id: name, disks: map[string]*disk{}, containers: map[string]*container{}})

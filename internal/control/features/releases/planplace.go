@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/placement"
 	"github.com/skep-dev/skep/internal/core/sched"
 )
 
@@ -17,7 +18,7 @@ import (
 func (t *stackTrial) place(step *skepv1.PlannedStep, s *api.Service) {
 	task := orch.NewTask(s, t.before.Cluster(), 1, "", api.TaskState_RUNNING, "planned", time.Time{})
 	explain := func(tasks iter.Seq[*api.Task]) ([]sched.Refusal, []string) {
-		return preview.Scheduler(t.before, func(yield func(*api.Task) bool) {
+		return placement.Scheduler(t.before, func(yield func(*api.Task) bool) {
 			for other := range tasks {
 				if other.GetServiceId() != s.GetId() && !yield(other) { // its own tasks would free their resources
 					return

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -193,7 +194,7 @@ func Problems(s *store.Snapshot, services iter.Seq[*api.Service]) []*skepv1.Prob
 	for _, r := range trustList(s, services).GetRefused() {
 		refused.Add(r.GetReason(), r.GetName(), time.Time{})
 	}
-	return refused.Problems(health.Type{Code: "image-not-trusted", Severity: health.Impaired, Kind: health.OfServices},
+	return refused.Problems(health.Type{Code: problemcode.ImageNotTrusted, Severity: health.Impaired, Kind: health.OfServices},
 		func(text string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{
 				Text:    fmt.Sprintf("tasks of service %s keep running, but new ones will not start: %s", health.FewOf(names), text),

@@ -36,15 +36,27 @@ a replica are moved, backed up and restored together.`,
   skep volume restore shop_data`,
 	}
 	c.AddCommand(volumeLsCommand(a), volumeAssignCommand(a), volumeReleaseCommand(a), volumeDismissCommand(a), volumeProtectCommand(a))
-	c.AddCommand(volumeRemoveCommand(a), volumeFailoverCommand(a))
+	c.AddCommand(volumeRemoveCommand(a), volumeFailoverCommand(a), volumeRecoverCommand(a))
 	c.AddCommand(volumeGrowCommand(a), volumeAdoptCommand(a))
 	c.AddCommand(volumeMoveCommand(a), volumeRevertCommand(a), volumeCancelCommand(a), volumeTargetCommand(a), volumeKeyCommand(a))
 	c.AddCommand(volumeBackupCommand(a), volumeTestCommand(a), volumeBackupsCommand(a), volumeRestoreCommand(a), volumeDumpCommand(a))
 	return c
 }
 
+// lastCopyHelp ends the help of the commands that have the flag of ignoreStandbyFlag.
+const lastCopyHelp = `
+
+While a standby is the last reachable copy of the data, the command refuses: use skep volume failover. With
+--ignore-standby it proceeds, and that copy is kept for skep volume recover.`
+
+func ignoreStandbyFlag(c *cobra.Command, value *bool) *cobra.Command {
+	c.Flags().BoolVar(value, "ignore-standby", false, "proceed although a standby is the last reachable copy of the data")
+	return c
+}
+
 func volumeAssignCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var ignoreStandby bool
+	return ignoreStandbyFlag(&cobra.Command{
 		Use:   "assign SERVICE[.SLOT] NODE",
 		Short: "Make a replica use the volumes on a node",
 		Long: `Make a replica use the volumes that a node has now. The slot can be left out if there is only one,
@@ -59,7 +71,7 @@ accept a volume that was deleted or replaced; or after you have copied or restor
 To have Skep copy the data, use skep volume move.
 
 For a node on which no copy is known, stop the service first. If that node has no volume of
-the name, the replica starts with an empty one. skep status names both copies until you dismiss one.`,
+the name, the replica starts with an empty one. skep status names both copies until you dismiss one.` + lastCopyHelp,
 		Example: `  skep volume assign shop_db w2
   skep volume assign etcd.3 m1`,
 		Args: cmdutil.Args(2, 2),
@@ -68,6 +80,7 @@ the name, the replica starts with an empty one. skep status names both copies un
 			if err != nil {
 				return err
 			}
+			selector.IgnoreStandby = ignoreStandby
 			req := &skepv1.AssignVolumesRequest{Selector: selector, Node: given[1]}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AssignVolumes, req),
 				func(before *skepv1.SlotVolumesResponse) error {
@@ -75,7 +88,7 @@ the name, the replica starts with an empty one. skep status names both copies un
 					return nil
 				})
 		},
-	}
+	}, &ignoreStandby)
 }
 
 // printAssignment says who uses the volumes of a node after an assignment, and where the other data is.
@@ -97,16 +110,29 @@ func printAssignment(a *cmdutil.App, before *skepv1.SlotVolumesResponse, node st
 	if len(left) > 0 {
 		a.Infof("No data was copied. %s", strings.Join(left, " "))
 	}
+	printKept(a, before.GetKept())
+}
+
+// printKept names the standby copies that a command has ignored.
+func printKept(a *cmdutil.App, kept []*skepv1.ListedCopy) {
+	for _, c := range kept {
+		a.Infof("Node %s keeps the standby copy of %s: `skep status` says how to recover or delete it.", c.GetHostname(), c.GetVolume())
+	}
 }
 
 func volumeReleaseCommand(a *cmdutil.App) *cobra.Command {
-	return slotsCommand(a, (*skepclient.Client).ReleaseVolumes, &cobra.Command{
+	var ignoreStandby bool
+	release := func(api *skepclient.Client, ctx context.Context, selector *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
+		selector.IgnoreStandby = ignoreStandby
+		return api.ReleaseVolumes(ctx, selector)
+	}
+	c := slotsCommand(a, release, &cobra.Command{
 		Use:     "release SERVICE[.SLOT]",
 		Aliases: []string{"forget"},
 		Short:   "Let replicas start on any node, without their data",
 		Long: `Let replicas start on any node, without their data. Use it when the data is lost or not needed.
 Without a slot, it releases all replicas of the service. It refuses while a replica runs on its data.
-All tasks of a shared volume are released together. For a removed service, it deletes the record.`,
+All tasks of a shared volume are released together. For a removed service, it deletes the record.` + lastCopyHelp,
 		Example: `  skep volume release shop_db`,
 	}, func(record *skepv1.SlotVolumes) {
 		if c := record.GetCurrent(); c != nil {
@@ -115,6 +141,7 @@ All tasks of a shared volume are released together. For a removed service, it de
 			a.Infof("%s is released. Its next task may start with an empty volume.", volumes.SlotName(record))
 		}
 	})
+	return ignoreStandbyFlag(c, &ignoreStandby)
 }
 
 func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
@@ -124,8 +151,8 @@ func volumeDismissCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Stop reporting copies that replicas have left behind, and keep using the current ones. The data stays
 on its node, and skep volume ls lists it as unused.
 
-Status also stops noting that the backups of the service have ended, and, for a whole service, the anonymous
-volumes that its tasks have written to.`,
+Status also stops reporting that a replica has started on a new volume, that the backups of the service have
+ended, and, for a whole service, the anonymous volumes that its tasks have written to.`,
 		Example: `  skep volume dismiss shop_cache`,
 	}, func(record *skepv1.SlotVolumes) {
 		for _, c := range record.GetOthers() {
@@ -152,6 +179,7 @@ func slotsCommand(a *cmdutil.App, change slotsMethod, c *cobra.Command, report f
 			for _, record := range before.GetSlots() {
 				report(record)
 			}
+			printKept(a, before.GetKept())
 			for _, path := range before.GetDismissedBinds() {
 				a.Infof("%s: dismissed the data of %s on other nodes.", selector.GetService(), path)
 			}

@@ -139,7 +139,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 		return err
 	}
 	printTransfer(a, t)
-	if t.GetKind() == skepv1.VolumeTransfer_RESTORE && !a.JSON {
+	if t.GetKind() == skepv1.VolumeTransfer_RESTORE && !transfers.UsesStandby(t) && !a.JSON {
 		warnOfRestore(ctx, a, t)
 	}
 	if plan || detach {
@@ -176,6 +176,9 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 	switch b := t.GetBackup(); t.GetKind() { //nolint:exhaustive // a move is the default
 	case skepv1.VolumeTransfer_RESTORE:
 		from = fmt.Sprintf("from backup %.8s of %s, %s", b.GetSnapshot(), b.GetTime().AsTime().Local().Format(backupTime), size)
+		if transfers.UsesStandby(t) {
+			from = "from the standby copy of " + t.GetStandby().GetTime().AsTime().Format(time.RFC3339)
+		}
 	case skepv1.VolumeTransfer_FAILOVER:
 		at := t.GetStandby().GetTime().AsTime()
 		from = fmt.Sprintf("without what was written after %s (%s)", at.Format(time.RFC3339), cmdutil.Ago(at))
@@ -193,6 +196,8 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
 	} else if transfers.IsFailover(t) {
 		a.Infof("replicas that fail over: %s", cmdutil.ListSome(slots))
+	}
+	if transfers.UsesStandby(t) {
 		a.Infof("%s", strings.Join(describeVerification(t.GetVerification()), "\n"))
 	}
 }

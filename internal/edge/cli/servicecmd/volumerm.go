@@ -13,7 +13,7 @@ import (
 
 func volumeRemoveCommand(a *cmdutil.App) *cobra.Command {
 	var yes, plan bool
-	var node string
+	var only copySelection
 	c := &cobra.Command{
 		Use:     "rm VOLUME...",
 		Aliases: []string{"remove"},
@@ -25,7 +25,10 @@ It refuses a volume that a service mounts, even a stopped one, and one that has 
 down. The containers of ended tasks that mounted the volume are removed with it.
 
 With --node, it deletes only the copy on that node, which skep volume ls must show as unused. Services
-can keep running on their own copies.`,
+can keep running on their own copies.
+
+With --standby, it deletes only the standby that was kept as the last copy of the volume's earlier data, with
+all volumes in that. If a volume has several, name one by its ID.`,
 		Example: `  # Wipe a database
   skep rm --service shop_db
   skep volume rm shop_data
@@ -36,7 +39,7 @@ can keep running on their own copies.`,
   skep volume rm --node w2 shop_uploads`,
 		Args: cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, names []string) error {
-			all, err := removeVolumes(c.Context(), a, names, node, true)
+			all, err := removeVolumes(c.Context(), a, names, only, true)
 			if err != nil {
 				return err
 			}
@@ -49,7 +52,7 @@ can keep running on their own copies.`,
 				if err := a.Confirm(yes); err != nil {
 					return err
 				}
-				if all, err = removeVolumes(c.Context(), a, names, node, false); err != nil {
+				if all, err = removeVolumes(c.Context(), a, names, only, false); err != nil {
 					return err
 				}
 			}
@@ -58,12 +61,29 @@ can keep running on their own copies.`,
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
 	c.Flags().BoolVar(&plan, "plan", false, "show what would be deleted, and change nothing")
-	c.Flags().StringVar(&node, "node", "", "delete only the unused copy on this node")
+	c.Flags().StringVar(&only.node, "node", "", "delete only the unused copy on this node")
+	c.Flags().BoolVar(&only.standby, "standby", false, "delete only the kept standby copy")
+	c.MarkFlagsMutuallyExclusive("node", "standby")
 	return c
 }
 
+// copySelection limits a removal to some copies of a volume. The zero value selects all.
+type copySelection struct {
+	node    string
+	standby bool
+}
+
+func (s copySelection) request(name string, dryRun bool) cmdutil.Request[*skepv1.RemoveVolumeResponse] {
+	if s.standby {
+		return cmdutil.With((*skepclient.Client).RemoveStandby, &skepv1.KeptStandbySelector{Name: name, DryRun: dryRun})
+	}
+	return cmdutil.With((*skepclient.Client).RemoveVolume, &skepv1.RemoveVolumeRequest{Name: name, Node: s.node, DryRun: dryRun})
+}
+
 // removeVolumes deletes volumes in turn, or only checks that it could, and returns the sum of the responses.
-func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, node string, dryRun bool) (*skepv1.RemoveVolumeResponse, error) {
+func removeVolumes(
+	ctx context.Context, a *cmdutil.App, names []string, only copySelection, dryRun bool,
+) (*skepv1.RemoveVolumeResponse, error) {
 	d, err := a.Manager(ctx)
 	if err != nil {
 		return nil, err
@@ -74,15 +94,16 @@ func removeVolumes(ctx context.Context, a *cmdutil.App, names []string, node str
 			continue
 		}
 		seen[name] = true
-		req := &skepv1.RemoveVolumeRequest{Name: name, Node: node, DryRun: dryRun}
-		resp, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RemoveVolume, req))
+		resp, err := cmdutil.Send(ctx, d, only.request(name, dryRun))
 		if err != nil {
 			return nil, err
 		}
 		all.Copies, all.BackedUp = append(all.Copies, resp.GetCopies()...), append(all.BackedUp, resp.GetBackedUp()...)
 		all.Warnings = append(all.Warnings, resp.GetWarnings()...)
-		switch {
+		switch node := only.node; {
 		case dryRun:
+		case only.standby:
+			a.Infof("removed the standby copy of %s", resp.GetCopies()[0].GetName())
 		case node != "" && len(resp.GetCopies()) == 0:
 			a.Infof("removed the record of volume %s on node %s", name, node)
 		case node != "":

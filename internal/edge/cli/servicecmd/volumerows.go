@@ -69,6 +69,8 @@ func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.Back
 	size, backup, test := "-", "-", "-"
 	if found != nil {
 		size = cmdutil.ByteSize(found.GetBytes())
+	} else if c.KeptBytes != nil {
+		size = cmdutil.ByteSize(int64(c.GetKeptBytes()))
 	}
 	if status != nil {
 		backup, test = lastResult(status.GetGood(), status.GetLast()), lastResult(status.GetGoodTest(), status.GetLastTest())
@@ -87,6 +89,8 @@ func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.Back
 func copyState(c *skepv1.ListedCopy) string {
 	words := []string{strings.ToLower(c.GetRole().String())}
 	switch {
+	case c.GetKeptId() != "":
+		words = append(words, "kept", "copied "+cmdutil.Ago(c.GetCopiedAt().AsTime()))
 	case c.GetRole() == skepv1.ListedCopy_STANDBY:
 		words = append(words, "copied "+cmdutil.Ago(c.GetCopiedAt().AsTime()))
 	case c.GetShared() && c.GetRole() == skepv1.ListedCopy_HOME:

@@ -44,20 +44,32 @@ func printNodeData(ctx context.Context, a *cmdutil.App, d *client.Client, n swar
 	}
 	// A replica waits if any of its volumes keeps it waiting.
 	empty = slices.DeleteFunc(empty, func(slot string) bool { return slices.Contains(waiting, slot) })
-	if len(waiting) > 0 {
-		a.Infof("These keep waiting, until `skep volume restore` or `skep volume release`: %s.", joinSet(waiting))
-	}
 	for _, c := range all {
 		isOfNode := func(o *skepv1.ListedCopy) bool { return o.GetVolume() == c.GetVolume() && len(o.GetConsumers()) > 0 }
-		if c.GetRole() == skepv1.ListedCopy_STANDBY && slices.ContainsFunc(copies, isOfNode) {
+		switch {
+		case c.GetRole() != skepv1.ListedCopy_STANDBY:
+		case c.GetNodeId() == n.ID && isLastCopy(c, all):
+			a.Infof("Its standby is the last reachable copy of %s, which the swarm cannot use once the node is removed.", c.GetVolume())
+		case c.GetKeptId() == "" && slices.ContainsFunc(copies, isOfNode):
 			a.Infof("Node %s has a standby copy of %s: `skep volume failover %[2]s` ends the wait with the least loss.",
 				c.GetHostname(), c.GetVolume())
 		}
+	}
+	if len(waiting) > 0 {
+		a.Infof("These keep waiting, until `skep volume restore` or `skep volume release`: %s.", joinSet(waiting))
 	}
 	if len(empty) > 0 {
 		a.Infof("These will start empty on another node: %s.", joinSet(empty))
 	}
 	return nil
+}
+
+// isLastCopy reports whether a standby is kept, or the copy that tasks use instead is out of reach.
+func isLastCopy(standby *skepv1.ListedCopy, all []*skepv1.ListedCopy) bool {
+	return standby.GetKeptId() != "" || slices.ContainsFunc(all, func(c *skepv1.ListedCopy) bool {
+		isUnreachable := c.GetLost() || c.GetNodeDown() || c.GetNodeRemoved()
+		return c.GetVolume() == standby.GetVolume() && len(c.GetConsumers()) > 0 && isUnreachable
+	})
 }
 
 func joinSet(names []string) string {

@@ -279,7 +279,13 @@ func printStatus(a *cmdutil.App, s status) error {
 		}
 	}
 	if len(s.Notes) > 0 {
-		a.Infof("\nNotes:\n  - %s", strings.Join(s.Notes, "\n  - "))
+		a.Infof("\nNotes:")
+	}
+	for _, text := range s.Notes {
+		if i := slices.IndexFunc(s.overview.GetNotes(), func(n *skepv1.Problem) bool { return n.GetText() == text }); i >= 0 {
+			text = withRemedies(s.overview.GetNotes()[i], text)
+		}
+		a.Infof("  - %s", strings.ReplaceAll(text, "\n", "\n    "))
 	}
 	if len(s.Problems) == 0 {
 		a.Infof("\nNothing is wrong.")
@@ -305,15 +311,28 @@ func entry(p *skepv1.Problem) string {
 	if p.GetCause() != "" { // older managers report only the whole text
 		sentence = p.GetCause()
 		for _, c := range p.GetConsequences() {
-			consequences += "\n  - " + strings.ReplaceAll(cmdutil.ErrorText(c.GetText()), "\n", "\n    ")
+			consequences += "\n  - " + strings.ReplaceAll(withRemedies(c, cmdutil.ErrorText(c.GetText())), "\n", "\n    ")
 		}
 	}
-	lines := cmdutil.ErrorText(sentence) + cmdutil.Prefixed("\nas a result:", consequences) + origin(p)
-	namesCommand := strings.Contains(sentence, "`skep ") || strings.Contains(sentence, "`docker ") || p.GetChange().GetRollbackTo() != 0
-	if p.GetCommand() != "" && !namesCommand {
+	lines := withRemedies(p, cmdutil.ErrorText(sentence)) + cmdutil.Prefixed("\nas a result:", consequences) + origin(p)
+	hasNextStep := len(p.GetRemedies()) > 0 || p.GetChange().GetRollbackTo() != 0
+	namesCommand := strings.Contains(sentence, "`skep ") || strings.Contains(sentence, "`docker ") // a fixed hint
+	if p.GetCommand() != "" && !hasNextStep && !namesCommand {
 		lines += "\nnext step: run `" + p.GetCommand() + "`"
 	}
 	return lines
+}
+
+// withRemedies returns the summary of a problem with a line for each remedy, or text if it has none.
+func withRemedies(p *skepv1.Problem, text string) string {
+	if len(p.GetRemedies()) == 0 {
+		return text
+	}
+	text = p.GetSummary()
+	for _, r := range p.GetRemedies() {
+		text += "\n  - " + r.GetText()
+	}
+	return text
 }
 
 // origin returns the lines that say when a problem began, and which change may have caused it.

@@ -1,0 +1,171 @@
+// Package problemcode declares the codes of the problems and notes of status. Scripts rely on them, so a code is never
+// renamed.
+//
+// Each block of this file is one row of the table in docs/operate/monitoring.md, which `make generate` writes from it.
+package problemcode
+
+// Area: nodes.
+const (
+	NodeDown        = "node-down"
+	NodeUnknown     = "node-unknown"
+	NodeCloned      = "node-cloned"
+	HostRequirement = "host-requirement"
+)
+
+// Area: managers.
+const (
+	ManagerUnreachable = "manager-unreachable"
+	ManagerWithoutVote = "manager-without-vote"
+	ManagerTooOld      = "manager-too-old"
+	ManagersDistant    = "managers-distant"
+	TwoManagers        = "two-managers"
+	QuorumAtRisk       = "quorum-at-risk"
+	QuorumLost         = "quorum-lost"
+)
+
+// Area: tasks.
+const (
+	TasksMissing         = "tasks-missing"
+	TasksNotReady        = "tasks-not-ready"
+	CrashLoop            = "crash-loop"
+	GaveUp               = "gave-up"
+	HealthCheckFailing   = "health-check-failing"
+	PublishedPortClosed  = "published-port-closed"
+	ProcessOutOfMemory   = "process-out-of-memory"
+	LogServerUnreachable = "log-server-unreachable"
+	InvalidLabel         = "invalid-label"
+)
+
+// Area: releases.
+const (
+	UpdatePaused         = "update-paused"
+	UpdateBlocked        = "update-blocked"
+	DeploymentFailed     = "deployment-failed"
+	StackRollbackFailed  = "stack-rollback-failed"
+	StackMixedVersions   = "stack-mixed-versions"
+	FollowFailed         = "follow-failed"
+	SecretRotationUndone = "secret-rotation-undone"
+)
+
+// Area: git.
+const (
+	GitCommitFailed = "git-commit-failed"
+	GitUnreachable  = "git-unreachable"
+)
+
+// Area: placement and scaling.
+const (
+	MoveBlocked      = "move-blocked"
+	AffinityViolated = "affinity-violated"
+	ScaleLimited     = "scale-limited"
+	ScaleNoMetrics   = "scale-no-metrics"
+)
+
+// Area: jobs.
+const (
+	JobFailed     = "job-failed"
+	RunFailed     = "run-failed"
+	RunSkipped    = "run-skipped"
+	RunReplaced   = "run-replaced"
+	ScheduleClock = "schedule-clock"
+	ScheduleReset = "schedule-reset"
+)
+
+// Area: volumes.
+const (
+	VolumeWaiting       = "volume-waiting"
+	VolumeUndecided     = "volume-undecided"
+	VolumeSplit         = "volume-split"
+	VolumeTwoWriters    = "volume-two-writers"
+	VolumeLeftBehind    = "volume-left-behind"
+	VolumeStartedEmpty  = "volume-started-empty"
+	VolumeLost          = "volume-lost"
+	VolumeNodeMissing   = "volume-node-missing"
+	VolumeMoveBlocked   = "volume-move-blocked"
+	StandbyMissing      = "standby-missing"
+	StandbyStale        = "standby-stale"
+	StandbyImage        = "standby-image"
+	StandbyAvailable    = "standby-available"
+	VolumeDiskFull      = "volume-disk-full"
+	ClusterVolume       = "cluster-volume"
+	DirectoryMissing    = "directory-missing"
+	DirectoryLeftBehind = "directory-left-behind"
+	DirectorySplit      = "directory-split"
+	DirectoryStale      = "directory-stale"
+)
+
+// Area: backups.
+const (
+	BackupFailed     = "backup-failed"
+	BackupLate       = "backup-late"
+	BackupIncomplete = "backup-incomplete"
+	BackupMissing    = "backup-missing"
+	BackupUnreadable = "backup-unreadable"
+	BackupNotPruned  = "backup-not-pruned"
+	BackupTestFailed = "backup-test-failed"
+	BackupUntested   = "backup-untested"
+)
+
+// Area: networks.
+const (
+	NetworkError      = "network-error"
+	PathBlocked       = "path-blocked"
+	PathMTU           = "path-mtu"
+	SubnetOverlap     = "subnet-overlap"
+	PortWithoutTask   = "port-without-task"
+	PortAddressAbsent = "port-address-absent"
+	ReservedPort      = "reserved-port"
+)
+
+// Area: routes.
+const (
+	RouteNotServed   = "route-not-served"
+	RouteWithoutTask = "route-without-task"
+	RoutePortClosed  = "route-port-closed"
+	RouteFailing     = "route-failing"
+	RouteAuthMissing = "route-auth-missing"
+	RouteAuthFailing = "route-auth-failing"
+	RouterError      = "router-error"
+	RouterMissing    = "router-missing"
+)
+
+// Area: HTTPS certificates.
+const (
+	CertificateMissing       = "certificate-missing"
+	CertificateRenewalFailed = "certificate-renewal-failed"
+	CertificateExpiring      = "certificate-expiring"
+	CertificateAccount       = "certificate-account"
+	CertificateSetup         = "certificate-setup"
+)
+
+// Area: security.
+const (
+	ClaimConflict   = "claim-conflict"
+	TeamNodes       = "team-nodes"
+	RootRotation    = "root-rotation"
+	ImageNotTrusted = "image-not-trusted"
+	UserCertificate = "user-certificate"
+)
+
+// Area: notifications.
+const (
+	NotifyFailing = "notify-failing"
+)
+
+// Area: notes.
+const (
+	DeploymentRunning   = "deployment-running"
+	ListensAtOneAddress = "listens-at-one-address"
+	AnonymousVolume     = "anonymous-volume"
+	VolumeSeparate      = "volume-separate"
+	DirectorySeparate   = "directory-separate"
+	VolumeUnused        = "volume-unused"
+	VolumesUnprotected  = "volumes-unprotected"
+	BackupOmitsVolume   = "backup-omits-volume"
+	BackupWaiting       = "backup-waiting"
+	BackupLongPause     = "backup-long-pause"
+	BackupEnded         = "backup-ended"
+	PrivilegedInput     = "privileged-input"
+	StandbyKept         = "standby-kept"
+	GitPaused           = "git-paused"
+)
