@@ -200,7 +200,7 @@ func TestAdviceForLostNode(t *testing.T) {
 	s.WantProblem(t, s.m, 2*time.Minute, "w1", "down")
 	s.must(t, "nodes rm w1 --yes", "removed node w1")
 
-	s.WantProblem(t, s.m, 30*time.Second, "`skep volume release fresh.1`. No backup of the data is known", "`skep volume backups fresh.1`")
+	s.WantProblem(t, s.m, 30*time.Second, "`skep volume release fresh.1`", "No backup of the data is known", "`skep volume backups fresh.1`")
 	s.must(t, "volume backups fresh.1", "has no backups")
 	s.must(t, "volume release fresh.1", "")
 	s.WantRunning(t, s.m, "fresh", 1, time.Minute)

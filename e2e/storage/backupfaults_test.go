@@ -258,7 +258,7 @@ func (s *backupSwarm) loseNode(t *testing.T) {
 	s.refused(t, "volume restore lost", "may still run there")
 	s.refused(t, "nodes rm m1 --yes", "is not down")
 	s.must(t, "nodes rm w1 --yes", "removed node w1")
-	s.WantProblem(t, s.m, time.Minute, "lost for good, restore a backup with `skep volume restore lost.1`, which is from", "skep volume revert")
+	s.WantProblem(t, s.m, time.Minute, "`skep volume restore lost.1`. It is from", "skep volume revert")
 	time.Sleep(10 * time.Second) // longer than the restart delay
 	if volumes := s.Docker(t, "m1", "volume", "ls", "-q"); strings.Contains(volumes, "lost_data") {
 		t.Fatal("the service has started on an empty volume")

@@ -23,7 +23,11 @@ func TestFromV1(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
 	u.LoadImages(t)
-	scenarios := []v1Scenario{newDamagedCheckout(t, u), newOldStandby(t, u)} // the last one kills w1
+	scenarios := []v1Scenario{
+		newDamagedCheckout(t, u), newRenamedVolumes(t, u),
+		newOldStandby(t, u), // it kills w1
+		newOldLastCopy(t, u),
+	}
 
 	u.upgradeNode("m1")
 	u.lead("m1")
