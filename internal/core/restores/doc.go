@@ -1,3 +1,4 @@
 // Package restores judges the backup that a restore has selected: whether it may lack the data that the user means, and
-// what has happened in its stack since. Its functions read an immutable snapshot, and keep no state.
+// what has happened in its stack since. It also says which data is left to return to after a service is removed. Its
+// functions read an immutable snapshot or edit a transaction, and keep no state.
 package restores

@@ -8,11 +8,15 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 func rmCommand(a *cmdutil.App) *cobra.Command {
@@ -22,9 +26,11 @@ func rmCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rm STACK…",
 		Short: "Remove stacks or services",
 		Long: `Remove stacks: their services, secrets, configs and networks. The command waits until their tasks are
-gone. Volumes stay, with their data, until skep volume rm deletes them. The stack's history is deleted, so
-skep rollback cannot undo this. Its variables and its git connection are kept: the next commit deploys it
-again, unless you run skep git rm.
+gone. The stack's history is deleted, so skep rollback cannot undo this. Its variables and its git connection
+are kept: the next commit deploys it again, unless you run skep git rm.
+
+The command names the volumes and backups, which stay. skep volume rm deletes a volume. A standby copy goes
+with its service, but is deleted only while the volume's node has the data.
 
 With --service, the arguments are services. The next deployment of a file that has one creates it again.`,
 		Example: `  skep rm shop
@@ -86,15 +92,27 @@ func removeStack(ctx context.Context, a *cmdutil.App, d *client.Client, stack st
 	if _, err := skepclient.New(d).ListGit(ctx, stack); err == nil {
 		_, _ = fmt.Fprintf(a.Err, "warning: stack %s follows a git branch, so the next commit deploys it again: see `skep git rm`\n", stack)
 	}
-	return r, deploy.Remove(ctx, d, stack, objects, a.Infof)
+	var services []string
+	for _, o := range objects {
+		if o.Kind == "service" {
+			services = append(services, o.Name)
+		}
+	}
+	data := describeData(ctx, a, d, services...)
+	if err := deploy.Remove(ctx, d, stack, objects, a.Infof); err != nil {
+		return r, err
+	}
+	printEach(a, data)
+	return r, nil
 }
 
 func removeService(ctx context.Context, a *cmdutil.App, d *client.Client, name string) (removal, error) {
 	found, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
-	if err == nil {
-		_, err = d.ServiceRemove(ctx, found.Service.ID, client.ServiceRemoveOptions{})
-	}
 	if err != nil {
+		return removal{}, fmt.Errorf("remove service %s: %w", name, err)
+	}
+	data := describeData(ctx, a, d, found.Service.Spec.Name)
+	if _, err := d.ServiceRemove(ctx, found.Service.ID, client.ServiceRemoveOptions{}); err != nil {
 		return removal{}, fmt.Errorf("remove service %s: %w", name, err)
 	}
 	r := removal{name: found.Service.Spec.Name, serviceID: found.Service.ID}
@@ -102,7 +120,26 @@ func removeService(ctx context.Context, a *cmdutil.App, d *client.Client, name s
 		r.filters = deploy.StackFilter(stack)
 	}
 	a.Infof("removed service %s", r.name)
+	printEach(a, data)
 	return r, nil
+}
+
+// describeData says what becomes of the data of services that are about to be removed. It is silent about what it cannot
+// find out, as from an older manager.
+func describeData(ctx context.Context, a *cmdutil.App, d *client.Client, services ...string) []string {
+	var records *skepv1.SlotVolumesResponse
+	var statuses *skepv1.ListBackupStatusResponse
+	api := skepclient.New(d)
+	parallel.Do(a.Concurrency(),
+		func() { records, _ = api.ListVolumes(ctx, "") },
+		func() { statuses, _ = api.ListBackupStatus(ctx) })
+	return restores.AfterRemoval(services, volumes.CopiesIn(records), statuses.GetSlots())
+}
+
+func printEach(a *cmdutil.App, lines []string) {
+	for _, line := range lines {
+		a.Infof("%s", line)
+	}
 }
 
 // noStack returns the error for an unknown stack, with a hint at what the name may refer to.
