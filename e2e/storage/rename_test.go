@@ -37,7 +37,10 @@ func TestRenamedService(t *testing.T) {
 	edited(":/data", ":/date").Must(t, "", "deploy --plan --resolve-image never", "mounts nothing at /data")
 	edited("db:", "pg:", ":/data", ":/date").Must(t, "", "deploy --plan --prune --resolve-image never", "mounts nothing at /data")
 
-	edited("db:", "pg:", "IMAGE\n", "skep.test/other:1\n").Must(t, "", "deploy --plan --resolve-image never", "if this is a rename")
+	otherImage := edited("db:", "pg:", "IMAGE\n", "skep.test/other:1\n")
+	if out, err := otherImage.Skep(t, "", "deploy", "--plan", "--resolve-image", "never"); err == nil || !strings.Contains(out, "--prune") {
+		t.Errorf("the plan of a rename with another image: %v", harness.Unexpected(out, err))
+	}
 
 	p = s.NewProject(t, "plain", strings.Replace(slowWriter, `labels: {skep.stay: "true"}`, "", 1))
 	p.Must(t, "", harness.DeployAndWait)
@@ -48,11 +51,12 @@ func TestRenamedService(t *testing.T) {
 
 	const refusal = "would run the same program as service shop_db on shop_data"
 	s.WantRefused(t, "m1", refusal, "stack", "deploy", "--resolve-image=never", "-c", filepath.Join(edited("db:", "pg:").Dir, "compose.yaml"), "shop")
-	p = edited("db:", "pg:", "old", "new", "9999", "8888", "      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")
-	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, refusal) {
+	p = edited("db:", "pg:", "old", "new", "9999", "8888", ":/data", ":/data/",
+		"      labels:", "      placement: {constraints: [node.platform.os==linux]}\n      labels:")
+	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "beside service shop_db") {
 		t.Errorf("a deployment without --prune: %v\n%s", err, out)
 	}
-	p.Must(t, "", harness.DeployAndWait+" --prune")
+	p.Must(t, "", harness.DeployAndWait+" --prune", "volume shop_data stays on node")
 	p.WantFiles(t, "pg", "start\nstop\nstart\n", "/data/log")
 	p.Must(t, "", "rollback shop")
 	p.WantFiles(t, "db", "start\nstop\nstart\nstop\nstart\n", "/data/log")

@@ -2,12 +2,14 @@ package volumes
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -18,18 +20,38 @@ import (
 
 // CommonMount returns the source of a mount that two tasks both write to at the same path, or "".
 func CommonMount(a, b *api.TaskSpec) string {
-	for _, m := range a.GetContainer().GetMounts() {
-		source := m.GetSource()
-		if !volumespec.PersistsWrites(m) || strings.Contains(source, ".Service.") || strings.HasSuffix(source, ".sock") {
-			continue
-		}
-		if slices.ContainsFunc(b.GetContainer().GetMounts(), func(o *api.Mount) bool {
-			return volumespec.PersistsWrites(o) && o.GetSource() == source && o.GetTarget() == m.GetTarget()
-		}) {
-			return source
-		}
+	return first(a.GetContainer().GetMounts(), func(m *api.Mount) bool { return counterpart(m, b) != nil }).GetSource()
+}
+
+// counterpart returns the mount with which a task writes to the source of another task's mount at the same path, or nil.
+func counterpart(m *api.Mount, task *api.TaskSpec) *api.Mount {
+	source := m.GetSource()
+	if !volumespec.PersistsWrites(m) || strings.Contains(source, ".Service.") || strings.HasSuffix(source, ".sock") {
+		return nil
 	}
-	return ""
+	return first(task.GetContainer().GetMounts(), func(o *api.Mount) bool {
+		return volumespec.PersistsWrites(o) && samePath(o.GetSource(), source) && samePath(o.GetTarget(), m.GetTarget())
+	})
+}
+
+func samePath(a, b string) bool { return path.Clean(a) == path.Clean(b) }
+
+func isStopped(spec *api.ServiceSpec) bool {
+	return spec.GetReplicated() != nil && model.Replicas(spec) == 0
+}
+
+// ProtectedMount returns the source of the data of a protected service that another one would write to at the same path,
+// or "". Their programs may differ. A bind mount counts only if a label protects the existing service.
+func ProtectedMount(s *store.Snapshot, existing, spec *api.ServiceSpec) string {
+	isProtected := Protects(s, existing) || Exclusive(existing)
+	if !isProtected || model.IsJob(existing) || isStopped(existing) {
+		return ""
+	}
+	return first(existing.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+		isData := m.GetType() == api.Mount_VOLUME || Exclusive(existing) && hostpath.MayHoldData(m.GetSource())
+		other := counterpart(m, spec.GetTask())
+		return isData && other != nil && samePath(other.GetVolumeOptions().GetSubpath(), m.GetVolumeOptions().GetSubpath())
+	}).GetSource()
 }
 
 // Duplicated returns the mount on which a new service would run the same program as an existing one, or "". Their tags,
@@ -37,13 +59,13 @@ func CommonMount(a, b *api.TaskSpec) string {
 func Duplicated(existing, spec *api.ServiceSpec) string {
 	a, b := existing.GetTask().GetContainer(), spec.GetTask().GetContainer()
 	hasJob := model.IsJob(existing) || model.IsJob(spec)
-	isStopped := existing.GetReplicated() != nil && model.Replicas(existing) == 0
-	if hasJob || isStopped || imagecopies.WithoutTag(a.GetImage()) != imagecopies.WithoutTag(b.GetImage()) {
+	if hasJob || isStopped(existing) || imagecopies.WithoutTag(a.GetImage()) != imagecopies.WithoutTag(b.GetImage()) {
 		return ""
 	}
 	for _, m := range a.GetMounts() {
 		if volumespec.PersistsWrites(m) && slices.ContainsFunc(b.GetMounts(), func(o *api.Mount) bool {
-			return o.GetTarget() == m.GetTarget() && (o.GetSource() != m.GetSource() || strings.Contains(o.GetSource(), ".Service."))
+			hasOwnSource := !samePath(o.GetSource(), m.GetSource()) || strings.Contains(o.GetSource(), ".Service.")
+			return samePath(o.GetTarget(), m.GetTarget()) && hasOwnSource
 		}) {
 			return "" // each has data of its own, and they share something else, such as a directory for dumps
 		}
@@ -63,7 +85,9 @@ func CheckNew(s *store.Snapshot, spec *api.ServiceSpec) error {
 	}
 	for existing := range s.Services() {
 		if old := existing.GetSpec(); Exclusive(old) && isTwin(old, spec) {
-			return DuplicateError(old, spec, "give it another environment")
+			return model.Errorf(model.Precondition, "service %s would run the same program as service %s on %s, which corrupts a database. "+
+				"To rename the service, deploy with --prune or remove %[2]s first. If the program can share its data, give it another environment",
+				spec.GetAnnotations().GetName(), model.NameOf(existing), Duplicated(old, spec))
 		}
 	}
 	return nil
@@ -111,13 +135,6 @@ func programSettings(spec *api.ServiceSpec) *api.TaskSpec {
 			Env: slices.Sorted(slices.Values(c.GetEnv())), Hostname: hostname, Configs: c.GetConfigs(),
 		}},
 	}
-}
-
-// DuplicateError refuses a service for which Duplicated holds. toShare says how to run both nevertheless.
-func DuplicateError(existing, spec *api.ServiceSpec, toShare string) error {
-	return model.Errorf(model.Precondition, "service %s would run the same program as service %s on %s, which corrupts a database. "+
-		"To rename the service, deploy with --prune or remove %[2]s first. If the program can share its data, %[4]s",
-		spec.GetAnnotations().GetName(), existing.GetAnnotations().GetName(), Duplicated(existing, spec), toShare)
 }
 
 // formerWriter returns why a task must wait for that of a removed service with another name, or "".

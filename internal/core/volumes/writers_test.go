@@ -29,3 +29,14 @@ func TestDuplicated(t *testing.T) {
 		}
 	}
 }
+
+// TestCommonMountIgnoresSpelling: the task of a renamed service did not wait for the old one if a path had gained a slash.
+func TestCommonMountIgnoresSpelling(t *testing.T) {
+	task := func(source, target string) *api.TaskSpec {
+		c := &api.ContainerSpec{Mounts: []*api.Mount{{Type: api.Mount_BIND, Source: source, Target: target}}}
+		return &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}}
+	}
+	if got := volumes.CommonMount(task("/srv/db", "/data"), task("/srv/db/", "/data/")); got != "/srv/db" {
+		t.Errorf("got %q", got)
+	}
+}

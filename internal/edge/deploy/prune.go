@@ -3,6 +3,7 @@ package deploy
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -106,7 +107,7 @@ func exclusive(spec swarm.ServiceSpec) (list []string) {
 	if c := spec.TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
 			if m.Source != "" && !m.ReadOnly && !strings.HasSuffix(m.Source, ".sock") {
-				list = append(list, "mount "+m.Source)
+				list = append(list, "mount "+path.Clean(m.Source))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -23,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/autoscale"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -34,9 +36,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -305,6 +309,9 @@ func (t *stackTrial) others(action string) {
 		step := t.add("service", a.GetName(), action, err)
 		if action == specdiff.PlanRemove {
 			step.Removed = uint32(len(slices.Collect(present(t.before, s.GetId()))))
+			isRemoved := func(service string) bool { return strings.EqualFold(service, a.GetName()) }
+			copies := standby.AddCopies(t.before, volumes.Copies(t.before, a.GetName()), isRemoved)
+			step.Note = strings.Join(restores.AfterRemoval([]string{a.GetName()}, copies, backups.List(t.before)), "; ")
 		}
 	}
 }
@@ -339,7 +346,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		}
 		return
 	}
-	if err := t.foreign("service", old.GetSpec().GetAnnotations()); err != nil {
+	if err := cmp.Or(t.foreign("service", old.GetSpec().GetAnnotations()), t.checkNewMounts(old.GetSpec(), spec)); err != nil {
 		t.add("service", name, specdiff.PlanKeep, err)
 		return
 	}

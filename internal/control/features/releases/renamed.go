@@ -1,51 +1,122 @@
 package releases
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// checkRenamed objects to a new service that writes to the same data as one which the files no longer have.
-// That is an error if they run the same program, and otherwise a warning. It also gives the
-// warnings that the same change of the mounts would get in an update.
+// This file keeps a deployment from starting a second writer on the data of a service that it leaves running, as after a
+// rename without --prune.
+
+// checkRenamed refuses a new service that would write to the data of one that the deployment leaves running, if that is
+// protected or runs the same program. Otherwise it warns. It also gives the warnings that the same change of the mounts
+// would get in an update.
 func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
 	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil, nil
 	}
-	now, err := t.State().Read(t.ctx)
-	if err != nil {
-		return nil, err
-	}
-	for s := range t.before.ServicesOfStack(t.stack) {
-		old := s.GetSpec()
-		if stackname.FromLabel(old.GetAnnotations()) != t.stack || t.asks(model.NameOf(s)) || model.IsJob(old) {
-			continue
-		}
+	for _, other := range t.omitted() {
+		old := other.GetSpec()
 		if slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 			return volumespec.IsLocalVolume(m) && volumespec.MountTarget(spec.GetTask(), m.GetSource()) != ""
 		}) {
 			warnings = append(warnings, admission.DataWarnings(old, spec)...)
 		}
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
-		switch {
-		case mount == "" || now.Service(s.GetId()) == nil: // --prune has removed it
-		case volumes.Exclusive(old) && volumes.Duplicated(old, spec) != "":
-			return nil, volumes.DuplicateError(old, spec, "deploy them together")
-		case volumes.Duplicated(old, spec) != "":
-			return nil, model.Errorf(model.Precondition, "service %s would run the same program on %s as service %s, which is not in the files. "+
-				"Two servers corrupt a database: if this is a rename, deploy with --prune; otherwise put both services into the files",
-				spec.GetAnnotations().GetName(), mount, model.NameOf(s))
-		default:
-			warnings = append(warnings, fmt.Sprintf("service %s writes to %s, and so does service %s, which is not in the files. "+
-				"Two servers corrupt a database: if this is a rename, deploy with --prune", spec.GetAnnotations().GetName(), mount, model.NameOf(s)))
+		if mount == "" || t.hasRemoved(other) {
+			continue
+		}
+		if data := cmp.Or(t.protectedMount(other, spec), volumes.Duplicated(old, spec)); data != "" {
+			return nil, model.Errorf(model.Precondition, "%s", t.secondWriter(other, spec, data))
+		}
+		if !t.isInFiles(other) {
+			warnings = append(warnings, t.secondWriter(other, spec, mount))
 		}
 	}
-	return warnings, nil
+	return append(warnings, t.warnOfOtherStacks(spec)...), nil
+}
+
+// checkNewMounts is checkRenamed for an update that adds the mount, so that a rename does not succeed in two steps.
+func (t *stackTrial) checkNewMounts(old, spec *api.ServiceSpec) error {
+	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
+		return nil
+	}
+	for _, other := range t.omitted() {
+		data := t.protectedMount(other, spec)
+		if data != "" && t.protectedMount(other, old) == "" && !t.hasRemoved(other) {
+			return model.Errorf(model.Precondition, "%s", t.secondWriter(other, spec, data))
+		}
+	}
+	return nil
+}
+
+// omitted returns the services of the stack that are not in the request, except for jobs and one-off commands.
+func (t *stackTrial) omitted() (list []*api.Service) {
+	for s := range t.before.ServicesOfStack(t.stack) {
+		a := s.GetSpec().GetAnnotations()
+		ends := model.IsJob(s.GetSpec()) || workload.OneOffOf(a) != ""
+		if stackname.FromLabel(a) == t.stack && !t.asks(a.GetName()) && !ends {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// hasRemoved reports whether the deployment has pruned a service.
+func (t *stackTrial) hasRemoved(s *api.Service) bool {
+	return t.State().Unscoped().View().Service(s.GetId()) == nil
+}
+
+// isInFiles reports whether the files have a service that is not in the request, because of --service or a profile.
+func (t *stackTrial) isInFiles(s *api.Service) bool {
+	return slices.Contains(t.inactive, model.NameOf(s))
+}
+
+// protectedMount is volumes.ProtectedMount for a service that is not in the files, and otherwise "".
+func (t *stackTrial) protectedMount(other *api.Service, spec *api.ServiceSpec) string {
+	if t.isInFiles(other) {
+		return ""
+	}
+	return volumes.ProtectedMount(t.before, other.GetSpec(), spec)
+}
+
+// secondWriter describes two writers of a mount, and the ways to avoid or to accept that.
+func (t *stackTrial) secondWriter(other *api.Service, spec *api.ServiceSpec, mount string) string {
+	text := fmt.Sprintf("service %s would write to %s beside service %s, which ", spec.GetAnnotations().GetName(), mount, model.NameOf(other))
+	if t.isInFiles(other) { // --prune does not remove it
+		return text + "this deployment leaves running. Two servers corrupt a database: remove it first with `skep rm --service " +
+			model.NameOf(other) + "`, or deploy both services together"
+	}
+	text += "is not in the files. Two servers corrupt a database: if this is a rename, deploy with --prune; " +
+		"otherwise put both services into the files"
+	if gitsource.Records().Resource(t.before.Whole(), t.stack) != nil {
+		text += ". To prune in deployments from git, an admin repeats the stack's `skep git add` command with --prune"
+	}
+	return text
+}
+
+// warnOfOtherStacks names the protected services outside the stack whose data a new service writes to, as after the
+// rename of a stack. No compose file can have both, so this is no error.
+func (t *stackTrial) warnOfOtherStacks(spec *api.ServiceSpec) (warnings []string) {
+	for other := range t.before.Services() {
+		if stackname.FromLabel(other.GetSpec().GetAnnotations()) == t.stack {
+			continue
+		}
+		if data := volumes.ProtectedMount(t.before, other.GetSpec(), spec); data != "" {
+			warnings = append(warnings, fmt.Sprintf("service %s would write to %s beside service %s, which is not in the stack. "+
+				"Two servers corrupt a database: if it replaces that service, first run `skep rm --service %[3]s`",
+				spec.GetAnnotations().GetName(), data, model.NameOf(other)))
+		}
+	}
+	return warnings
 }
