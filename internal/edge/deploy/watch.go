@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -16,6 +17,10 @@ const failuresAllowed = 3
 // maxCanaryWatch bounds the monitor period for which a wait watches ready canaries. They are watched until their
 // promotion anyway.
 const maxCanaryWatch = 10 * time.Second
+
+// choiceDelay is how long a task must have waited for a user's choice before the wait ends. Meanwhile the leader measures
+// the copies to choose from, and reacts to the other changes of the deployment.
+const choiceDelay = 2 * time.Second
 
 // goal is what a watch waits for.
 type goal int
@@ -62,6 +67,7 @@ type watch struct {
 	legacy, sawUpdate  bool
 	since              time.Time // when it reached the wanted number of tasks; zero if it has not
 	unschedulableSince time.Time // when a task became unschedulable; zero if none is
+	choiceSince        time.Time // when a task began to wait for a user's choice; zero if none does
 	canariesSince      time.Time // when its canaries became ready; zero unless they are
 	deadline           time.Time // of the wait; zero for none
 	done               bool
@@ -158,7 +164,7 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 		return true, pausedError(name, r)
 	case rollout.HasCanaries(r) && p.GetWanted() > 0:
 		w.observeCanary(p, now)
-		return true, nil
+		return true, w.checkChoice(p, now)
 	case r.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_NO_TASKS && p.GetWanted() == 0:
 		w.finish(p, true)
 		return true, nil
@@ -259,7 +265,7 @@ func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
 	case w.starts.diagnosis != "" && p.GetUnschedulable() == "":
 		w.progress.state = w.starts.diagnosis
 	}
-	if err := w.checkStall(p, now); err != nil {
+	if err := cmp.Or(w.checkChoice(p, now), w.checkStall(p, now)); err != nil {
 		return err
 	}
 	switch {
@@ -269,6 +275,20 @@ func (w *watch) checkTasks(p *skepv1.RolloutProgress, now time.Time) error {
 		w.unschedulableSince = now
 	case now.Sub(w.unschedulableSince) >= unschedulableTimeout:
 		return fmt.Errorf("service %s: %s\n`skep explain %[1]s` says more", name, p.GetUnschedulable())
+	}
+	return nil
+}
+
+// checkChoice ends a wait that only a user can end.
+func (w *watch) checkChoice(p *skepv1.RolloutProgress, now time.Time) error {
+	switch {
+	case p.GetNeedsChoice() == "":
+		w.choiceSince = time.Time{}
+	case w.choiceSince.IsZero():
+		w.choiceSince = now
+	case now.Sub(w.choiceSince) >= choiceDelay:
+		return fmt.Errorf("service %s: %s\nthe task starts once you have chosen: `skep explain %[1]s` lists the choices",
+			p.GetServiceName(), p.GetNeedsChoice())
 	}
 	return nil
 }

@@ -33,5 +33,6 @@ func (h *History) GetRollout(ctx context.Context, req *skepv1.GetRolloutRequest)
 	}
 	progress := health.ProgressOf(s, service, time.Now())
 	progress.Rollout, progress.Next = r, rollout.Find(record, r.GetId()+1)
+	progress.NeedsChoice = neededChoice(s, service)
 	return progress, nil
 }
