@@ -58,7 +58,7 @@ func (p *Deployment) build(ctx context.Context) error {
 		done = append(done, s)
 	}
 	for _, s := range repeats {
-		p.warn(fmt.Sprintf("building image %s for service %s", imageOf(s), s.Spec.Name))
+		p.announceBuild(imageOf(s), s)
 	}
 	errs := make([]error, len(repeats))
 	parallel.ForEach(min(p.o.Concurrency, repeatsAtOnce), repeats, func(i int, s compose.Service) {
@@ -91,7 +91,7 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		p.warn(fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
 		return nil
 	}
-	p.warn(fmt.Sprintf("building image %s for service %s", image, s.Spec.Name))
+	p.announceBuild(image, s)
 	return explainBuild(p.buildImage(ctx, s.Build, image, p.o.Err))
 }
 
@@ -191,4 +191,9 @@ func (p *Deployment) allCredentials() map[string]registry.AuthConfig {
 		}
 	}
 	return p.logins
+}
+
+// announceBuild precedes the output of a build. It is not among the deployment's warnings.
+func (p *Deployment) announceBuild(image string, s compose.Service) {
+	_, _ = fmt.Fprintf(p.o.Err, "building image %s for service %s\n", image, s.Spec.Name) // a write error must not stop the deployment
 }

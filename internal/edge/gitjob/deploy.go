@@ -111,19 +111,37 @@ func deployArgs(s *skepv1.GitSource, commit *skepv1.GitCommit) []string {
 // stack; an earlier failure has disturbed nothing, and can be tried again.
 func judge(exit error, printed []byte, output *tail) outcome {
 	var result struct {
-		Error     string `json:"error"`
-		Transient bool   `json:"transient"`
+		Error     string   `json:"error"`
+		Transient bool     `json:"transient"`
+		Warnings  []string `json:"warnings"`
 	}
+	unreadable := json.Unmarshal(printed, &result)
 	switch {
 	case exit == nil:
-		return outcome{state: skepv1.GitStatus_DEPLOYED, output: output.notes()}
-	case json.Unmarshal(printed, &result) != nil || result.Error == "":
+		return outcome{state: skepv1.GitStatus_DEPLOYED, output: unprefixedWarnings(result.Warnings) + output.notes()}
+	case unreadable != nil || result.Error == "":
 		cause := cmp.Or(output.lastError(), "`skep deploy` ended with "+exit.Error()+", as it does if it needs more memory than the job has")
 		return outcome{skepv1.GitStatus_RETRYING, cause, output.beforeError()}
 	case result.Transient:
 		return outcome{skepv1.GitStatus_RETRYING, result.Error, output.beforeError()}
 	}
 	return outcome{skepv1.GitStatus_FAILED, result.Error, output.beforeError()}
+}
+
+// unprefixedWarnings returns a line for each warning that tail.notes cannot tell from the output of a build. The swarm's
+// own warnings, such as those about data, have no prefix.
+func unprefixedWarnings(warnings []string) string {
+	var lines strings.Builder
+	for _, text := range warnings {
+		if !isNote(text) {
+			lines.WriteString("warning: " + text + "\n")
+		}
+	}
+	return lines.String()
+}
+
+func isNote(line string) bool {
+	return strings.HasPrefix(line, "note: ") || strings.HasPrefix(line, "warning: ")
 }
 
 // errorPrefix begins the error with which skep exits.
@@ -152,7 +170,7 @@ func (t *tail) notes() string {
 	before, _ := t.cut()
 	var notes strings.Builder
 	for line := range strings.Lines(before) {
-		if strings.HasPrefix(line, "note: ") || strings.HasPrefix(line, "warning: ") {
+		if isNote(line) {
 			notes.WriteString(line)
 		}
 	}

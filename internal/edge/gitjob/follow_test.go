@@ -86,3 +86,12 @@ func TestJudge(t *testing.T) {
 		}
 	}
 }
+
+// TestJudgeKeepsWarningsAboutData: those have no prefix, and were dropped with the output of builds.
+func TestJudgeKeepsWarningsAboutData(t *testing.T) {
+	printed := `{"warnings": ["note: a", "service db no longer mounts volume data"]}`
+	got := judge(nil, []byte(printed), &tail{[]byte("step 1\nnote: a\nservice db no longer mounts volume data\n")})
+	if want := "warning: service db no longer mounts volume data\nnote: a\n"; got.output != want {
+		t.Errorf("got %q, want %q", got.output, want)
+	}
+}

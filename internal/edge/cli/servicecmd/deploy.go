@@ -71,7 +71,8 @@ A service or job whose definition did not change is left alone, and the command 
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
 
-A service that is no longer in the files keeps running unless you pass --prune.
+A service that is no longer in the files keeps running unless you pass --prune, which names the volumes
+and backups that stay. Without --prune, no other service may take over its protected volume.
 
 The command first requests a plan from the swarm. If the swarm rejects any part, the command says why for
 each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
@@ -80,7 +81,8 @@ removed, and which tasks would restart. --as-planned deploys only if the plan is
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
 rolls back or is replaced by another, if three tasks of a service fail, if a dependency fails or has no
-node for 30 seconds, or after --timeout. A failure does not cancel updates that have begun.
+node for 30 seconds, if a task waits for you to choose its data, or after --timeout. A failure does not
+cancel updates that have begun.
 
 For a service with skep.canary, --wait succeeds once the canaries are ready, unless their automatic
 promotion is due at least a minute before the timeout.`,
@@ -263,10 +265,12 @@ type deployResult struct {
 	Rollouts map[string]json.RawMessage `json:"rollouts,omitempty"`
 	Services map[string]string          `json:"services"`
 	Stack    string                     `json:"stack"`
+	// Warnings are the warnings and notes of the deployment, which it has also written to standard error.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error) deployResult {
-	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Rollouts: map[string]json.RawMessage{}}
+	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Warnings: dep.Warnings(), Rollouts: map[string]json.RawMessage{}}
 	if waits {
 		for key, r := range dep.Rollouts(ctx) {
 			result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON
