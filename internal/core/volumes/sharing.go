@@ -78,9 +78,8 @@ func commonMounts(t *api.Task) []mount {
 	return slices.DeleteFunc(mountsOf(t), func(m mount) bool { return m.perSlot() || m.perNode() })
 }
 
-// SharingWarnings names the tasks of a spec that will not see what others write to a volume. Unlike the other warnings,
-// these need no data to exist yet. old is nil for a new service.
-func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
+// separationWarnings is SharingWarnings with the advice for volumes that a user can label.
+func separationWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 	if !Tracked(spec) {
 		return nil
 	}

@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/hostpath"
@@ -29,6 +30,24 @@ func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) (list []string) {
 		list = append(list, "service "+name+" "+text)
 	}
 	return append(list, SharingWarnings(s, old, spec)...)
+}
+
+// SharingWarnings names the tasks of a spec that will not see what others write to a volume. Unlike the other warnings,
+// these need no data to exist yet. old is nil for a new service. A volume that replaces a directory of a project gets
+// other advice: the compose file does not declare it, so a user cannot label it.
+func SharingWarnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
+	list, name := separationWarnings(s, old, spec), spec.GetAnnotations().GetName()
+	for _, m := range spec.GetTask().GetContainer().GetMounts() {
+		if m.GetVolumeOptions().GetLabels()[volumespec.FilesLabel] != volumespec.FilesCopy || volumespec.OptsOutOfStay(spec.GetAnnotations()) {
+			continue
+		}
+		if i := slices.Index(list, writingReplicasWarning(name, m.GetSource(), nodesFor(s.Whole(), spec))); i >= 0 {
+			list[i] = fmt.Sprintf("service %s has several replicas with volume %s, a directory of its project: each node gets a separate "+
+				"copy, with only the initial files. If they must all see the same files, set deploy.replicas in the compose file, and deploy it",
+				name, m.GetSource())
+		}
+	}
+	return list
 }
 
 // BindWarnings warns of a service with one replica that writes to a directory of its node, and may start on another.
