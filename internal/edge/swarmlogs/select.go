@@ -45,7 +45,8 @@ func newSelection(state *store.Snapshot, q url.Values) (Selection, error) {
 			}
 		}
 		if found.empty() {
-			return s, model.Errorf(model.NotFound, "there is no service, stack, task or node %s", typed)
+			return s, model.Errorf(model.NotFound, "there is no service, stack, task or node %s: "+
+				"an admin finds the logs of a removed service on its node, with `skep logs --since 24h NODE`", typed)
 		}
 		add(found)
 	}
