@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
 )
 
 // BackupOptions configures a backup.
@@ -17,6 +19,23 @@ type BackupOptions struct {
 // Backup returns the state of the swarm, encrypted. The caller closes the stream.
 func (c *Client) Backup(ctx context.Context, o BackupOptions) (io.ReadCloser, error) {
 	return c.open(ctx, post("/backup", params(map[string]any{"recipient": o.Recipients, "stale": o.Stale}), nil))
+}
+
+// StoredBackup is a backup that a manager has written.
+type StoredBackup struct {
+	// File is its path on the manager; empty if the manager has no backup key, and has written none.
+	File string `json:"file"`
+}
+
+// StoreBackup has the manager write an extra backup beside its daily ones.
+func (c *Client) StoreBackup(ctx context.Context) (*StoredBackup, error) {
+	return call[StoredBackup](ctx, c, post("/backup/local", nil, nil))
+}
+
+// RequestSwarmBackup asks for an extra backup on each target that stores the daily ones. It returns these targets, with
+// the request counted; ListBackupTargets later has the results.
+func (c *Client) RequestSwarmBackup(ctx context.Context) (*skepv1.ListBackupTargetsResponse, error) {
+	return call[skepv1.ListBackupTargetsResponse](ctx, c, post("/backup/targets", nil, new(skepv1.RequestSwarmBackupRequest)))
 }
 
 // RestoreOptions configures a restore. The addresses, empty ones included, mean the same as in swarm init.

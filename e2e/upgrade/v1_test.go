@@ -24,7 +24,7 @@ func TestFromV1(t *testing.T) {
 	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
 	u.LoadImages(t)
 	scenarios := []v1Scenario{
-		newDamagedCheckout(t, u), newRenamedVolumes(t, u),
+		newDamagedCheckout(t, u), newRenamedVolumes(t, u), newStateBackups(t, u),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}

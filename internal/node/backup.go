@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/keystore"
@@ -109,6 +110,9 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err := statebackup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
 		return client.Restored{}, err
 	}
+	if err := statebackup.RecordAge(state, info, rand.Reader, time.Now()); err != nil {
+		return client.Restored{}, err
+	}
 	nodes := state.GetStore().GetNodes()
 	removed := statebackup.Adapt(state, req.Alone, time.Now())
 	warnings := statebackup.Warnings(nodes, state)
@@ -158,8 +162,19 @@ func (s *membership) placeRestored(
 	return m, saved.Save(s.dir)
 }
 
-// IsManager implements recovery.Source.
-func (s *membership) IsManager() bool {
-	_, err := s.role()
-	return err == nil
+// StoreBackup implements skepapi.Backups.
+func (s *membership) StoreBackup(ctx context.Context) (string, error) {
+	if _, err := s.role(); err != nil {
+		return "", err
+	}
+	return s.backups.Request(ctx)
+}
+
+// State implements recovery.Source.
+func (s *membership) State() *store.Snapshot {
+	role, err := s.role()
+	if err != nil {
+		return nil
+	}
+	return role.replica.View()
 }

@@ -160,7 +160,7 @@ func Run(ctx context.Context, cfg Config) error {
 		group.Go(func() error { return swarm.unlockByProvider(ctx, provider) })
 	}
 	group.Go(func() error { return swarm.unlockByPeers(ctx) })
-	group.Go(func() error { return swarm.backups.RunDaily(ctx, swarm) })
+	group.Go(func() error { return swarm.backups.Run(ctx, swarm) })
 	group.Go(func() error {
 		<-ctx.Done()
 		swarm.leaveForNow(context.WithoutCancel(ctx), cfg.stopsTasks(ctx))

@@ -38,7 +38,7 @@ func openMembership(ctx context.Context, cfg *Config) *membership {
 	s := &membership{
 		cfg: cfg, dir: dir, keys: keystore.New(filepath.Join(dir, "certificates")), ctx: context.WithoutCancel(ctx),
 		changing: make(chan struct{}, 1), state: swarm.LocalNodeStateInactive,
-		backups: &recovery.AutoBackups{Config: cfg.Backups, DataRoot: cfg.DataRoot, Hostname: cfg.Hostname, Version: cfg.Version, Log: cfg.Log},
+		backups: recovery.NewAutoBackups(cfg.Backups, cfg.DataRoot, cfg.Hostname, cfg.Version, cfg.Log),
 	}
 	m, err := s.load(ctx, nil)
 	if errors.Is(err, errInactive) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -14,7 +15,7 @@ import (
 )
 
 // Warnings describes the volumes and labels that services lose with the nodes that Adapt removed from a state, and
-// the users whose access the restore brings back. before lists the nodes that the state had before Adapt.
+// the users and secrets that the restore brings back. before lists the nodes that the state had before Adapt.
 func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	s := store.Decode(state.GetStore(), 0)
 	var list []string
@@ -34,6 +35,10 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 	if managers := volumes.Settings(s).GetFormerManagers(); len(managers) > 1 && len(volumes.List(s, "")) > 0 {
 		list = append(list, fmt.Sprintf("tasks with protected volumes start when the former managers (%s) have joined again, "+
 			"because those may have newer data. If one is lost, choose each task's node with `skep volume assign`", strings.Join(managers, ", ")))
+	}
+	if backups.Inputs(s) != "" && len(volumes.List(s, "")) > 0 {
+		list = append(list, "volumes and their backups may be newer than this state. If a secret or a variable has changed since, "+
+			"set the value that the data expects with `skep secret rotate` or `skep env set`")
 	}
 	for _, n := range before {
 		labels := n.GetSpec().GetAnnotations().GetLabels()

@@ -82,14 +82,15 @@ func (j job) obsolete(s *store.Snapshot) bool {
 type term struct {
 	*Controller
 
-	jobs  map[string]job // by slot or target
+	jobs  map[string]job         // by slot or target
+	lags  map[string]backups.Lag // by target
 	ended chan string
 	group sync.WaitGroup
 }
 
 // Run does the leader's work until ctx ends, or until it cannot write.
 func (c *Controller) Run(ctx context.Context) error {
-	t := &term{Controller: c, jobs: map[string]job{}, ended: make(chan string)}
+	t := &term{Controller: c, jobs: map[string]job{}, lags: map[string]backups.Lag{}, ended: make(chan string)}
 	ctx, cancel := context.WithCancel(ctx)
 	defer t.group.Wait()
 	defer cancel()
@@ -194,14 +195,7 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
 			})
 		}
 	}
-	for _, target := range backups.Targets(s) {
-		key := "target/" + target.GetName()
-		if _, running := t.jobs[key]; !running && backups.SwarmCopyDue(target, backups.List(s), clock) {
-			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.copySwarm(ctx, target) })
-		}
-		used = used || target.GetSwarm()
-	}
-	return used
+	return t.copySwarmWhereDue(ctx, s) || used
 }
 
 // hasRoom reports whether a job of a queue may start.

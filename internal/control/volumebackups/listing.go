@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -41,7 +42,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 		return nil, err
 	}
 	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, named: named, clock: c.cfg.Clock()}
-	l.ChecksOrigin = true
+	l.ChecksOrigin, l.RestoredState = true, restores.RestoredState(s)
 	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
 		return nil, err
 	}

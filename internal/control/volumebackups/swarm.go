@@ -15,9 +15,12 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 const (
@@ -25,12 +28,64 @@ const (
 	swarmFile    = "swarm.backup"
 	swarmTag     = "skep"
 	swarmTimeout = time.Hour
+	// extraCopies is how many extra backups of the swarm a target keeps.
+	extraCopies = 7
 )
 
-// copySwarm stores the swarm's own backup on a target, and records the result.
-func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget) error {
-	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}
-	if err := c.storeSwarm(ctx, target, result); err != nil {
+// RequestSwarmBackup implements skepv1.VolumeBackupsServer.
+func (c *Controller) RequestSwarmBackup(
+	ctx context.Context, _ *skepv1.RequestSwarmBackupRequest,
+) (*skepv1.ListBackupTargetsResponse, error) {
+	featurelevel.Await(ctx, c.cfg.State, feature.LevelSafeguards)
+	resp := new(skepv1.ListBackupTargetsResponse)
+	err := c.users.Update(ctx, func(tx *store.Tx) error {
+		resp.Targets = slices.DeleteFunc(backups.Targets(tx.Snapshot()), func(t *skepv1.BackupTarget) bool { return !t.GetSwarm() })
+		for _, target := range resp.GetTargets() {
+			if err := featurelevel.Require(tx.Snapshot(), feature.LevelSafeguards, "backups of the swarm on request"); err != nil {
+				return err
+			}
+			target.SwarmRequests++
+			if err := backups.PutTarget(tx, c.cfg.Random, target); err != nil {
+				return err
+			}
+			target.RecoveryKey = ""
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return resp, nil
+}
+
+// copySwarmWhereDue starts the swarm's own backups that are due. It reports whether any target stores those.
+func (t *term) copySwarmWhereDue(ctx context.Context, s *store.Snapshot) (used bool) {
+	lags := map[string]backups.Lag{}
+	for _, target := range backups.Targets(s) {
+		if !target.GetSwarm() {
+			continue
+		}
+		used = true
+		key, clock, inputs := "target/"+target.GetName(), t.cfg.Clock(), backups.Inputs(s)
+		if _, running := t.jobs[key]; running {
+			continue
+		}
+		lag := t.lags[key]
+		changed := lag.Observe(target.GetSwarmInputs(), inputs, clock)
+		if kind := backups.SwarmCopyDue(target, backups.List(s), changed, clock); kind != backups.NoStateBackup {
+			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.copySwarm(ctx, target, kind, inputs) })
+		} else {
+			lags[key] = lag
+		}
+	}
+	t.lags = lags
+	return used
+}
+
+// copySwarm stores the swarm's own backup on a target, and records the result. The backup is at least as new as inputs.
+func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget, kind backups.StateBackup, inputs string) error {
+	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock()), Requests: target.GetSwarmRequests()}
+	if err := c.storeSwarm(ctx, target, kind, result); err != nil {
 		result.Error = err.Error()
 		c.cfg.Log.Warn("backup of the swarm not stored", slog.String("target", target.GetName()), slog.Any("error", err))
 	}
@@ -40,13 +95,22 @@ func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget)
 		if now == nil {
 			return nil
 		}
+		result.Requests = min(result.GetRequests(), now.GetSwarmRequests()) // it may have been added again
 		now.SwarmCopy = backups.Follow(now.GetSwarmCopy(), result)
+		if result.GetError() == "" {
+			now.SwarmInputs = inputs
+			if kind == backups.Daily {
+				now.SwarmDailyAt = result.GetStartedAt()
+			}
+		}
 		return backups.PutTarget(tx, c.cfg.Random, now)
 	})
 	return err
 }
 
-func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget, result *skepv1.BackupResult) error {
+func (c *Controller) storeSwarm(
+	ctx context.Context, target *skepv1.BackupTarget, kind backups.StateBackup, result *skepv1.BackupResult,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, swarmTimeout)
 	defer cancel()
 	sealed, err := c.sealSwarm(ctx, target.GetRecoveryKey())
@@ -54,7 +118,7 @@ func (c *Controller) storeSwarm(ctx context.Context, target *skepv1.BackupTarget
 		return err
 	}
 	return c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error {
-		return c.addSwarm(ctx, repo, sealed, result)
+		return c.addSwarm(ctx, repo, sealed, kind, result)
 	})
 }
 
@@ -78,20 +142,34 @@ func (c *Controller) withRepository(
 	return f(repo)
 }
 
-// addSwarm stores a sealed backup of the swarm, and deletes the expired ones.
-func (c *Controller) addSwarm(ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, result *skepv1.BackupResult) error {
-	earlier, err := repo.Prepare(ctx)
+// addSwarm stores a sealed backup of the swarm, and deletes the expired ones of its kind.
+func (c *Controller) addSwarm(
+	ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, kind backups.StateBackup, result *skepv1.BackupResult,
+) error {
+	all, err := repo.Prepare(ctx)
 	if err != nil {
 		return err
 	}
 	// A new swarm on the same target must not age out the backups of the one that it replaces.
 	own := "swarm=" + c.cfg.State.View().Cluster().GetId()
+	if kind == backups.Extra {
+		own = "extra-" + own
+	}
 	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own})
 	if err != nil {
 		return err
 	}
 	result.Snapshot, result.Bytes = stored.ID, stored.Bytes
-	if !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return slices.Contains(s.Tags, own) }) {
+	var earlier []string
+	for _, s := range all {
+		if slices.Contains(s.Tags, own) {
+			earlier = append(earlier, s.ID)
+		}
+	}
+	if kind == backups.Extra {
+		return repo.Delete(ctx, earlier[:max(0, len(earlier)+1-extraCopies)])
+	}
+	if len(earlier) == 0 {
 		return nil
 	}
 	expired, err := repo.Expired(ctx, own, map[string]int{"daily": 7, "weekly": 4})

@@ -290,16 +290,3 @@ func Idle(status *skepv1.BackupStatus, labeled bool) bool {
 	}
 	return changed
 }
-
-// SwarmCopyDue reports whether the swarm's own backup is to be copied to a target: daily, and when the last copy lacks
-// the schedule of one of the slots, which a swarm restored from it would not back up.
-func SwarmCopyDue(t *skepv1.BackupTarget, slots []*skepv1.BackupStatus, clock time.Time) bool {
-	last := t.GetSwarmCopy()
-	if last.GetError() != "" {
-		return t.GetSwarm() && !retryAt(last, clock).After(clock)
-	}
-	began := past(last.GetStartedAt(), clock)
-	return t.GetSwarm() && (!began.Add(24*time.Hour).After(clock) || slices.ContainsFunc(slots, func(s *skepv1.BackupStatus) bool {
-		return s.GetSince().AsTime().After(began) && !s.GetSince().AsTime().After(clock)
-	}))
-}

@@ -207,27 +207,6 @@ func TestLateness(t *testing.T) {
 	check("the second test", d.UntestedSince, 8*day+4*time.Hour, 7*day+4*time.Hour)
 }
 
-func TestSwarmCopyDue(t *testing.T) {
-	stamp := timestamppb.New(at(0))
-	good, failed := &skepv1.BackupResult{StartedAt: stamp}, backups.Follow(nil, &skepv1.BackupResult{EndedAt: stamp, Error: "full"})
-	for _, tt := range []struct {
-		last *skepv1.BackupResult
-		when time.Duration
-		want bool
-	}{{nil, 0, true}, {good, day - 1, false}, {good, day, true}, {good, -day, true}, {failed, time.Minute, false}, {failed, time.Hour, true}} {
-		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: tt.last}, nil, at(tt.when)) != tt.want ||
-			backups.SwarmCopyDue(&skepv1.BackupTarget{SwarmCopy: tt.last}, nil, at(tt.when)) {
-			t.Errorf("wrong decision for %+v", tt)
-		}
-	}
-	for since, want := range map[time.Duration]bool{-time.Minute: false, time.Minute: true, 2 * time.Hour: false} {
-		slots := []*skepv1.BackupStatus{{Since: timestamppb.New(at(since))}}
-		if backups.SwarmCopyDue(&skepv1.BackupTarget{Swarm: true, SwarmCopy: good}, slots, at(time.Hour)) != want {
-			t.Errorf("wrong decision for a slot that is backed up since %s", since)
-		}
-	}
-}
-
 func TestErrorsAreBoundedAndLoseTheOutput(t *testing.T) {
 	text := backups.Follow(nil, &skepv1.BackupResult{Error: "the dump command exited with status 2: " + strings.Repeat("é", 5000)}).GetError()
 	if got := reason.WithoutOutput(text, ""); len(text) > 1000 || got != "the dump command exited with status 2" {

@@ -45,6 +45,9 @@ func Check(
 		}
 		warnings = append(warnings, text)
 	}
+	if text := NewerThanState(list.GetRestoredState(), b); text != "" {
+		warnings = append(warnings, text)
+	}
 	return warnings, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -27,6 +28,8 @@ type Backups interface {
 	// Backup returns the whole state of the swarm, unencrypted: everything acknowledged
 	// before the call or, if stale is set, this manager's local copy.
 	Backup(ctx context.Context, stale bool) ([]byte, error)
+	// StoreBackup writes an extra backup beside this manager's daily ones, and returns its path; "" if it makes none.
+	StoreBackup(ctx context.Context) (string, error)
 	// Restore makes this node, which must be in no swarm, the only manager of a swarm that
 	// is restored from a backup.
 	Restore(ctx context.Context, data []byte, req client.RestoreOptions) (client.Restored, error)
@@ -43,6 +46,16 @@ func (a *API) backupEndpoints() []Endpoint {
 				{"stale", Boolean, "Use this manager's local copy, which works without a quorum."},
 			},
 		},
+		{
+			Pattern: "POST /skep/v1/backup/local", Role: users.Admin, Response: reflect.TypeFor[client.StoredBackup](), Handler: a.storeBackup,
+			Summary: "stored a backup on a manager",
+			Doc:     "Writes an extra backup of the swarm's state beside this manager's daily ones, if it has a backup key.",
+		},
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/targets", Role: users.Admin,
+			Summary: "requested a backup of the swarm",
+			Doc:     "Asks for an extra backup of the swarm's state on each target that stores the daily ones, and returns these targets.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.RequestSwarmBackup, nil),
 		{
 			Pattern: "POST /skep/v1/restore", Role: users.Admin, AnyNode: true, Consumes: "application/octet-stream",
 			Response: reflect.TypeFor[client.Restored](), Handler: a.restoreBackup,
@@ -93,6 +106,18 @@ func (a *API) createBackup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return sealed.Close()
+}
+
+func (a *API) storeBackup(w http.ResponseWriter, r *http.Request) error {
+	if a.Backups == nil {
+		return errNoBackups()
+	}
+	file, err := a.Backups.StoreBackup(r.Context())
+	if err != nil {
+		return err
+	}
+	authz.SetChange(r, file)
+	return httpapi.WriteJSON(w, http.StatusOK, client.StoredBackup{File: file})
 }
 
 func (a *API) restoreBackup(w http.ResponseWriter, r *http.Request) error {

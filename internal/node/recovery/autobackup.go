@@ -19,7 +19,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
-	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/backupstore"
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/keystore"
@@ -27,12 +26,6 @@ import (
 )
 
 const (
-	// dailyInterval is the interval between a manager's automatic backups, and retryDelay the retry
-	// delay after a failure.
-	dailyInterval = 24 * time.Hour
-	retryDelay    = 10 * time.Minute
-	// checkInterval is how often a node checks whether it is a manager with a backup due.
-	checkInterval = time.Minute
 	// upgradeBackups is the number of pre-upgrade backups to keep.
 	upgradeBackups = 3
 	// versionFile holds the version of the daemon that last used the data root.
@@ -43,12 +36,12 @@ const (
 
 // BackupConfig configures a manager's automatic backups.
 type BackupConfig struct {
-	// Keys are the age public keys that daily backups are encrypted to. Without a key, no daily
-	// backup is made.
+	// Keys are the age public keys that daily and extra backups are encrypted to. Without a key, none
+	// is made.
 	Keys []string
-	// Dir is where daily backups go, which may be on another machine; empty means below DataRoot.
+	// Dir is where they go, which may be on another machine; empty means below DataRoot.
 	Dir string
-	// Keep is the number of this node's daily backups to keep; zero means 7.
+	// Keep is the number of this node's backups of each kind to keep; zero means 7.
 	Keep int
 }
 
@@ -65,22 +58,21 @@ func (b BackupConfig) recipients() ([]age.Recipient, error) {
 	return to, nil
 }
 
-// AutoBackups makes a manager's daily backups, and one before each upgrade. Set its fields before the first call.
+// AutoBackups makes a manager's daily and extra backups, and one before each upgrade.
 type AutoBackups struct {
 	Config                      BackupConfig
 	DataRoot, Hostname, Version string
 	Log                         *slog.Logger
+	// requests passes the requests of users to Run, which alone writes daily and extra backups. A sender blocks.
+	requests chan chan<- saved
 
 	mu  sync.Mutex
 	err error // of the last backup
 }
 
-// Source is the node whose swarm is backed up.
-type Source interface {
-	// IsManager reports whether the node is a running manager.
-	IsManager() bool
-	// Backup returns the swarm's state: everything acknowledged before the call or, if stale is set, the local copy.
-	Backup(ctx context.Context, stale bool) ([]byte, error)
+// NewAutoBackups returns the automatic backups of a daemon.
+func NewAutoBackups(config BackupConfig, dataRoot, hostname, version string, log *slog.Logger) *AutoBackups {
+	return &AutoBackups{Config: config, DataRoot: dataRoot, Hostname: hostname, Version: version, Log: log, requests: make(chan chan<- saved)}
 }
 
 func (b *AutoBackups) setErr(err error) {
@@ -184,62 +176,6 @@ func (b *AutoBackups) saveStored(raftDir string, keys *keystore.Store, kek []byt
 		return "", err
 	}
 	return DefaultStore(b.DataRoot).Put("upgrade", "to-"+b.Version, time.Now(), data, upgradeBackups, to...)
-}
-
-// RunDaily makes a backup every day while this node is a manager, if a backup key is configured.
-func (b *AutoBackups) RunDaily(ctx context.Context, node Source) error {
-	to, err := b.Config.recipients()
-	if err != nil || len(to) == 0 {
-		return err
-	}
-	where, keep := DefaultStore(b.DataRoot), b.Config.Keep
-	if b.Config.Dir != "" {
-		where.Dir = b.Config.Dir
-	}
-	if keep == 0 {
-		keep = 7
-	}
-	kind := "daily-" + b.Hostname
-	for wait := time.Duration(0); backoff.Sleep(ctx, wait) == nil; {
-		if wait = checkInterval; !node.IsManager() || !backupDue(where, kind) {
-			continue
-		}
-		fault := b.saveNow(ctx, node, where, kind, keep, to)
-		if ctx.Err() != nil {
-			break
-		}
-		b.setErr(fault)
-		if fault != nil {
-			b.Log.Error("the daily backup failed and will be retried", slog.Duration("again_in", retryDelay), slog.Any("error", fault))
-			wait = retryDelay
-		}
-	}
-	return nil //nolint:nilerr // asked to stop
-}
-
-// backupDue reports whether the newest backup is a day old, or cannot be
-// found. A backup dated in the future, after the clock was set back, also makes one due.
-func backupDue(where backupstore.Store, kind string) bool {
-	made, err := where.Newest(kind)
-	since := time.Since(made)
-	return err != nil || since < 0 || since >= dailyInterval
-}
-
-// saveNow writes a backup of the swarm's current state. Without a leader it backs up this manager's
-// possibly stale copy, which may be needed soon.
-func (b *AutoBackups) saveNow(ctx context.Context, node Source, where backupstore.Store, kind string, keep int, to []age.Recipient) error {
-	data, err := node.Backup(ctx, false)
-	if err != nil {
-		if data, err = node.Backup(ctx, true); err != nil {
-			return err
-		}
-	}
-	file, err := where.Put(kind, "", time.Now(), data, keep, to...)
-	if err != nil {
-		return err
-	}
-	b.Log.Info("made the daily backup of the swarm", slog.String("file", file), slog.Int("bytes", len(data)))
-	return nil
 }
 
 // ProtectKey reseals the default backup key of a store when the key-encryption key changes, following the autolock

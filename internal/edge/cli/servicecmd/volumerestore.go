@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -35,7 +36,8 @@ If the node with the volume is down and may still run the task, remove it first 
 On a new swarm, restore before you deploy, and name the service instead of the volume. If a lost volume has
 a newer standby copy, use skep volume failover; a restore then needs --backup.
 
-The command lists the secrets that have changed and the jobs that have run in the stack since the backup.`,
+The command lists the secrets that have changed and the jobs that have run in the stack since the backup.
+It warns if the backup is newer than the one from which the swarm's state was restored.`,
 		Example: `  skep volume restore shop_data
   skep volume restore shop_data --at 2026-12-20 --node w2
   skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect`,
@@ -71,7 +73,7 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 		a.Infof("%s", line)
 	}
 	if b := t.GetBackup(); t.GetSinceBackup() == nil { // an older leader
-		warnOfOtherSwarm(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
+		warnOfSelected(ctx, a, &skepv1.BackupSelector{Name: volumes.SlotName(b.GetSlot()), Target: b.GetTarget(), Snapshot: b.GetSnapshot()})
 	}
 	if len(t.GetSlots()) > 0 {
 		warnOfNewerCopy(ctx, a, t)
@@ -86,15 +88,25 @@ func warnOfRestore(ctx context.Context, a *cmdutil.App, t *skepv1.VolumeTransfer
 	}
 }
 
-// warnOfOtherSwarm stands in for the check that leaders before 0.27.0 lack. It points to the last backup of another swarm
-// if one of this swarm is selected, which lacks the data of a service that was deployed before it was restored.
-func warnOfOtherSwarm(ctx context.Context, a *cmdutil.App, selector *skepv1.BackupSelector) {
+// warnOfSelected prints the warnings about a backup that the leader cannot send with a dump, or is too old to know.
+func warnOfSelected(ctx context.Context, a *cmdutil.App, selector *skepv1.BackupSelector) {
 	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListVolumeBackups, selector))
-	if list.GetChecksOrigin() {
+	selected, err := backups.Select(list.GetBackups(), selector, time.Now())
+	if err != nil {
 		return
 	}
-	selected, err := backups.Select(list.GetBackups(), selector, time.Now())
-	if err != nil || selected.GetForeign() || selected.GetSwarm() == "" {
+	if text := restores.NewerThanState(list.GetRestoredState(), selected); text != "" {
+		_, _ = fmt.Fprintln(a.Err, "warning: "+text) // standard output may have the dump
+	}
+	if !list.GetChecksOrigin() {
+		warnOfOtherSwarm(a, list, selected)
+	}
+}
+
+// warnOfOtherSwarm stands in for the check that leaders before 0.27.0 lack. It points to the last backup of another swarm
+// if one of this swarm is selected, which lacks the data of a service that was deployed before it was restored.
+func warnOfOtherSwarm(a *cmdutil.App, list *skepv1.ListVolumeBackupsResponse, selected *skepv1.VolumeBackup) {
+	if selected.GetForeign() || selected.GetSwarm() == "" {
 		return
 	}
 	for _, b := range slices.Backward(list.GetBackups()) {
@@ -154,7 +166,7 @@ it to the application's own tool. The command fails if the dump could not be rea
 		if err != nil {
 			return fmt.Errorf("the dump of %s is incomplete: %w", given[0], err)
 		}
-		warnOfOtherSwarm(c.Context(), a, of)
+		warnOfSelected(c.Context(), a, of)
 		return nil
 	}
 	return c

@@ -85,7 +85,7 @@ RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the s
 	c.Flags().StringVar(&target.Secret, "secret", "", "the secret with the credentials for the server")
 	c.Flags().StringVarP(&out, "output", "o", "", "file to write a new recovery key to")
 	c.Flags().StringVar(&keyFile, "key", "", "file with an existing recovery key; - is standard input")
-	c.Flags().BoolVar(&target.Swarm, "swarm", false, "also store a backup of the swarm's own state there every day")
+	c.Flags().BoolVar(&target.Swarm, "swarm", false, "also back up the swarm's own state there: daily, and after a secret or variable changes")
 	c.MarkFlagsMutuallyExclusive("output", "key")
 	return c
 }

@@ -1,0 +1,93 @@
+package backups
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file decides when the swarm's own state is backed up.
+
+// ChangeDelay is how long after a change of a secret or a stored variable the state is backed up. One backup covers all
+// changes of that time.
+const ChangeDelay = 5 * time.Minute
+
+// Inputs identifies the versions of the secrets and stored variables of a state; it is "" if there are none. Newer data may
+// be of no use without them, and unlike services, they cannot be deployed again from a file. It depends on no value.
+func Inputs(s *store.Snapshot) string {
+	sum, found := sha256.New(), false
+	add := func(o model.Object) {
+		found = true
+		_, _ = fmt.Fprintln(sum, o.GetId(), o.GetMeta().GetVersion().GetIndex()) // a hash does not fail
+	}
+	for secret := range s.Whole().Secrets() {
+		add(secret)
+	}
+	for variables := range s.Whole().Below(model.VariablesKind) {
+		add(variables)
+	}
+	if !found {
+		return ""
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:16])
+}
+
+// Lag measures for how long the last backup of the state has had other Inputs than the state. The zero value has seen no
+// difference; assign it when a backup begins. Losing a Lag only restarts the wait.
+type Lag struct{ since time.Time }
+
+// Observe compares the Inputs of the last backup with the current ones, and reports whether a backup is due for that.
+func (l *Lag) Observe(saved, current string, now time.Time) bool {
+	if saved == current {
+		l.since = time.Time{}
+		return false
+	}
+	if l.since.IsZero() || l.since.After(now) {
+		l.since = now
+	}
+	return now.Sub(l.since) >= ChangeDelay
+}
+
+// StateBackup is a kind of backup of the swarm's state. Each kind has its own retention, so that extra backups never
+// displace daily ones.
+type StateBackup string
+
+// The kinds of backups of the state.
+const (
+	NoStateBackup StateBackup = ""
+	Daily         StateBackup = "daily"
+	// Extra follows a change of the Inputs, or a user's request.
+	Extra StateBackup = "extra"
+)
+
+// SwarmCopyDue returns the backup of the swarm's state that is due on a target. changed is the result of Lag.Observe. A
+// daily one is also due when the last lacks the schedule of one of the slots, which a swarm restored from it would not
+// back up.
+func SwarmCopyDue(t *skepv1.BackupTarget, slots []*skepv1.BackupStatus, changed bool, clock time.Time) StateBackup {
+	last, daily := t.GetSwarmCopy(), past(t.GetSwarmDailyAt(), clock)
+	failed, requested := last.GetError() != "", SwarmCopyRequested(t)
+	isNewer := func(s *skepv1.BackupStatus) bool {
+		return s.GetSince().AsTime().After(daily) && !s.GetSince().AsTime().After(clock)
+	}
+	switch {
+	case !t.GetSwarm(), failed && !requested && retryAt(last, clock).After(clock):
+		return NoStateBackup
+	case !daily.Add(24 * time.Hour).After(clock), slices.ContainsFunc(slots, isNewer):
+		return Daily
+	case failed, requested, changed:
+		return Extra
+	default:
+		return NoStateBackup
+	}
+}
+
+// SwarmCopyRequested reports whether a user's request for a backup of the swarm's state on a target has no result yet.
+func SwarmCopyRequested(t *skepv1.BackupTarget) bool {
+	return t.GetSwarm() && t.GetSwarmRequests() > t.GetSwarmCopy().GetRequests()
+}

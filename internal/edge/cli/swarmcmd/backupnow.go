@@ -1,0 +1,116 @@
+package swarmcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/platform/backoff"
+)
+
+const (
+	backupPollInterval = 500 * time.Millisecond
+	// backupOutageTimeout is how long the wait for a backup tolerates a swarm without a leader.
+	backupOutageTimeout = 30 * time.Second
+)
+
+// extraBackups is the output of `skep backup now --json`.
+type extraBackups struct {
+	// File is the path of the backup on the manager.
+	File string `json:"file,omitempty"`
+	// Snapshots are the IDs of the backups on the targets, by the names of those.
+	Snapshots map[string]string `json:"snapshots"`
+}
+
+func backupNow(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "now",
+		Short: "Store an extra backup where the daily ones go",
+		Long: `Store an extra backup of the swarm where the daily ones go, and wait for it: on each backup target that was
+added with --swarm, and in the backup directory of this manager, if it has a backup key.
+
+The swarm also does this by itself, about five minutes after a secret or a stored variable has changed.
+Extra backups are kept apart from the daily ones, and never displace those.`,
+		Example: `  skep backup now`,
+		Args:    cmdutil.Args(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if _, err := a.Manager(c.Context()); err != nil {
+				return err
+			}
+			made := &extraBackups{Snapshots: map[string]string{}}
+			if err := errors.Join(made.storeOnManager(c.Context(), a), made.storeOnTargets(c.Context(), a)); err != nil {
+				return err
+			}
+			if made.File == "" && len(made.Snapshots) == 0 {
+				return errors.New("no backup was made, because this manager has no backup-key and no target stores the swarm's backups: " +
+					"add one with `skep volume target add --swarm`, or write a file with `skep backup create`")
+			}
+			return a.PrintResponse(made, nil)
+		},
+	}
+}
+
+func (b *extraBackups) storeOnManager(ctx context.Context, a *cmdutil.App) error {
+	stored, err := cmdutil.Call(ctx, a, (*skepclient.Client).StoreBackup)
+	if err != nil {
+		return fmt.Errorf("store a backup on the manager: %w", err)
+	}
+	b.File = stored.File
+	if b.File != "" {
+		a.Infof("wrote %s on the manager", b.File)
+	}
+	return nil
+}
+
+func (b *extraBackups) storeOnTargets(ctx context.Context, a *cmdutil.App) error {
+	asked, err := cmdutil.Call(ctx, a, (*skepclient.Client).RequestSwarmBackup)
+	if err != nil {
+		return fmt.Errorf("request a backup on the targets: %w", err)
+	}
+	var errs []error
+	for _, target := range asked.GetTargets() {
+		result, err := awaitSwarmCopy(ctx, a, target.GetName())
+		if err != nil {
+			errs = append(errs, fmt.Errorf("store a backup on target %s: %w", target.GetName(), err))
+			continue
+		}
+		b.Snapshots[target.GetName()] = result.GetSnapshot()
+		a.Infof("stored backup %.8s on target %s", result.GetSnapshot(), target.GetName())
+	}
+	return errors.Join(errs...)
+}
+
+// awaitSwarmCopy returns the backup that has served the last request to a target.
+func awaitSwarmCopy(ctx context.Context, a *cmdutil.App, name string) (*skepv1.BackupResult, error) {
+	for answered := time.Now(); backoff.Sleep(ctx, backupPollInterval) == nil; {
+		list, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListBackupTargets)
+		if deploy.Transient(err) && time.Since(answered) < backupOutageTimeout {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		answered = time.Now()
+		i := slices.IndexFunc(list.GetTargets(), func(t *skepv1.BackupTarget) bool { return t.GetName() == name && t.GetSwarm() })
+		if i < 0 {
+			return nil, errors.New("it was removed, or no longer stores the swarm's backups")
+		}
+		switch target := list.GetTargets()[i]; {
+		case backups.SwarmCopyRequested(target), target.GetSwarmCopy() == nil: // the latter if it was added again
+		case target.GetSwarmCopy().GetError() != "":
+			return nil, errors.New(target.GetSwarmCopy().GetError())
+		default:
+			return target.GetSwarmCopy(), nil
+		}
+	}
+	return nil, context.Cause(ctx)
+}
