@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
@@ -18,6 +21,9 @@ const maxNamedDamage = 10
 func (m *Mover) startVerified(
 	ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, acceptDamage, dryRun bool,
 ) (*skepv1.VolumeTransfer, error) {
+	if err := m.checkBeforeVerifying(ctx, s, proto.CloneOf(t), dryRun); err != nil {
+		return nil, err
+	}
 	verification, err := m.verifyStandby(ctx, t, acceptDamage)
 	if err != nil {
 		return nil, err
@@ -28,6 +34,14 @@ func (m *Mover) startVerified(
 	}
 	started.Verification = verification
 	return started, nil
+}
+
+// checkBeforeVerifying returns the refusals that are quick to find. It changes t.
+func (m *Mover) checkBeforeVerifying(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, dryRun bool) error {
+	if _, err := m.Start(ctx, s, t, "", true); err != nil || dryRun {
+		return err
+	}
+	return transfers.Begin(store.Begin(s.Whole(), s.Index()+1, m.cfg.Clock()), m.cfg.Random, t) // it is never committed
 }
 
 // verifyStandby has the target node of a failover verify its copy. Unless acceptDamage is set, it fails if the node finds

@@ -64,7 +64,11 @@ func (s *scan) entry(ctx context.Context, parent int, name, at string, depth int
 	case depth > safepath.MaxDepth:
 		return fmt.Errorf("directories are nested more than %d deep", safepath.MaxDepth)
 	}
-	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_NOATIME|unix.O_CLOEXEC, 0)
+	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
+	fd, err := unix.Openat(parent, name, flags|unix.O_NOATIME, 0)
+	if errors.Is(err, unix.EPERM) { // O_NOATIME is for the owner
+		fd, err = unix.Openat(parent, name, flags, 0)
+	}
 	if err != nil {
 		return fmt.Errorf("open %q: %w", at, err)
 	}

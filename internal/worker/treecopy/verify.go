@@ -1,6 +1,7 @@
 package treecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -195,7 +196,7 @@ func (v *verifier) compareBlocks(ctx context.Context, f *file, e *skepv1.Manifes
 	}
 	compareHoles := func(end uint64) (err error) {
 		for err == nil && next < len(listed) && listed[next] < end {
-			err = compare(zeros(listed[next]))
+			err = cmp.Or(compare(zeros(listed[next])), ctx.Err())
 		}
 		return err
 	}

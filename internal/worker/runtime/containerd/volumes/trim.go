@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -37,12 +38,22 @@ func (s *Store) TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error
 		return err
 	}
 	for _, name := range names { // only those whose receivers are locked out
+		if (volumeCopy{standby, seal.GetDirectory(), name}).isImpaired(seal) { // the other directory may have the only intact files
+			continue
+		}
 		if err := (volumeCopy{standby, 1 - seal.GetDirectory(), name}).remove(); err != nil {
 			return err
 		}
 	}
 	_ = os.Remove(volumeCopy{standby: standby, directory: 1 - seal.GetDirectory()}.dir()) // it may be gone already
 	return nil
+}
+
+// isImpaired reports whether a seal names a copy that is missing, or known to be damaged.
+func (c volumeCopy) isImpaired(seal *skepv1.StandbySeal) bool {
+	isSealed := slices.ContainsFunc(seal.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return v.GetName() == c.volume })
+	damaged, err := c.sealedDamage(seal)
+	return isSealed && (!isDir(c.data()) || len(damaged) > 0 || err != nil)
 }
 
 // MeasureStandby implements runtime.Standbys.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
@@ -36,7 +38,7 @@ func (s *Store) verifyStandby(ctx context.Context, t *skepv1.VolumeTransfer, rea
 	copies := slices.DeleteFunc(sealedCopies(s.standbyDir(t), seal), func(c volumeCopy) bool {
 		return !slices.Contains(transfers.Names(t), c.volume)
 	})
-	result, check := new(skepv1.StandbyVerification), sealCheck{s, seal, map[volumeCopy]*treecopy.Manifest{}}
+	result, check := new(skepv1.StandbyVerification), sealCheck{s, seal, map[volumeCopy]*treecopy.Manifest{}, map[volumeCopy][]string{}}
 	for _, c := range copies {
 		manifest, err := c.readManifest(seal)
 		if err != nil {
@@ -57,7 +59,7 @@ func (s *Store) verifyStandby(ctx context.Context, t *skepv1.VolumeTransfer, rea
 		if err != nil {
 			return nil, err
 		}
-		for _, file := range damaged {
+		for _, file := range append(damaged, check.unrecorded[c]...) {
 			result.Damaged = append(result.Damaged, strings.ToValidUTF8(path.Join(c.volume, file), "\uFFFD"))
 		}
 	}
@@ -69,6 +71,21 @@ type sealCheck struct {
 	store     *Store
 	seal      *skepv1.StandbySeal
 	manifests map[volumeCopy]*treecopy.Manifest
+	// unrecorded has the damaged files that could not be recorded, as on a disk that has become read-only.
+	unrecorded map[volumeCopy][]string
+}
+
+func (k sealCheck) noteDamage(ctx context.Context, c volumeCopy, file string) error {
+	err := k.store.recordDamage(ctx, c, k.seal, file)
+	switch {
+	case !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.ENOSPC):
+		return err
+	case len(k.unrecorded[c]) >= maxDamaged:
+		return errTooDamaged
+	case !slices.Contains(k.unrecorded[c], file):
+		k.unrecorded[c] = append(k.unrecorded[c], file)
+	}
+	return nil
 }
 
 // run verifies as much as it can within a timeout, and records the damage. It returns how much that was.
@@ -77,7 +94,7 @@ func (k sealCheck) run(ctx context.Context, timeout time.Duration, what treecopy
 	defer cancel()
 	for c, manifest := range k.manifests {
 		v := what
-		v.Damaged = func(file string) error { return k.store.recordDamage(ctx, c, k.seal, file) }
+		v.Damaged = func(file string) error { return k.noteDamage(ctx, c, file) }
 		err := manifest.Verify(limited, c.data(), &v)
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, errTooDamaged) {
 			return 0, 0, err

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -193,4 +194,26 @@ func TestTrimStandby(t *testing.T) {
 	}
 	r.wantVerified(t, time.Minute, &skepv1.StandbyVerification{Files: 4, CheckedFiles: 4, Bytes: 16, VerifiedBytes: 16})
 	succeed(t, r.install(ctx))
+}
+
+func TestDamageOnReadOnlyDisk(t *testing.T) {
+	r := newSealedRig(t)
+	r.disconnect()
+	c := r.copyOf(1, "data")
+	flipByte(t, filepath.Join(c.data(), "f"))
+	succeed(t, unix.Mount(c.standby, c.standby, "", unix.MS_BIND, ""))
+	t.Cleanup(func() { succeed(t, unix.Unmount(c.standby, unix.MNT_DETACH)) })
+	succeed(t, unix.Mount("", c.standby, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, ""))
+	r.wantVerified(t, time.Minute, &skepv1.StandbyVerification{Files: 4, CheckedFiles: 4, Bytes: 16, VerifiedBytes: 8, Damaged: []string{"data/f"}})
+}
+
+func TestTrimSparesTheIntactCopy(t *testing.T) {
+	r := newSealedRig(t)
+	r.disconnect()
+	flipByte(t, filepath.Join(r.copyOf(1, "data").data(), "f"))
+	r.wantVerified(t, time.Minute, &skepv1.StandbyVerification{Files: 4, CheckedFiles: 4, Bytes: 16, VerifiedBytes: 8, Damaged: []string{"data/f"}})
+	succeed(t, r.to.TrimStandby(t.Context(), &skepv1.VolumeTransfer{Id: r.GetStandby().GetId()}))
+	if hasData, hasLogs := isDir(r.copyOf(0, "data").data()), isDir(r.copyOf(0, "logs").data()); !hasData || hasLogs {
+		t.Errorf("the unsealed directory has data: %v, and logs: %v", hasData, hasLogs)
+	}
 }
