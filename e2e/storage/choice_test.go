@@ -72,7 +72,7 @@ volumes: {data: {}}
 	})
 	home := s.WantRunning(t, "m1", "shop_db", 1, time.Minute)[0].Node
 	kept := []string{"volume shop_data stays on node " + home, "the backups of shop_db.1 stay on target nas"}
-	all := append([]string{"goes with its service, but is deleted only while node " + home + " has the data"}, kept...)
+	all := append([]string{"is deleted, unless node " + home + " is down"}, kept...)
 	s.NewProject(t, "shop", web).Must(t, "", "deploy --resolve-image never --prune --plan", all...)
 	p.Must(t, "", "rm --service shop_db", all...)
 

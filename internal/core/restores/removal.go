@@ -20,18 +20,27 @@ func AfterRemoval(services []string, copies []*skepv1.ListedCopy, statuses []*sk
 	isOtherWriter := func(u *skepv1.CopyConsumer) bool {
 		return !u.GetReadOnly() && !u.GetFormer() && !isRemoved(u.GetService())
 	}
+	isOfRemoved := func(volume string) bool {
+		return slices.ContainsFunc(copies, func(c *skepv1.ListedCopy) bool {
+			return c.GetVolume() == volume && slices.ContainsFunc(c.GetConsumers(), isRemovedWriter)
+		})
+	}
 	var source *skepv1.ListedCopy
 	for _, c := range copies {
 		isStandby := c.GetRole() == skepv1.ListedCopy_STANDBY
 		if !isStandby {
 			source = c
 		}
+		isUnused := c.GetKeptId() != "" || !isStandby && len(c.GetConsumers()) == 0
 		switch {
-		case !slices.ContainsFunc(source.GetConsumers(), isRemovedWriter), c.GetLost(), c.GetNodeRemoved():
+		case c.GetLost(), c.GetNodeRemoved():
+		case isUnused && isOfRemoved(c.GetVolume()):
+			lines = append(lines, fmt.Sprintf("an unused copy of volume %s stays on node %s", c.GetVolume(), c.GetHostname()))
+		case isUnused, !slices.ContainsFunc(source.GetConsumers(), isRemovedWriter):
 		case isStandby && slices.ContainsFunc(source.GetConsumers(), isOtherWriter):
 		case isStandby:
-			lines = append(lines, fmt.Sprintf("the standby copy of volume %s on node %s goes with its service, "+
-				"but is deleted only while node %s has the data", c.GetVolume(), c.GetHostname(), source.GetHostname()))
+			lines = append(lines, fmt.Sprintf("the standby copy of volume %s on node %s is deleted, unless node %s is down or has lost the data",
+				c.GetVolume(), c.GetHostname(), source.GetHostname()))
 		case c.GetVolume() == "":
 			lines = append(lines, "the files in bind mounts stay on node "+c.GetHostname())
 		default:
