@@ -44,11 +44,12 @@ func isStopped(spec *api.ServiceSpec) bool {
 // or "". Their programs may differ. A bind mount counts only if a label protects the existing service.
 func ProtectedMount(s *store.Snapshot, existing, spec *api.ServiceSpec) string {
 	isProtected := Protects(s, existing) || Exclusive(existing)
-	if !isProtected || model.IsJob(existing) || isStopped(existing) {
+	if !isProtected || model.IsJob(existing) || model.IsJob(spec) || isStopped(existing) {
 		return ""
 	}
 	return first(existing.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		isData := m.GetType() == api.Mount_VOLUME || Exclusive(existing) && hostpath.MayHoldData(m.GetSource())
+		isVolume := m.GetType() == api.Mount_VOLUME || volumespec.IsClusterMount(m)
+		isData := isVolume || Exclusive(existing) && hostpath.MayHoldData(m.GetSource())
 		other := counterpart(m, spec.GetTask())
 		return isData && other != nil && samePath(other.GetVolumeOptions().GetSubpath(), m.GetVolumeOptions().GetSubpath())
 	}).GetSource()

@@ -1,7 +1,6 @@
 package releases
 
 import (
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -346,7 +345,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		}
 		return
 	}
-	if err := cmp.Or(t.foreign("service", old.GetSpec().GetAnnotations()), t.checkNewMounts(old.GetSpec(), spec)); err != nil {
+	if err := t.foreign("service", old.GetSpec().GetAnnotations()); err != nil {
 		t.add("service", name, specdiff.PlanKeep, err)
 		return
 	}
@@ -363,6 +362,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		return
 	}
 	step.Warnings, step.Images = admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()), newImages(old.GetSpec(), spec)
+	step.Warnings = append(step.Warnings, t.warnOfNewMounts(old.GetSpec(), spec)...)
 	if model.Replicas(spec) != 1 && !t.rollback { // 1 is also what a file without replicas asks for
 		step.Warnings = append(step.Warnings, autoscale.Warnings(spec, made.GetService().GetSpec())...)
 	}

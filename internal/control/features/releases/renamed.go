@@ -39,25 +39,23 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 		if data := cmp.Or(t.protectedMount(other, spec), volumes.Duplicated(old, spec)); data != "" {
 			return nil, model.Errorf(model.Precondition, "%s", t.secondWriter(other, spec, data))
 		}
-		if !t.isInFiles(other) {
-			warnings = append(warnings, t.secondWriter(other, spec, mount))
-		}
+		warnings = append(warnings, t.secondWriter(other, spec, mount))
 	}
 	return append(warnings, t.warnOfOtherStacks(spec)...), nil
 }
 
-// checkNewMounts is checkRenamed for an update that adds the mount, so that a rename does not succeed in two steps.
-func (t *stackTrial) checkNewMounts(old, spec *api.ServiceSpec) error {
+// warnOfNewMounts warns of an update that makes a service write to the data of a protected one that is no longer in the files.
+func (t *stackTrial) warnOfNewMounts(old, spec *api.ServiceSpec) (warnings []string) {
 	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil
 	}
 	for _, other := range t.omitted() {
 		data := t.protectedMount(other, spec)
-		if data != "" && t.protectedMount(other, old) == "" && !t.hasRemoved(other) {
-			return model.Errorf(model.Precondition, "%s", t.secondWriter(other, spec, data))
+		if data != "" && data != t.protectedMount(other, old) && !t.hasRemoved(other) {
+			warnings = append(warnings, t.secondWriter(other, spec, data))
 		}
 	}
-	return nil
+	return warnings
 }
 
 // omitted returns the services of the stack that are not in the request, except for jobs and one-off commands.

@@ -41,6 +41,11 @@ func TestRenameWithAnotherImage(t *testing.T) {
 	db, pg := writerOf("shop_db", data), writerOf("shop_pg", data)
 	stays, disposable := fixture.WithLabel(volumespec.StayLabel, "true"), fixture.WithLabel(volumespec.StayLabel, "false")
 	stopped := func(s *api.ServiceSpec) { s.GetReplicated().Replicas = 0 }
+	asJob := func(s *api.ServiceSpec) {
+		s.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+		s.Update, s.Rollback = nil, nil
+	}
+	csi := &api.Mount{Type: api.Mount_CLUSTER, Source: "shop_data", Target: "/data"}
 	reads, below := volumeAt("shop_data", "/data"), volumeAt("shop_data", "/data")
 	reads.Readonly, below.VolumeOptions = true, &api.Mount_VolumeOptions{Subpath: "other"}
 	twin := writerOf("shop_pg", data)
@@ -56,7 +61,9 @@ func TestRenameWithAnotherImage(t *testing.T) {
 		"from git":         {have: specs{db}, files: specs{pg}, git: true, want: []string{refusal, waysOut, "`skep git add` command with --prune"}},
 		"with --prune":     {have: specs{db}, files: specs{pg}, prune: true},
 		"both in files":    {have: specs{db}, files: specs{db, pg}},
-		"with --service":   {have: specs{db}, files: specs{pg}, inactive: []string{"shop_db"}},
+		"with --service":   {have: specs{db}, files: specs{pg}, inactive: []string{"shop_db"}, want: []string{warning}},
+		"a job":            {have: specs{db}, files: specs{writerOf("shop_pg", data, asJob)}, want: []string{warning}},
+		"a cluster volume": {have: specs{writerOf("shop_db", csi, stays)}, files: specs{writerOf("shop_pg", csi)}, want: []string{refusal}},
 		"a trailing slash": {have: specs{db}, files: specs{writerOf("shop_pg", volumeAt("shop_data", "/data/"))}, want: []string{refusal}},
 		"another path":     {have: specs{db}, files: specs{writerOf("shop_pg", volumeAt("shop_data", "/import"))}},
 		"a reader":         {have: specs{db}, files: specs{writerOf("shop_pg", reads)}},
@@ -64,7 +71,7 @@ func TestRenameWithAnotherImage(t *testing.T) {
 		"a stopped one":    {have: specs{writerOf("shop_db", data, stopped)}, files: specs{pg}, want: []string{warning}},
 		"not protected":    {have: specs{writerOf("shop_db", data, disposable)}, files: specs{pg}, want: []string{warning, waysOut}},
 		"a bind mount":     {have: specs{writerOf("shop_db", bind, stays)}, files: specs{writerOf("shop_pg", bind)}, want: []string{refusal}},
-		"in two steps":     {have: specs{db, writerOf("shop_pg", reads)}, files: specs{pg}, want: []string{refusal, waysOut}},
+		"in two steps":     {have: specs{db, writerOf("shop_pg", reads)}, files: specs{pg}, want: []string{warning, waysOut}},
 		"once together":    {have: specs{db, pg}, files: specs{pg}},
 		"the same program in a profile": {
 			have: specs{db}, files: specs{twin}, inactive: []string{"shop_db"}, prune: true,
