@@ -70,7 +70,7 @@ down: ## stop the node and everything it runs
 # Test targets write the events of `go test -json` to $(RESULTS)/TARGET.json, which includes the output of every test.
 RESULTS := $(BIN)/results
 GOTESTSUM = "$(abspath $(BIN))/gotestsum" --jsonfile "$(abspath $(RESULTS))/$@.json"
-GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg -- $(TESTFLAGS)
+GOTEST = $(GOTESTSUM) --format pkgname-and-test-fails --format-hide-empty-pkg --hide-summary skipped -- $(TESTFLAGS)
 E2ETEST = PATH="$$PATH:$(abspath $(BIN))/clients/bin:$(abspath $(BIN))/seaweedfs/bin" \
 	$(GOTESTSUM) --format testname -- $(TESTFLAGS) -count=1 -timeout 45m -parallel 1
 # SKIPCHECK fails if the target ran no test, or skipped one that .ci/skips.txt does not list.
