@@ -179,8 +179,10 @@ func CheckAssignment(s *store.Snapshot, record *skepv1.SlotVolumes, n *api.Node)
 	if len(volumes.FailBackVolumes(s, record, n.GetId())) > 0 { // they have returned there since any earlier move
 		return nil
 	}
+	isOnNode := func(name string) bool { return volumes.HasDataOn(s, name, n.GetId()) } // as after a restore on that node
 	for _, t := range List(s.Whole()) {
-		if Involves(t, record) && Retains(s, t) && t.GetFromNodeId() == n.GetId() && record.GetCurrent().GetNodeId() != n.GetId() {
+		isHidden := Retains(s, t) && t.GetFromNodeId() == n.GetId() && !slices.ContainsFunc(Names(t), isOnNode)
+		if isHidden && Involves(t, record) && record.GetCurrent().GetNodeId() != n.GetId() {
 			return model.Errorf(model.Precondition, "the %s has hidden the copy on node %s, so a task would start empty there: "+
 				"return to it with `skep volume revert %s`", Title(t), t.GetFrom(), volumes.SlotName(record))
 		}

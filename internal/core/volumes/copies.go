@@ -154,3 +154,8 @@ func CopyWithID(s *store.Snapshot, name, id string) (*skepv1.RecordedCopy, []*sk
 	}
 	return c, consumersOn(r, c.GetNodeId())
 }
+
+// HasDataOn reports whether a node is known to have a copy of a volume that is not empty.
+func HasDataOn(s *store.Snapshot, name, nodeID string) bool {
+	return hasData(copyOn(open(s).get(name), nodeID))
+}
