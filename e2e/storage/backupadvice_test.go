@@ -205,7 +205,7 @@ func TestAdviceForLostNode(t *testing.T) {
 	s.must(t, "volume release fresh.1", "")
 	s.WantRunning(t, s.m, "fresh", 1, time.Minute)
 
-	s.WantProblem(t, s.m, 30*time.Second, "current.1", "of the former service former with `skep volume restore former.1`")
+	s.WantProblem(t, s.m, 30*time.Second, "current.1", "of the former service former, run `skep volume restore former.1`")
 	s.must(t, "volume restore former.1", "done")
 	s.wantRows(t, "current", "orders")
 }

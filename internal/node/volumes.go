@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/tunnelbroker"
 	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/control/volumemover"
+	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -49,7 +50,7 @@ func volumeChecks(cfg *Config) []checks.Check {
 		return list
 	}
 	return append(list, checks.Check{
-		Name: "standby", For: "intact standby copies", Lost: "a failover to this node would be refused", Fresh: 30 * time.Second,
+		Name: standby.DamageCheck, For: "intact standby copies", Lost: "a failover to it needs --accept-damage", Fresh: 30 * time.Second,
 		Remedy: "the daemon's log names the files; check the disk, and wait for the next round, which needs the source",
 		Probe: func(context.Context) error {
 			if dirs := standbys.DamagedStandbys(); len(dirs) > 0 { // all teams see this text, so it names no volume or file

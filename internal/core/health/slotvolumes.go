@@ -46,8 +46,8 @@ func lostDataProblems(s *store.Snapshot, record *skepv1.SlotVolumes) []dataProbl
 	text := fmt.Sprintf("node %s no longer has the data of %s: volume %s is missing, or was deleted or replaced",
 		current.GetHostname(), volumes.SlotName(record), volumes.Names(current))
 	p := copyProblem(record, code, current, text, func(a remedy.Advisor) []*skepv1.Remedy {
-		accept := a.Assign("start with what that node has now, without the former data", record, current.GetNodeId())
-		return slices.Concat([]*skepv1.Remedy{a.Reattach(record, current.GetNodeId())}, a.Recoveries(record), []*skepv1.Remedy{accept})
+		return slices.Concat([]*skepv1.Remedy{a.Reattach(record, current.GetNodeId())}, a.Recoveries(record),
+			[]*skepv1.Remedy{a.AcceptLoss(record, current.GetNodeId())})
 	})
 	if len(volumes.Tasks(s, record)) > 0 {
 		p.Severity = Outage

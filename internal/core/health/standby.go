@@ -74,8 +74,8 @@ func keptStandbys(s *store.Snapshot, service string) (list []dataProblem) {
 		if b.KeptBytes != nil {
 			size = "it takes " + units.HumanSizeWithPrecision(float64(b.GetKeptBytes()), 3)
 		}
-		text := fmt.Sprintf("node %s keeps a standby as the last reachable copy of the earlier data of volume %s; %s",
-			b.GetNode(), strings.Join(standby.KeptInScope(s, b), ", "), size)
+		text := fmt.Sprintf("node %s keeps a standby from %s as the last reachable copy of the earlier data of volume %s; %s",
+			b.GetNode(), b.GetSeal().GetTime().AsTime().Format(time.RFC3339), strings.Join(standby.KeptInScope(s, b), ", "), size)
 		p := aboutData(problemcode.StandbyKept, b.GetSlot().GetService(), text, func(a remedy.Advisor) []*skepv1.Remedy {
 			return []*skepv1.Remedy{a.Recover(b), a.RemoveStandby(b)}
 		})

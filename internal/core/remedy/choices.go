@@ -16,6 +16,16 @@ import (
 
 // Assign makes a slot use the copy on a node of the swarm.
 func (a Advisor) Assign(goal string, slot volumes.Slot, nodeID string) *skepv1.Remedy {
+	return a.assign(goal, "", slot, nodeID)
+}
+
+// AcceptLoss lets a slot start on the node that has lost its data. The state does not show whether the directory is missing.
+func (a Advisor) AcceptLoss(slot volumes.Slot, nodeID string) *skepv1.Remedy {
+	return a.assign("start with what that node has now, without the former data",
+		"If the volume's directory is missing, also create it, as the task's error says", slot, nodeID)
+}
+
+func (a Advisor) assign(goal, effect string, slot volumes.Slot, nodeID string) *skepv1.Remedy {
 	if a.s.Node(nodeID) == nil {
 		return nil
 	}
@@ -24,7 +34,7 @@ func (a Advisor) Assign(goal string, slot volumes.Slot, nodeID string) *skepv1.R
 		ready = append(ready, a.onNode(skepv1.RemedyStep_ALLOW_NODE, slot, nodeID))
 	}
 	assign := orIgnoringStandby(a.onNode(skepv1.RemedyStep_ASSIGN, slot, nodeID))
-	return a.first(goal, "", product(a.preparations(), []steps{ready}, assign)...)
+	return a.first(goal, effect, product(a.preparations(), []steps{ready}, assign)...)
 }
 
 // Release lets a slot start without its data.
@@ -113,7 +123,7 @@ func (a Advisor) Label(goal string, slot volumes.Slot, volume, value string) *sk
 
 // Remount returns a slot to a volume that it no longer mounts, by a rollback if that does it.
 func (a Advisor) Remount(slot volumes.Slot, volume string) *skepv1.Remedy {
-	const goal = "go back to that data"
+	goal := "use volume " + volume + " again"
 	a.Persists = func(after *store.Snapshot) bool { return !volumes.Mounts(volumes.Service(after, slot), slot, volume) }
 	rollback := a.first(goal, "Correct the compose file too, or the next deployment repeats the change",
 		steps{onSlot(skepv1.RemedyStep_ROLLBACK, slot)})

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -132,6 +133,10 @@ func (a Advisor) failover(slot volumes.Slot) (*skepv1.Remedy, time.Time) {
 		effect += fmt.Sprintf(", at most %s before the outage", a.DownSince(n).Sub(at).Truncate(time.Second)+time.Second)
 	}
 	effect += ", and lacks the later writes to volume " + volumes.Names(record.GetCurrent())
+	isDamage := func(l nodespec.Lack) bool { return l.Name == standby.DamageCheck }
+	if slices.ContainsFunc(nodespec.Lacks(a.s.Node(b.GetNodeId()).GetDescription()), isDamage) {
+		effect += ". That node has a damaged standby: if it is this one, the command names the files, and needs --accept-damage"
+	}
 	return a.first("use the standby copy on node "+b.GetNode(), effect, sequences...), at
 }
 

@@ -60,14 +60,14 @@ func (t *trial) apply(tx *store.Tx, st *step) (err error) {
 	if st.GetIgnoreStandby() && !t.state.Allows(feature.LevelSafeguards) {
 		return errNotApplicable
 	}
+	if t.startsAnyway(st.GetSlot()) {
+		return errNotApplicable
+	}
 	command := volumeops.Command{Tx: tx, Random: &t.ids}
 	switch st.GetAction() {
 	case skepv1.RemedyStep_ASSIGN:
 		_, err = command.Assign(&skepv1.AssignVolumesRequest{Selector: Selector(st), Node: st.GetNode()})
 	case skepv1.RemedyStep_RELEASE:
-		if t.startsAnyway(st.GetSlot()) {
-			return errNotApplicable
-		}
 		_, err = command.Release(Selector(st))
 	case skepv1.RemedyStep_DISMISS:
 		_, err = command.Dismiss(Selector(st))
@@ -96,10 +96,13 @@ func (t *trial) apply(tx *store.Tx, st *step) (err error) {
 }
 
 // startsAnyway reports whether an earlier step has removed the node of a slot that does not wait for its data after that.
-func (t *trial) startsAnyway(slot volumes.Slot) bool {
+func (t *trial) startsAnyway(slot *skepv1.Slot) bool {
+	if slot == nil {
+		return false
+	}
 	from, after := transfers.Record(t.scoped, slot).GetCurrent().GetNodeId(), transfers.Record(t.state, slot)
 	isRemoved := t.scoped.Node(from) != nil && t.state.Node(from) == nil
-	return isRemoved && (after.GetCurrent() == nil || !after.GetProtected())
+	return isRemoved && (after.GetCurrent() == nil || !after.GetProtected() && !after.GetGuarded())
 }
 
 func (t *trial) removeStandby(tx *store.Tx, name string) error {

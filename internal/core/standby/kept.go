@@ -11,7 +11,6 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -32,8 +31,8 @@ func FindKept(s *store.Snapshot, name string) (*skepv1.Standby, error) {
 	}
 	switch len(found) {
 	case 0:
-		return nil, model.Errorf(model.NotFound, "no standby copy of %.255q is kept: `skep volume ls` lists those that are. While a replica "+
-			"waits for the data, use `skep volume failover`; other standby copies end with the label %s", name, volumespec.StandbyIntervalLabel)
+		return nil, model.Errorf(model.NotFound, "no standby copy of %.255q is kept: `skep volume ls` lists all copies. If the node of the "+
+			"data is back, return to that with `skep volume assign SERVICE NODE`. While a replica waits for it, use `skep volume failover`", name)
 	case 1:
 		return found[0], nil
 	default:

@@ -68,3 +68,6 @@ func BeginDeletion(tx *store.Tx, random io.Reader, id string) error {
 	}
 	return transfers.ErrChanged
 }
+
+// DamageCheck names the host check that fails while a node has a damaged standby.
+const DamageCheck = "standby"

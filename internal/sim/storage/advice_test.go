@@ -82,8 +82,10 @@ func (u *user) follow(p *skepv1.Problem, r *skepv1.Remedy) error {
 			u.checkHidden(r, written)
 		}
 		u.settle()
-		// The swarm reacts to a node that returns and to a rollback, so the user reads status again.
-		changesMuch := slices.Contains([]skepv1.RemedyStep_Action{skepv1.RemedyStep_START_NODE, skepv1.RemedyStep_ACTIVATE_NODE, skepv1.RemedyStep_ROLLBACK}, step.GetAction())
+		// The swarm reacts to a node that returns or is removed, and to a rollback, so the user reads status again.
+		changesMuch := slices.Contains([]skepv1.RemedyStep_Action{
+			skepv1.RemedyStep_START_NODE, skepv1.RemedyStep_ACTIVATE_NODE, skepv1.RemedyStep_REMOVE_NODE, skepv1.RemedyStep_ROLLBACK,
+		}, step.GetAction())
 		if rest := r.GetSteps()[i+1:]; changesMuch && len(rest) > 0 {
 			if p, r := u.offering(rest); r != nil {
 				return u.follow(p, r)

@@ -14,11 +14,11 @@ func volumeRecoverCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover VOLUME",
 		Short: "Return to a standby copy that was kept",
-		Long: `Return to a standby copy that was kept because it is the last copy of its data, as after skep volume release
---ignore-standby. skep status and skep volume ls list such copies. If a volume has several, name one by its ID.
+		Long: `Return to a standby copy that was kept because it is the last copy of its data, as after a release with
+--ignore-standby. skep volume ls lists such copies. If a volume has several, name one by its ID.
 
-The tasks stop, and start again on the standby's node, with all volumes of that copy. The data that they have
-written meanwhile is kept for a day, for skep volume revert. The copy is verified as for a failover.
+The tasks stop, and start again on the standby's node, with all volumes of that copy. The data that they
+have written meanwhile is kept for a day, for skep volume revert. The copy is verified as for a failover.
 
 While a replica still waits for its lost node, use skep volume failover.`,
 		Example: `  skep volume recover shop_data --plan

@@ -46,6 +46,6 @@ func (s *Store) checkData(name string) error {
 				name, link, target)
 		}
 	}
-	return model.Errorf(model.Precondition, "the data of volume %s is missing: mount its disk; only if it is lost for good, and there is "+
-		"no standby copy or backup, start empty with `mkdir -p %s`", name, dir)
+	return model.Errorf(model.Precondition, "the data of volume %s is missing: mount its disk, or see `skep status` for other "+
+		"copies; only if you give that data up, start empty with `mkdir -p %s`", name, dir)
 }
