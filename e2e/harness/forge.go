@@ -20,7 +20,7 @@ import (
 )
 
 // ForgeToken is the token that the HTTPS server of a Forge accepts.
-const ForgeToken = "glpat-secret-token-4711" //nolint:gosec // of a test server
+const ForgeToken = "glpat-secret-token-4711"
 
 // Forge is a git server outside the swarm, with one repository. The directory of the Example is a clone of that.
 type Forge struct {

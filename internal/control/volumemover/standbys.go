@@ -129,8 +129,8 @@ func (m *Mover) deleteStandby(ctx context.Context, b *skepv1.Standby) error {
 	return m.update(ctx, func(tx *store.Tx) error { return transfers.RemoveStandby(tx, b) })
 }
 
-// confirmSources asks the nodes whether they still have the data of some sealed volumes, before the standby on a node loses
-// them. The state may not know yet that a node is down, or has lost a volume.
+// confirmSources asks the nodes whether they still have the data of some sealed volumes, before the standby on a node
+// loses them. The state may not know yet that a node is down, or has lost a volume.
 func (m *Mover) confirmSources(ctx context.Context, standbyNodeID string, sealed []*skepv1.TransferredVolume) error {
 	s := m.cfg.State.View()
 	if s.Node(standbyNodeID) == nil {

@@ -50,7 +50,7 @@ func (m *Mover) verifyStandby(ctx context.Context, t *skepv1.VolumeTransfer, acc
 	reply, err := m.call(ctx, t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE_STANDBY, Transfer: t, Verify: true})
 	switch found := reply.GetVerification(); {
 	case err != nil && acceptDamage:
-		return &skepv1.StandbyVerification{Error: err.Error()}, nil //nolint:nilerr // a failing disk must not prevent the attempt
+		return &skepv1.StandbyVerification{Error: err.Error()}, nil // a failing disk must not prevent the attempt
 	case err != nil:
 		return nil, fmt.Errorf("verify the standby copy of %s: %w; if that keeps failing, add --accept-damage to use it unverified",
 			volumes.SlotName(t.GetSlots()[0]), err)

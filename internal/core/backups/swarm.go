@@ -18,8 +18,9 @@ import (
 // changes of that time.
 const ChangeDelay = 5 * time.Minute
 
-// Inputs identifies the versions of the secrets and stored variables of a state; it is "" if there are none. Newer data may
-// be of no use without them, and unlike services, they cannot be deployed again from a file. It depends on no value.
+// Inputs identifies the versions of the secrets and stored variables of a state; it is "" if there are none. Newer data
+// may be of no use without them, and unlike services, they cannot be deployed again from a file. It depends on no
+// value.
 func Inputs(s *store.Snapshot) string {
 	sum, found := sha256.New(), false
 	add := func(o model.Object) {

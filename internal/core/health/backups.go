@@ -100,7 +100,8 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	case hasGap && last.GetSnapshot() != "":
 		return nil
 	case last.GetError() != "":
-		return slotProblem(slot, problemcode.BackupFailed, slot.FailingSince(e.now), "backup", "the last backup of "+name+" failed: "+failure(slot, last))
+		return slotProblem(slot, problemcode.BackupFailed, slot.FailingSince(e.now), "backup",
+			"the last backup of "+name+" failed: "+failure(slot, last))
 	case !late.IsZero() && slot.Doubt != "":
 		return slotProblem(slot, problemcode.BackupLate, late, "ls",
 			fmt.Sprintf("%s has had no backup since it was due at %s, because %s", name, late.UTC().Format(time.RFC3339), slot.Doubt))
@@ -174,7 +175,8 @@ func serviceBackupRemarks(s *store.Snapshot, service *api.Service) []*skepv1.Pro
 	}
 	slots, hasGap := backups.Slots(s, service), len(backups.Gaps(s, service.GetSpec())) > 0 // which is a problem of its own
 	if backups.Labeled(service) && len(slots) == 0 && !hasGap {
-		add(problemcode.BackupOmitsVolume, "service %s is not backed up: the swarm knows no data of it until a task has started", model.NameOf(service))
+		add(problemcode.BackupOmitsVolume, "service %s is not backed up: the swarm knows no data of it until a task has started",
+			model.NameOf(service))
 	}
 	if len(slots) > 0 && !hasGap {
 		for _, record := range backups.Omitted(s, service) {

@@ -22,8 +22,9 @@ func bindProblems(e *evaluation) (list []*skepv1.Problem) {
 		for _, t := range sortedBySlot(e.State, v.GetId()) {
 			if reason.OfTask(t).Has(reason.DirectoryMissing) && e.lasted(model.StatusTime(t), Grace) {
 				list = append(list, &skepv1.Problem{
-					Code: problemcode.DirectoryMissing, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()}, Since: stamp(model.StatusTime(t)),
-					Text: "service " + v.GetName() + " waits, because " + t.GetStatus().GetErr(), Command: "skep explain " + v.GetName(),
+					Code: problemcode.DirectoryMissing, Severity: Impaired, Kind: OfServices, Names: []string{v.GetName()},
+					Since: stamp(model.StatusTime(t)),
+					Text:  "service " + v.GetName() + " waits, because " + t.GetStatus().GetErr(), Command: "skep explain " + v.GetName(),
 				})
 				break
 			}

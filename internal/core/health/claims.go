@@ -25,7 +25,8 @@ func inputNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, v := range e.services {
 		for _, text := range v.facts.openInputs {
 			notes = append(notes, &skepv1.Problem{
-				Code: problemcode.PrivilegedInput, Severity: Soon, Kind: OfServices, Names: []string{v.GetName()}, Text: "service " + v.GetName() + " " + text,
+				Code: problemcode.PrivilegedInput, Severity: Soon, Kind: OfServices, Names: []string{v.GetName()},
+				Text: "service " + v.GetName() + " " + text,
 			})
 		}
 	}

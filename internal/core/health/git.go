@@ -12,7 +12,8 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 	for _, r := range gitsource.Records().List(e.State, "") {
 		stack, status := r.GetSource().GetStack(), r.GetStatus()
 		p := &skepv1.Problem{
-			Code: problemcode.GitUnreachable, Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)}, Command: "skep git ls " + stack,
+			Code: problemcode.GitUnreachable, Severity: Soon, Kind: OfServices, Names: []string{gitsource.JobName(stack)},
+			Command: "skep git ls " + stack,
 		}
 		switch jobError := gitsource.JobError(e.State, r); {
 		case r.GetPaused():

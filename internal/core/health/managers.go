@@ -86,7 +86,8 @@ func (e *evaluation) managersAmong(down []*api.Node) []*skepv1.Problem {
 			former.Add("", model.NodeName(n), time.Time{})
 		}
 	}
-	return append(list, former.Problems(Type{problemcode.ManagerWithoutVote, Impaired, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+	withoutVote := Type{problemcode.ManagerWithoutVote, Impaired, OfManagers}
+	return append(list, former.Problems(withoutVote, func(_ string, names []string) *skepv1.Problem {
 		return &skepv1.Problem{
 			Text: subject("manager", names) + " cannot vote: if the loss is permanent, run `skep nodes rm NODE`",
 		}

@@ -65,7 +65,8 @@ func missesData(s *store.Snapshot, record *skepv1.SlotVolumes) bool {
 	return volumes.Needed(s, record) && volumes.Undecided(s, record) == ""
 }
 
-// followsFirstReplica reports whether a slot shares all its volumes with the first one of its service, which has the same fault.
+// followsFirstReplica reports whether a slot shares all its volumes with the first one of its service, which has the
+// same fault.
 func followsFirstReplica(s *store.Snapshot, record *skepv1.SlotVolumes, hasFault func(*store.Snapshot, *skepv1.SlotVolumes) bool) bool {
 	if !volumes.SharesAll(volumes.Service(s, record).GetSpec()) {
 		return false
@@ -123,7 +124,8 @@ func disposableNotes(e *evaluation) (list []*skepv1.Problem) {
 		}
 		p, isReading := readingProblem(e.State, record, left[0])
 		if !isReading {
-			text := fmt.Sprintf("%s has left a copy of volume %s on node %s", volumes.SlotName(record), volumes.Names(left[0]), left[0].GetHostname())
+			text := fmt.Sprintf("%s has left a copy of volume %s on node %s",
+				volumes.SlotName(record), volumes.Names(left[0]), left[0].GetHostname())
 			p = copyProblem(record, "", left[0], text, func(a remedy.Advisor) []*skepv1.Remedy {
 				return []*skepv1.Remedy{a.DismissService("accept that", record.GetService())}
 			})
@@ -187,8 +189,8 @@ func leftCopyProblem(s *store.Snapshot, record *skepv1.SlotVolumes, c *skepv1.Vo
 	})
 }
 
-// replacements returns the ways to give a slot that has started without its data an earlier copy. Status keeps reporting the
-// loss until that is dismissed.
+// replacements returns the ways to give a slot that has started without its data an earlier copy. Status keeps
+// reporting the loss until that is dismissed.
 func replacements(a remedy.Advisor, record *skepv1.SlotVolumes) []*skepv1.Remedy {
 	a.Persists = nil
 	return a.Recoveries(record)

@@ -138,7 +138,8 @@ func split(s *store.Snapshot, m, other mounter) Finding {
 		Kind: Separate, Task: m.task, Path: m.Path, Other: model.NameOf(other.service),
 		Data: &skepv1.BindUse{Path: other.Path, NodeId: node.GetId(), Hostname: model.NodeName(node)},
 	}
-	if allows(s, spec, node.GetId()) && stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(other.service.GetSpec().GetAnnotations()) {
+	isSameStack := stackname.FromLabel(spec.GetAnnotations()) == stackname.FromLabel(other.service.GetSpec().GetAnnotations())
+	if isSameStack && allows(s, spec, node.GetId()) {
 		f.Kind = Split
 	}
 	return f

@@ -58,7 +58,8 @@ func (a Advisor) try(sequence steps) (_ *trial, ok bool) {
 	return t, len(sequence) > 0 && (!endsWithCommand || a.Persists == nil || !a.Persists(t.state))
 }
 
-// product returns each way to take one sequence of each list in turn. Those with earlier ones of the first list come first.
+// product returns each way to take one sequence of each list in turn. Those with earlier ones of the first list come
+// first.
 func product(lists ...[]steps) []steps {
 	all := []steps{nil}
 	for _, list := range lists {

@@ -19,7 +19,8 @@ func (a Advisor) Assign(goal string, slot volumes.Slot, nodeID string) *skepv1.R
 	return a.assign(goal, "", slot, nodeID)
 }
 
-// AcceptLoss lets a slot start on the node that has lost its data. The state does not show whether the directory is missing.
+// AcceptLoss lets a slot start on the node that has lost its data. The state does not show whether the directory is
+// missing.
 func (a Advisor) AcceptLoss(slot volumes.Slot, nodeID string) *skepv1.Remedy {
 	return a.assign("start with what that node has now, without the former data",
 		"If the volume's directory is missing, also create it, as the task's error says", slot, nodeID)
@@ -53,7 +54,8 @@ func (a Advisor) DismissService(goal, service string) *skepv1.Remedy {
 	return a.first(goal, "", steps{{Action: skepv1.RemedyStep_DISMISS, Slot: &skepv1.Slot{Service: service}, AllSlots: true}})
 }
 
-// Move moves the copy of a volume off a node: to the one with the ID to, or to any for "". waiting is the slot that needs it.
+// Move moves the copy of a volume off a node: to the one with the ID to, or to any for "". waiting is the slot that
+// needs it.
 func (a Advisor) Move(goal string, waiting volumes.Slot, volume, from, to string) *skepv1.Remedy {
 	var moves []steps
 	for _, slot := range append([]*skepv1.Slot{volumes.SlotOf(waiting)}, volumes.ConsumersOf(a.s, volume)...) {

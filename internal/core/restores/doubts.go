@@ -58,8 +58,8 @@ func newerStandby(s *store.Snapshot, slot *skepv1.Slot, b *skepv1.VolumeBackup) 
 	if err != nil || backups.IsDump(b) || !at.After(b.GetTime().AsTime()) {
 		return ""
 	}
-	return "node " + t.GetTo() + " has a newer standby copy, from " + at.Format(time.RFC3339) + ", which a restore would not use: to use it, " +
-		transfers.FailoverCommand(s, t)
+	return "node " + t.GetTo() + " has a newer standby copy, from " + at.Format(time.RFC3339) +
+		", which a restore would not use: to use it, " + transfers.FailoverCommand(s, t)
 }
 
 // unrecovered returns the last backup of the swarm that backed up a slot before this one, if b is a backup of this swarm

@@ -50,8 +50,8 @@ func KeptName(s *store.Snapshot, b *skepv1.Standby) string {
 	return name
 }
 
-// NewRecovery returns a restore that replaces volumes with their copies in a kept standby. name is what FindKept was given.
-// It leaves out the volumes that only other replicas use, on another node.
+// NewRecovery returns a restore that replaces volumes with their copies in a kept standby. name is what FindKept was
+// given. It leaves out the volumes that only other replicas use, on another node.
 func NewRecovery(s *store.Snapshot, b *skepv1.Standby, name string) (*skepv1.VolumeTransfer, error) {
 	names, slot := KeptInScope(s, b), volumes.Slot(b.GetSlot())
 	if !slices.Contains(names, name) {
@@ -107,8 +107,8 @@ func Forget(tx *store.Tx, random io.Reader, volume string) error {
 	return nil
 }
 
-// Trimmed records that a kept standby has only its sealed directory left, with a size. onNode is the seal that its node has, or
-// nil. It replaces a record that has nothing in common with it, as after a restore of the state.
+// Trimmed records that a kept standby has only its sealed directory left, with a size. onNode is the seal that its node
+// has, or nil. It replaces a record that has nothing in common with it, as after a restore of the state.
 func Trimmed(tx *store.Tx, random io.Reader, seen *skepv1.Standby, onNode *skepv1.StandbySeal, bytes uint64) error {
 	b := transfers.ReloadStandby(tx.Snapshot(), seen)
 	if len(KeptVolumes(tx.Snapshot(), b)) == 0 || transfers.StandbyInUse(tx.Snapshot(), b.GetId()) {

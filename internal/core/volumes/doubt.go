@@ -77,8 +77,8 @@ func (q *query) awaitFormerManagers(r *record, recorded *nodeCopy) *Question {
 	return question
 }
 
-// doubtBeforeJoining says why another copy than target may have the data of a task that is new to a volume, or returns nil.
-// Without a protected writer, target may have started empty.
+// doubtBeforeJoining says why another copy than target may have the data of a task that is new to a volume, or returns
+// nil. Without a protected writer, target may have started empty.
 func (q *query) doubtBeforeJoining(r *record, m mount, target *nodeCopy) *Question {
 	trusted := anyOn(r, target, func(u *consumer) bool { return writes(u) && u.GetProtected() && !q.isExtraReplica(u) })
 	var conflicting []*nodeCopy

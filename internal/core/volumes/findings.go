@@ -202,7 +202,8 @@ func (rs *recordSet) isAbandoned(r *record, c *nodeCopy) bool {
 	})
 }
 
-// unmounted returns a finding if an existing service has written to a volume and no longer mounts it, unless startedEmpty does.
+// unmounted returns a finding if an existing service has written to a volume and no longer mounts it, unless
+// startedEmpty does.
 func (rs *recordSet) unmounted(r *record) []Finding {
 	u := first(r.GetUsers(), func(u *consumer) bool { return use{u, r}.hasUnmountedData() && Service(rs.s, u) != nil })
 	if u == nil || len(rs.startedEmpty(r)) > 0 {

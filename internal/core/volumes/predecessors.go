@@ -34,7 +34,8 @@ func (c *claim) hadData(r *record) bool {
 	return isOlder && hasData(copyOn(r, c.node.GetId()))
 }
 
-// hasUnmountedData reports whether a consumer has left data in a volume that it no longer mounts, and no user has accepted that.
+// hasUnmountedData reports whether a consumer has left data in a volume that it no longer mounts, and no user has
+// accepted that.
 func (u use) hasUnmountedData() bool {
 	return u.GetUnmounted() && writes(u.consumer) && !u.GetAccepted() && hasData(u.current()) && !isPin(u.record.GetName())
 }

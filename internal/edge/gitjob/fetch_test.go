@@ -23,6 +23,7 @@ import (
 // TestCheckoutEqualsGit fetches repositories from git, which sends their large, similar files as deltas of each other,
 // and compares the result with git's own clone.
 func TestCheckoutEqualsGit(t *testing.T) {
+	t.Parallel()
 	random := rand.NewChaCha8([32]byte{})
 	raw := make([]byte, 600_000)
 	_, _ = random.Read(raw)

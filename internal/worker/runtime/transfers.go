@@ -35,6 +35,8 @@ type VolumeTransfers interface { //nolint:interfacebloat // one method for each 
 // Standbys does a node's part of the rounds of standby copies, whose files SendVolume and ReceiveVolume copy. In a round,
 // the new ID of a volume identifies its connection.
 type Standbys interface {
+	KeptStandbys
+
 	// DescribeStandby returns the seal of a standby, or nil, and the space that its two directories may use.
 	DescribeStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, room uint64, _ error)
 	// CaptureVolumes reads what the senders have not sent yet, for their next round. If there is nothing, it does not
@@ -48,6 +50,10 @@ type Standbys interface {
 	VerifyStandby(ctx context.Context, t *skepv1.VolumeTransfer) (*skepv1.StandbyVerification, error)
 	// DamagedStandbys returns the directories of the standbys whose sealed copy is known to be damaged.
 	DamagedStandbys() []string
+}
+
+// KeptStandbys looks after the standbys that are kept as the last copy of their data.
+type KeptStandbys interface {
 	// TrimStandby deletes the unsealed directory of the standby that has the ID of t, once its receivers have ended. It does
 	// nothing unless there is a sealed copy.
 	TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error

@@ -44,7 +44,8 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 	return append(warnings, t.warnOfOtherStacks(spec)...), nil
 }
 
-// warnOfNewMounts warns of an update that makes a service write to the data of a protected one that is no longer in the files.
+// warnOfNewMounts warns of an update that makes a service write to the data of a protected one that is no longer in the
+// files.
 func (t *stackTrial) warnOfNewMounts(old, spec *api.ServiceSpec) (warnings []string) {
 	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil

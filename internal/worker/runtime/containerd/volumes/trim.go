@@ -12,7 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 )
 
-// TrimStandby implements runtime.Standbys.
+// TrimStandby implements runtime.KeptStandbys.
 func (s *Store) TrimStandby(ctx context.Context, t *skepv1.VolumeTransfer) error {
 	if !validID.MatchString(t.GetId()) {
 		return model.Errorf(model.Invalid, "invalid ID of a standby copy")
@@ -56,7 +56,7 @@ func (c volumeCopy) isImpaired(seal *skepv1.StandbySeal) bool {
 	return isSealed && (!isDir(c.data()) || len(damaged) > 0 || err != nil)
 }
 
-// MeasureStandby implements runtime.Standbys.
+// MeasureStandby implements runtime.KeptStandbys.
 func (s *Store) MeasureStandby(ctx context.Context, t *skepv1.VolumeTransfer) (_ *skepv1.StandbySeal, bytes int64, _ error) {
 	if !validID.MatchString(t.GetId()) {
 		return nil, 0, model.Errorf(model.Invalid, "invalid ID of a standby copy")
