@@ -37,11 +37,12 @@ func (u *user) reports(p *skepv1.Problem) bool {
 	return slices.ContainsFunc(u.storageProblems(), func(o *skepv1.Problem) bool { return o.GetSummary() == p.GetSummary() })
 }
 
-// offering returns a remedy of status that has some steps, or nil, and its problem.
+// offering returns a remedy of status that ends with some steps, or nil, and its problem.
 func (u *user) offering(steps []*skepv1.RemedyStep) (*skepv1.Problem, *skepv1.Remedy) {
 	for _, p := range u.storageProblems() {
 		for _, r := range p.GetRemedies() {
-			if slices.EqualFunc(r.GetSteps(), steps, func(a, b *skepv1.RemedyStep) bool { return proto.Equal(a, b) }) {
+			last := r.GetSteps()[max(0, len(r.GetSteps())-len(steps)):]
+			if slices.EqualFunc(last, steps, func(a, b *skepv1.RemedyStep) bool { return proto.Equal(a, b) }) {
 				return p, r
 			}
 		}
