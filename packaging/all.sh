@@ -28,6 +28,6 @@ for arch in $3; do
 			-output "$dist/$(basename "$program")-$version-linux-$arch.cdx.json" "$program" 2>/dev/null
 	done
 done
-(cd "$dist" && sha256sum -- *"$version"* > SHA256SUMS)
+(cd "$dist" && sha256sum -- *"${version%-dev}"* > SHA256SUMS)
 echo "packages are in $dist:"
 ls -sh "$dist"

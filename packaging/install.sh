@@ -87,7 +87,7 @@ install_node() {
 
 # Everything runs from main, so that a script that was cut off during its download does nothing.
 main() {
-	client=false which=false wanted='' dir='' location='' version='[0-9][0-9.-]*'
+	client=false which=false wanted='' dir='' location='' version='[0-9][0-9.-]*([-~]dev[0-9-]*)?'
 	while [ $# -gt 0 ]; do
 		case $1 in
 		--client) client=true ;;
@@ -95,6 +95,7 @@ main() {
 		--version)
 			[ $# -gt 1 ] || usage
 			version="$2(-[0-9]+)?" wanted=" of version $2"
+			case $2 in *-dev) version="${2%-dev}[-~]dev(-[0-9]+)?" ;; esac # a .deb and an .rpm write ~dev
 			shift
 			;;
 		--dir)

@@ -29,4 +29,4 @@ for platform; do
 done
 pack examples/wordpress/{README.md,*.yaml} examples/shop/{README.md,*.{yaml,py,sql}} >"$dist/examples.tar.gz"
 install -m 755 packaging/install.sh "$dist"
-(cd "$dist" && sha256sum -- *"$version"* examples.tar.gz install.sh >SHA256SUMS)
+(cd "$dist" && sha256sum -- *"${version%-dev}"* examples.tar.gz install.sh >SHA256SUMS)

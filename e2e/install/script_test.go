@@ -18,6 +18,8 @@ func TestInstallScript(t *testing.T) {
 		for p in {linux,darwin}-{amd64,arm64}; do echo "$p" >tree/skep; tar -C tree -czf "skep-client-1.2.3-$p.tar.gz" skep; done
 		touch skep_1.2.3_{amd64,arm64}.deb skep-1.2.3-1.{x86_64,aarch64}.rpm skep-1.2.3-linux-amd64.{tar.gz,cdx.json}
 		sha256sum skep* >SHA256SUMS
+		mkdir dev; (cd dev; touch skep_1.3.0~dev_amd64.deb skep-1.3.0~dev-1.x86_64.rpm skep-client-1.3.0-dev-linux-amd64.tar.gz
+			sha256sum skep* >SHA256SUMS)
 		mkdir damaged empty; cp skep* SHA256SUMS damaged; echo x >>damaged/skep_1.2.3_amd64.deb`, release)
 	server := httptest.NewServer(http.FileServer(http.Dir(release)))
 	defer server.Close()
@@ -33,6 +35,9 @@ func TestInstallScript(t *testing.T) {
 		{"no release", "Linux x86_64", "0", "apt-get", "URL/empty", "cannot get"},
 		{"no package", "Linux aarch64", "0", "", "URL", "has no package for this distribution on arm64"},
 		{"version", "Linux aarch64", "0", "dnf", "--version 1.2.3 --which URL", "skep-1.2.3-1.aarch64.rpm\ninstalled"},
+		{"development deb", "Linux x86_64", "0", "apt-get", "--version 1.3.0-dev --which URL/dev", "skep_1.3.0~dev_amd64.deb\ninstalled"},
+		{"development rpm", "Linux x86_64", "0", "dnf", "--which URL/dev", "skep-1.3.0~dev-1.x86_64.rpm\ninstalled"},
+		{"development client", "Linux x86_64", "0", "", "--client --which URL/dev", "skep-client-1.3.0-dev-linux-amd64.tar.gz\ninstalled"},
 		{"other version", "Linux x86_64", "0", "apt-get", "--version 1.2.4 URL", "no package of version 1.2.4"},
 		{"32-bit system", "Linux aarch64", "0", "apt-get dpkg", "URL", "install its 64-bit edition"},
 		{"other CPU", "Linux riscv64", "0", "", "URL", "not on riscv64"},
