@@ -81,7 +81,7 @@ UNIT = $(LONGEST) $$($(GO) list ./... | grep -v /e2e) ./e2e/storage/loopcsi
 LONGEST := $(addprefix ./internal/,worker/dataplane worker/runtime/containerd sim control/replica)
 
 .PHONY: check
-check: lint-changed unit-short ## lint what has changed and run the short tier of the unit tests, in about five minutes (root)
+check: lint-changed unit-short ## lint what has changed and run the short tier of the unit tests (root)
 	$(GO) list $(TOOLEXEC) -test -export ./e2e/... >/dev/null # which compiles the end-to-end tests
 
 .PHONY: test
