@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
@@ -74,7 +75,7 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 		return errors.New("the sources of bind mounts are missing, and nothing was changed\n" + strings.Join(lines, "\n"))
 	}
 	for _, line := range lines {
-		p.warn("warning: " + line)
+		p.warn(warning.HostPath, "warning: "+line)
 	}
 	return nil
 }

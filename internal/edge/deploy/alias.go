@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -20,11 +21,11 @@ func (p *Deployment) addAlias(s compose.Service, ready *readyService) {
 		return
 	}
 	if other := p.serviceNamed(name, s); other != "" {
-		p.warn(fmt.Sprintf("note: services.%s.container_name: no effect: %s is a name of service %s", s.Key, name, other))
+		p.warn(warning.Note, fmt.Sprintf("note: services.%s.container_name: no effect: %s is a name of service %s", s.Key, name, other))
 		return
 	}
 	if ready.before != nil && !hasOtherAliases(ready.before.Spec, ready.spec) {
-		p.warn(fmt.Sprintf("note: services.%s.container_name: no effect on an existing service: "+
+		p.warn(warning.Note, fmt.Sprintf("note: services.%s.container_name: no effect on an existing service: "+
 			"if others connect to that name, add `aliases: [%s]` to its networks", s.Key, name))
 		return
 	}

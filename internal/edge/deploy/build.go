@@ -22,6 +22,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
@@ -88,7 +89,7 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		if _, err := os.Stat(s.Build.Context); err != nil && filepath.IsAbs(s.Build.Context) {
 			return fmt.Errorf("read the context: %w", err)
 		}
-		p.warn(fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
+		p.warn(warning.Note, fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
 		return nil
 	}
 	p.announceBuild(image, s)
@@ -181,7 +182,7 @@ func (p *Deployment) allCredentials() map[string]registry.AuthConfig {
 	}
 	logins, err := config.LoadDefaultConfigFile(p.o.Err).GetAllCredentials()
 	if err != nil {
-		p.warn("warning: building without your registry credentials: " + err.Error())
+		p.warn(warning.Image, "warning: building without your registry credentials: "+err.Error())
 	}
 	p.logins = make(map[string]registry.AuthConfig, len(logins))
 	for server, c := range logins {

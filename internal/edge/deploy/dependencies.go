@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -96,7 +97,8 @@ func (p *Deployment) awaitDependencies(ctx context.Context, s compose.Service) e
 		case ctx.Err() != nil || !slices.Contains(s.Optional, key):
 			return fmt.Errorf("%w\nservice %s depends on it, and was not deployed", err, s.Key)
 		default:
-			p.warn(fmt.Sprintf("warning: deploying service %s although %s, which it depends on, is not ready: %s", s.Key, key, oneLine(err.Error())))
+			p.warn(warning.Rollout,
+				fmt.Sprintf("warning: deploying service %s although %s, which it depends on, is not ready: %s", s.Key, key, oneLine(err.Error())))
 		}
 	}
 	return nil

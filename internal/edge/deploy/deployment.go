@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -56,6 +56,15 @@ type Options struct {
 	CopyFiles, NoCopyFiles bool
 	// ConfirmCopy, if not nil, is called if the stack needs CopyFiles. It gets a line for each source, and fails to decline.
 	ConfirmCopy func(conversions []string) error
+	// Accept consents to the changes that hide data. Without it, Check calls AskConsent, or fails if that is nil.
+	Accept     bool
+	AskConsent func() (bool, error)
+	// Unattended is set in a git job, where no user reads the warnings in time.
+	Unattended bool
+	// Checkout is the root directory of a git job's checkout, in which every file is tracked. It is empty outside the job.
+	Checkout string
+	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.
+	Watched []string
 	// Waits is set if the caller will call Wait. Prepare then fails if no node has the source of a bind mount.
 	Waits bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout.
@@ -119,7 +128,7 @@ type Deployment struct {
 	// newSecrets are the secrets that got a new value.
 	newSecrets []string
 	// warned are the warnings that were reported. The plan and the update return many of the same.
-	warned []string
+	warned []warning.Warning
 }
 
 // New returns the deployment of a stack through two clients of the same manager.
@@ -137,9 +146,6 @@ func (p *Deployment) Name() string { return p.stack.Name }
 
 // ServiceIDs returns the ids of the deployed services, by their key in the files.
 func (p *Deployment) ServiceIDs() map[string]string { return p.ids }
-
-// Warnings returns the warnings reported so far.
-func (p *Deployment) Warnings() []string { return p.warned }
 
 // BuildPending reports whether a dry run skipped building images, so that its plan is not exact.
 func (p *Deployment) BuildPending() bool {
@@ -253,16 +259,6 @@ func (p *Deployment) Rollouts(ctx context.Context) map[string]*skepv1.Rollout {
 // report reports a change.
 func (p *Deployment) report(format string, values ...any) {
 	_, _ = fmt.Fprintf(p.o.Out, format+"\n", values...) // a write error must not stop the deployment
-}
-
-// warn reports warnings, each once.
-func (p *Deployment) warn(texts ...string) {
-	for _, text := range texts {
-		if text = strings.TrimSpace(text); !slices.Contains(p.warned, text) {
-			p.warned = append(p.warned, text)
-			_, _ = fmt.Fprintln(p.o.Err, text) // a write error must not stop the deployment
-		}
-	}
 }
 
 // StackFilter returns the filter that selects the objects of a stack.

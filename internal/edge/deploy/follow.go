@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -38,10 +39,10 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 	}
 	switch {
 	case ctx.Err() != nil && f.record.GetEnded() == nil:
-		f.warn(f.interrupted(ctx))
+		f.warn(warning.Rollout, f.interrupted(ctx))
 		return context.Cause(ctx)
 	case started.GetId() == "" || notSupported(err):
-		p.warn("note: the new leader is older than Skep 0.18.0, so this client continues the deployment")
+		p.warn(warning.Note, "note: the new leader is older than Skep 0.18.0, so this client continues the deployment")
 		p.supersedes = true
 		return p.Apply(ctx, planID)
 	case f.record.GetError() != "":
@@ -106,7 +107,7 @@ func (f *follower) follow(ctx context.Context) error {
 // observe shows the new messages of a record, and notes the services that it has deployed.
 func (f *follower) observe(record *skepv1.Deployment) {
 	if f.record == nil && f.joined {
-		f.warn(fmt.Sprintf("note: joining the identical deployment that %s has started", record.GetPerson().GetWho()))
+		f.warn(warning.Note, fmt.Sprintf("note: joining the identical deployment that %s has started", record.GetPerson().GetWho()))
 	}
 	messages := record.GetMessages()
 	if last := f.shown - 1; f.show != nil && messages[last].GetText() != f.record.GetMessages()[last].GetText() {
@@ -120,7 +121,7 @@ func (f *follower) observe(record *skepv1.Deployment) {
 		case skepv1.DeploymentMessage_KIND_CHANGE:
 			f.report("%s", m.GetText())
 		default:
-			f.warn(m.GetText())
+			f.warn(warning.Other, m.GetText())
 		}
 	}
 	f.record, f.shown = record, len(messages)
@@ -149,7 +150,7 @@ func (f *follower) interrupted(ctx context.Context) string {
 	if f.joined {
 		return "the deployment continues, because another client has started it"
 	}
-	f.warn("canceling the deployment")
+	f.warn(warning.Rollout, "canceling the deployment")
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), CancelTimeout)
 	defer cancel()
 	for {

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -38,7 +39,7 @@ func (p *Deployment) planHostDirs(
 		return nil, err
 	}
 	create, warnings := plan.apply(deployed)
-	p.warn(warnings...)
+	p.warn(warning.HostPath, warnings...)
 	return create, nil
 }
 

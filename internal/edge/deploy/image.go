@@ -16,6 +16,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -55,7 +56,7 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 	if err != nil {
 		if s.before != nil && strings.Contains(s.before.Spec.TaskTemplate.ContainerSpec.Image, "@") && keepImage(&s.spec, s.before.Spec) {
 			s.unresolved = true
-			p.warn(fmt.Sprintf("service %s keeps its current image: the registry did not resolve %s: %v", s.spec.Name, image, err))
+			p.warn(warning.Image, fmt.Sprintf("service %s keeps its current image: the registry did not resolve %s: %v", s.spec.Name, image, err))
 			return nil
 		}
 		if errdefs.IsNotFound(err) && (s.before == nil || s.before.Spec.Labels[compose.LabelImage] != s.spec.Labels[compose.LabelImage]) {
@@ -63,8 +64,9 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 				return fmt.Errorf("service %s: image %s does not exist: %w", s.spec.Name, image, err)
 			}
 		}
-		p.warn(fmt.Sprintf("image %s could not be accessed on a registry to record its digest. Each node will access %s independently, "+
-			"possibly leading to different nodes running different versions of the image: %v", image, image, err))
+		p.warn(warning.Image,
+			fmt.Sprintf("image %s could not be accessed on a registry to record its digest. Each node will access %s independently, "+
+				"possibly leading to different nodes running different versions of the image: %v", image, image, err))
 		return nil
 	}
 	container.Image = withDigest(image, found.Descriptor.Digest)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
@@ -38,9 +39,10 @@ func (p *Deployment) KeepFormerName(ctx context.Context) error {
 			"which is what Skep called it before 0.6.0. Nothing was changed\n"+
 			"use --name %s to update that stack, or --name %s to create a second one with empty volumes", name, former, former, name)
 	}
-	p.warn(fmt.Sprintf("warning: keeping the stack name %s, under which this project already runs, although Compose calls it %s "+
-		"(see COMPOSE_PROJECT_NAME and COMPOSE_FILE). Use --name %s or set COMPOSE_PROJECT_NAME=%s: "+
-		"without that, a deployment that changes the services is refused", former, name, former, former))
+	p.warn(warning.Other,
+		fmt.Sprintf("warning: keeping the stack name %s, under which this project already runs, although Compose calls it %s "+
+			"(see COMPOSE_PROJECT_NAME and COMPOSE_FILE). Use --name %s or set COMPOSE_PROJECT_NAME=%s: "+
+			"without that, a deployment that changes the services is refused", former, name, former, former))
 	p.stack = p.stack.Former
 	return nil
 }

@@ -12,11 +12,12 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // Check fails if the swarm rejects a step of the plan, or if wantID is neither empty nor the plan's id. Otherwise it
-// reports the plan's warnings.
+// reports the plan's warnings, and fails with ErrNeedsConsent if the user does not accept those that hide data.
 func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 	if err := Rejection("deployment", plan); err != nil {
 		return err
@@ -27,14 +28,14 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 	}
 	for _, step := range plan.GetSteps() {
 		if step.GetNote() != "" {
-			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), step.GetNote()))
+			p.warn(warning.Note, fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), step.GetNote()))
 		}
 		for _, text := range planfmt.Unplaced(step) {
-			p.warn(fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), text))
+			p.warn(warning.Placement, fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), text))
 		}
-		p.warn(step.GetWarnings()...)
+		p.warn(warning.Other, step.GetWarnings()...)
 	}
-	return nil
+	return p.checkConsent()
 }
 
 // Plan asks the swarm what the deployment would change. Apply skips the services that the plan finds unchanged.
@@ -129,7 +130,7 @@ func (p *Deployment) externals(ctx context.Context) error {
 			return missingSecret(s)
 		}
 		if s.Absent != "" {
-			p.warn(fmt.Sprintf("note: secret %s keeps the value that the swarm has (%s)", s.Spec.Name, s.Absent))
+			p.warn(warning.Note, fmt.Sprintf("note: secret %s keeps the value that the swarm has (%s)", s.Spec.Name, s.Absent))
 		}
 	}
 	for _, c := range p.stack.Configs {

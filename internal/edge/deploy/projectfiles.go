@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
@@ -64,7 +65,7 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 		return p.copyFiles(ctx, state, found, p.o.ConfirmCopy)
 	}
 	if _, err := projectfiles.New(p.stack, state); err != nil {
-		defer p.warn("note: with --copy-files, these must be solved first:\n" + errors.Unwrap(err).Error())
+		defer p.warn(warning.Note, "note: with --copy-files, these must be solved first:\n"+errors.Unwrap(err).Error())
 	}
 	return p.reportAbsent(state, found, nil)
 }
@@ -130,7 +131,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 			p.report("%s", line)
 		}
 	}
-	p.warn(warnings...)
+	p.warn(warning.FilesSkipped, warnings...)
 	return p.reportAbsent(state, found, created)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -148,7 +149,7 @@ func (p *Deployment) prune(ctx context.Context, match func(swarm.Service) bool) 
 // afterPruning says which services a failed deployment has removed, and which it has left.
 func (p *Deployment) afterPruning(err error) error {
 	for _, s := range p.obsolete {
-		p.warn(fmt.Sprintf("note: service %s was not removed, because the deployment failed", s.Spec.Name))
+		p.warn(warning.ServiceLeft, fmt.Sprintf("note: service %s was not removed, because the deployment failed", s.Spec.Name))
 	}
 	if len(p.pruned) == 0 {
 		return err

@@ -3,6 +3,8 @@ package deploy
 import (
 	"fmt"
 	"strings"
+
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // noteRestarts names the new services without a restart policy, in files that give most services one. These are often
@@ -19,7 +21,7 @@ func (p *Deployment) noteRestarts() {
 		}
 	}
 	if len(keys) > 0 && 2*withPolicy > len(p.stack.Services) {
-		p.warn(fmt.Sprintf("note: %s: a service without `restart` is restarted whenever it exits: "+
+		p.warn(warning.Note, fmt.Sprintf("note: %s: a service without `restart` is restarted whenever it exits: "+
 			"if it should run only once, add `restart: \"no\"`",
 			strings.Join(keys, ", ")))
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -135,7 +136,7 @@ func (p *Deployment) warnOfPartners() {
 	for _, s := range p.stack.Services {
 		spec := &api.ServiceSpec{Annotations: &api.Annotations{Name: s.Spec.Name, Labels: s.Spec.Labels}}
 		for _, text := range affinity.Missing(spec, func(name string) bool { return defined[name] }) {
-			p.warn(fmt.Sprintf("services.%s.deploy.labels: %s in these files", s.Key, text))
+			p.warn(warning.Label, fmt.Sprintf("services.%s.deploy.labels: %s in these files", s.Key, text))
 		}
 	}
 }
@@ -206,7 +207,7 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	if err != nil {
 		return "", err
 	}
-	p.warn(withoutLabelWarning(s, warnings)...)
+	p.warn(warning.Other, withoutLabelWarning(s, warnings)...)
 	if !ready.skipped {
 		p.report("%s service %s", done, s.Spec.Name)
 	}

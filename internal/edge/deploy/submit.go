@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -42,7 +43,7 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	if err != nil {
 		return nil, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
 	}
-	p.warn(started.GetWarnings()...)
+	p.warn(warning.Image, started.GetWarnings()...)
 	return started, nil
 }
 

@@ -9,6 +9,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // skipUnchanged handles a service that already has the spec of the files: it only refreshes its registry credentials. An
@@ -58,6 +59,6 @@ func (p *Deployment) refresh(ctx context.Context, id, auth string) error {
 	if err != nil {
 		return err
 	}
-	p.warn(refreshed.Warnings...)
+	p.warn(warning.Image, refreshed.Warnings...)
 	return nil
 }

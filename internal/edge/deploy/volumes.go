@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // volumes creates the stack's missing cluster volumes. It never changes or removes one.
@@ -30,7 +31,7 @@ func (p *Deployment) volumes(ctx context.Context) error {
 			return fmt.Errorf("volume %s exists as a local volume of this node, and the cluster volume would start without its data: "+
 				"give the cluster volume another name, and copy the data", v.Name)
 		default:
-			p.warn(differences(v, have.Volume)...)
+			p.warn(warning.Volume, differences(v, have.Volume)...)
 		}
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -123,7 +124,7 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 func (p *Deployment) warnOfTasks() {
 	for _, w := range p.waited {
 		for _, text := range w.warnings {
-			p.warn(fmt.Sprintf("warning: service %s: %s", w.progress.name, text))
+			p.warn(warning.Rollout, fmt.Sprintf("warning: service %s: %s", w.progress.name, text))
 		}
 	}
 }

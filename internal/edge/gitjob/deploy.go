@@ -99,7 +99,10 @@ func hasComposeFile(dir string) bool {
 func deployArgs(s *skepv1.GitSource, commit *skepv1.GitCommit) []string {
 	args := []string{
 		"--host=" + socket, "--json", "deploy", "--name=" + s.GetStack(), "--wait", "--copy-files", "--message=" + gitsource.Message(commit),
-		fmt.Sprint("--prune=", s.GetPrune()), fmt.Sprint("--build=", s.GetBuild()),
+		fmt.Sprint("--prune=", s.GetPrune()), fmt.Sprint("--build=", s.GetBuild()), "--checkout=" + checkoutDir,
+	}
+	for _, path := range gitsource.Watched(s) {
+		args = append(args, "--watched="+path)
 	}
 	if timeout := s.GetTimeout().AsDuration(); timeout > 0 {
 		args = append(args, "--timeout="+timeout.String())

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -85,7 +86,7 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 	if err := d.Prepare(ctx); err != nil {
 		return model.Wrap(model.Invalid, err, "read the file")
 	}
-	stack, notes := d.Name(), slices.Concat(dependencyNotes(loaded), d.Conversions(), loaded.Notes, d.Warnings())
+	stack, notes := d.Name(), slices.Concat(dependencyNotes(loaded), d.Conversions(), loaded.Notes, warning.Texts(d.Warnings()))
 	answer, err := d.Plan(ctx)
 	if err != nil {
 		return err

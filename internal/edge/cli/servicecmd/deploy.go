@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -138,7 +139,19 @@ promotion is due at least a minute before the timeout.`,
 	c.MarkFlagsMutuallyExclusive("plan", "wait")
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
+	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before a copy of the project's files hides what tasks have written to a volume")
+	addJobFlags(c, &o.Options)
 	return c
+}
+
+// addJobFlags adds the hidden flags that the job of `skep git` sets.
+func addJobFlags(c *cobra.Command, o *deploy.Options) {
+	c.Flags().BoolVar(&o.Unattended, "unattended", false, "stop before any change that needs a user's attention")
+	c.Flags().StringVar(&o.Checkout, "checkout", "", "root directory of the checkout")
+	c.Flags().StringArrayVar(&o.Watched, "watched", nil, "path of the checkout whose changes are deployed (repeatable)")
+	for _, name := range []string{"unattended", "checkout", "watched"} {
+		c.Flags().Lookup(name).Hidden = true
+	}
 }
 
 func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
@@ -155,6 +168,9 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	}
 	if a.Interactive() && !o.DryRun && o.planID == "" {
 		o.ConfirmCopy = func(conversions []string) error { return confirmCopy(a, conversions) }
+	}
+	if a.Interactive() {
+		o.AskConsent = func() (bool, error) { return a.Ask("Tasks will no longer see what they have written there. Deploy?") }
 	}
 	given := o.Message != ""
 	if !given && !o.DryRun {
@@ -270,7 +286,8 @@ type deployResult struct {
 }
 
 func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error) deployResult {
-	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Warnings: dep.Warnings(), Rollouts: map[string]json.RawMessage{}}
+	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Rollouts: map[string]json.RawMessage{}}
+	result.Warnings = warning.Texts(dep.Warnings())
 	if waits {
 		for key, r := range dep.Rollouts(ctx) {
 			result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON

@@ -1,0 +1,101 @@
+// Package warning defines the warnings of plans and deployments. Programs decide by their codes, so a code is never
+// renamed; the texts are for users, and may change. The package has no state.
+package warning
+
+import (
+	"slices"
+	"strings"
+)
+
+// Code identifies the kind of a warning.
+type Code string
+
+// The codes of changes after which a service no longer sees its data.
+const (
+	MountRemoved      Code = "mount-removed"
+	MountReplaced     Code = "mount-replaced"
+	VolumeBecomesCopy Code = "volume-becomes-copy"
+)
+
+// The codes of other risks to data and files.
+const (
+	FilesSkipped    Code = "files-skipped"
+	FilesMissing    Code = "files-missing"
+	FileExposed     Code = "file-exposed"
+	SecondWriter    Code = "second-writer"
+	AnonymousVolume Code = "anonymous-volume"
+	ProtectionEnds  Code = "protection-ends"
+)
+
+// The codes of the remaining warnings, by their subject.
+const (
+	Auth      Code = "auth"
+	Backup    Code = "backup"
+	HostPath  Code = "host-path"
+	Image     Code = "image"
+	Label     Code = "label"
+	Network   Code = "network"
+	Placement Code = "placement"
+	Policy    Code = "policy"
+	Rollout   Code = "rollout"
+	Volume    Code = "volume"
+	// Other is also the code of a warning that arrives without one, as from Docker's API or an older leader.
+	Other Code = "other"
+)
+
+// The codes of notes, which describe what is probably intended.
+const (
+	Note            Code = "note"
+	ServiceLeft     Code = "service-left"
+	VariableDefault Code = "variable-default"
+)
+
+// Warning is a finding that does not make a deployment invalid.
+type Warning struct {
+	Code Code   `json:"code"`
+	Text string `json:"text"`
+}
+
+// List returns a warning for each text.
+func List(code Code, texts ...string) (list []Warning) {
+	for _, text := range texts {
+		list = append(list, Warning{Code: code, Text: text})
+	}
+	return list
+}
+
+// Texts returns the texts of warnings.
+func Texts(list []Warning) (texts []string) {
+	for _, w := range list {
+		texts = append(texts, w.Text)
+	}
+	return texts
+}
+
+// Filter returns a new list of the warnings that match.
+func Filter(list []Warning, matches func(Warning) bool) []Warning {
+	return slices.DeleteFunc(slices.Clone(list), func(w Warning) bool { return !matches(w) })
+}
+
+// HidesData reports whether a service would no longer see data that it has written.
+func (w Warning) HidesData() bool {
+	return w.Code == MountRemoved || w.Code == MountReplaced || w.Code == VolumeBecomesCopy
+}
+
+// IsNote reports whether the code is that of a note.
+func (w Warning) IsNote() bool {
+	return w.Code == Note || w.Code == ServiceLeft || w.Code == VariableDefault
+}
+
+// Message returns the text without the prefix that some have for the terminal.
+func (w Warning) Message() string {
+	return strings.TrimPrefix(strings.TrimPrefix(w.Text, "warning: "), "note: ")
+}
+
+// String returns the message with the prefix "warning: " or "note: ".
+func (w Warning) String() string {
+	if w.IsNote() {
+		return "note: " + w.Message()
+	}
+	return "warning: " + w.Message()
+}
