@@ -27,6 +27,11 @@ func (c *Client) ChangeConsents(ctx context.Context, req *skepv1.ChangeConsentsR
 	return call[skepv1.ListConsentsResponse](ctx, c, post("/consents", nil, req))
 }
 
+// ChangeStackGrants grants host paths, networks, volumes or capabilities to the operators of stacks, or revokes them.
+func (c *Client) ChangeStackGrants(ctx context.Context, req *skepv1.ChangeStackGrantsRequest) (*skepv1.ListConsentsResponse, error) {
+	return call[skepv1.ListConsentsResponse](ctx, c, post("/consents/grants", nil, req))
+}
+
 // ListDefaults returns the default security options of containers.
 func (c *Client) ListDefaults(ctx context.Context) (*skepv1.ListDefaultsResponse, error) {
 	return call[skepv1.ListDefaultsResponse](ctx, c, get("/defaults", nil))

@@ -106,8 +106,10 @@ func (*ListConsentsRequest) Descriptor() ([]byte, []int) {
 }
 
 type ListConsentsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consents      []*ConsentInfo         `protobuf:"bytes,1,rep,name=consents,proto3" json:"consents,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Consents []*ConsentInfo         `protobuf:"bytes,1,rep,name=consents,proto3" json:"consents,omitempty"`
+	// The grants of the stacks in the caller's scope.
+	Grants        []*StackGrantInfo `protobuf:"bytes,2,rep,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +147,13 @@ func (*ListConsentsResponse) Descriptor() ([]byte, []int) {
 func (x *ListConsentsResponse) GetConsents() []*ConsentInfo {
 	if x != nil {
 		return x.Consents
+	}
+	return nil
+}
+
+func (x *ListConsentsResponse) GetGrants() []*StackGrantInfo {
+	if x != nil {
+		return x.Grants
 	}
 	return nil
 }
@@ -317,6 +326,194 @@ func (x *ChangeConsentsRequest) GetDryRun() bool {
 	return false
 }
 
+// StackGrant lets the operators of one stack, including its git job, use something that otherwise needs an admin.
+type StackGrant struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// "mount", "network", "volume" or "default-capabilities".
+	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The exact host path, network or volume; empty for default-capabilities.
+	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	// If true, the host path may only be mounted read-only.
+	ReadOnly      bool `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackGrant) Reset() {
+	*x = StackGrant{}
+	mi := &file_skep_v1_consent_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackGrant) ProtoMessage() {}
+
+func (x *StackGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_consent_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackGrant.ProtoReflect.Descriptor instead.
+func (*StackGrant) Descriptor() ([]byte, []int) {
+	return file_skep_v1_consent_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StackGrant) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *StackGrant) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *StackGrant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StackGrant) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+type StackGrantInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Grant *StackGrant            `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
+	// Names of the stack's services that use it, sorted.
+	Services      []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StackGrantInfo) Reset() {
+	*x = StackGrantInfo{}
+	mi := &file_skep_v1_consent_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StackGrantInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StackGrantInfo) ProtoMessage() {}
+
+func (x *StackGrantInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_consent_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StackGrantInfo.ProtoReflect.Descriptor instead.
+func (*StackGrantInfo) Descriptor() ([]byte, []int) {
+	return file_skep_v1_consent_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StackGrantInfo) GetGrant() *StackGrant {
+	if x != nil {
+		return x.Grant
+	}
+	return nil
+}
+
+func (x *StackGrantInfo) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+type ChangeStackGrantsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A grant replaces one with the same stack, kind and name.
+	Grants []*StackGrant `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
+	// If true, the grants are removed.
+	Revoke bool `protobuf:"varint,2,opt,name=revoke,proto3" json:"revoke,omitempty"`
+	// If true, return the result without applying it.
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeStackGrantsRequest) Reset() {
+	*x = ChangeStackGrantsRequest{}
+	mi := &file_skep_v1_consent_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeStackGrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeStackGrantsRequest) ProtoMessage() {}
+
+func (x *ChangeStackGrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_consent_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeStackGrantsRequest.ProtoReflect.Descriptor instead.
+func (*ChangeStackGrantsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_consent_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ChangeStackGrantsRequest) GetGrants() []*StackGrant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *ChangeStackGrantsRequest) GetRevoke() bool {
+	if x != nil {
+		return x.Revoke
+	}
+	return false
+}
+
+func (x *ChangeStackGrantsRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 var File_skep_v1_consent_proto protoreflect.FileDescriptor
 
 const file_skep_v1_consent_proto_rawDesc = "" +
@@ -324,9 +521,10 @@ const file_skep_v1_consent_proto_rawDesc = "" +
 	"\x15skep/v1/consent.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\")\n" +
 	"\rSwarmConsents\x12\x18\n" +
 	"\aallowed\x18\x01 \x03(\tR\aallowed\"\x15\n" +
-	"\x13ListConsentsRequest\"H\n" +
+	"\x13ListConsentsRequest\"y\n" +
 	"\x14ListConsentsResponse\x120\n" +
-	"\bconsents\x18\x01 \x03(\v2\x14.skep.v1.ConsentInfoR\bconsents\"\x89\x01\n" +
+	"\bconsents\x18\x01 \x03(\v2\x14.skep.v1.ConsentInfoR\bconsents\x12/\n" +
+	"\x06grants\x18\x02 \x03(\v2\x17.skep.v1.StackGrantInfoR\x06grants\"\x89\x01\n" +
 	"\vConsentInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\x12\x18\n" +
@@ -339,11 +537,26 @@ const file_skep_v1_consent_proto_rawDesc = "" +
 	"\x04team\x18\x03 \x01(\tR\x04team\x12\x14\n" +
 	"\x05stack\x18\x04 \x01(\tR\x05stack\x12\x12\n" +
 	"\x04warn\x18\x05 \x01(\bR\x04warn\x12\x17\n" +
-	"\adry_run\x18\x06 \x01(\bR\x06dryRun2\xdc\x01\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun\"g\n" +
+	"\n" +
+	"StackGrant\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
+	"\tread_only\x18\x04 \x01(\bR\breadOnly\"W\n" +
+	"\x0eStackGrantInfo\x12)\n" +
+	"\x05grant\x18\x01 \x01(\v2\x13.skep.v1.StackGrantR\x05grant\x12\x1a\n" +
+	"\bservices\x18\x02 \x03(\tR\bservices\"x\n" +
+	"\x18ChangeStackGrantsRequest\x12+\n" +
+	"\x06grants\x18\x01 \x03(\v2\x13.skep.v1.StackGrantR\x06grants\x12\x16\n" +
+	"\x06revoke\x18\x02 \x01(\bR\x06revoke\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun2\xcc\x02\n" +
 	"\bConsents\x12f\n" +
 	"\fListConsents\x12\x1c.skep.v1.ListConsentsRequest\x1a\x1d.skep.v1.ListConsentsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12h\n" +
 	"\x0eChangeConsents\x12\x1e.skep.v1.ChangeConsentsRequest\x1a\x1d.skep.v1.ListConsentsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12n\n" +
+	"\x11ChangeStackGrants\x12!.skep.v1.ChangeStackGrantsRequest\x1a\x1d.skep.v1.ListConsentsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -358,25 +571,33 @@ func file_skep_v1_consent_proto_rawDescGZIP() []byte {
 	return file_skep_v1_consent_proto_rawDescData
 }
 
-var file_skep_v1_consent_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_skep_v1_consent_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_skep_v1_consent_proto_goTypes = []any{
-	(*SwarmConsents)(nil),         // 0: skep.v1.SwarmConsents
-	(*ListConsentsRequest)(nil),   // 1: skep.v1.ListConsentsRequest
-	(*ListConsentsResponse)(nil),  // 2: skep.v1.ListConsentsResponse
-	(*ConsentInfo)(nil),           // 3: skep.v1.ConsentInfo
-	(*ChangeConsentsRequest)(nil), // 4: skep.v1.ChangeConsentsRequest
+	(*SwarmConsents)(nil),            // 0: skep.v1.SwarmConsents
+	(*ListConsentsRequest)(nil),      // 1: skep.v1.ListConsentsRequest
+	(*ListConsentsResponse)(nil),     // 2: skep.v1.ListConsentsResponse
+	(*ConsentInfo)(nil),              // 3: skep.v1.ConsentInfo
+	(*ChangeConsentsRequest)(nil),    // 4: skep.v1.ChangeConsentsRequest
+	(*StackGrant)(nil),               // 5: skep.v1.StackGrant
+	(*StackGrantInfo)(nil),           // 6: skep.v1.StackGrantInfo
+	(*ChangeStackGrantsRequest)(nil), // 7: skep.v1.ChangeStackGrantsRequest
 }
 var file_skep_v1_consent_proto_depIdxs = []int32{
 	3, // 0: skep.v1.ListConsentsResponse.consents:type_name -> skep.v1.ConsentInfo
-	1, // 1: skep.v1.Consents.ListConsents:input_type -> skep.v1.ListConsentsRequest
-	4, // 2: skep.v1.Consents.ChangeConsents:input_type -> skep.v1.ChangeConsentsRequest
-	2, // 3: skep.v1.Consents.ListConsents:output_type -> skep.v1.ListConsentsResponse
-	2, // 4: skep.v1.Consents.ChangeConsents:output_type -> skep.v1.ListConsentsResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6, // 1: skep.v1.ListConsentsResponse.grants:type_name -> skep.v1.StackGrantInfo
+	5, // 2: skep.v1.StackGrantInfo.grant:type_name -> skep.v1.StackGrant
+	5, // 3: skep.v1.ChangeStackGrantsRequest.grants:type_name -> skep.v1.StackGrant
+	1, // 4: skep.v1.Consents.ListConsents:input_type -> skep.v1.ListConsentsRequest
+	4, // 5: skep.v1.Consents.ChangeConsents:input_type -> skep.v1.ChangeConsentsRequest
+	7, // 6: skep.v1.Consents.ChangeStackGrants:input_type -> skep.v1.ChangeStackGrantsRequest
+	2, // 7: skep.v1.Consents.ListConsents:output_type -> skep.v1.ListConsentsResponse
+	2, // 8: skep.v1.Consents.ChangeConsents:output_type -> skep.v1.ListConsentsResponse
+	2, // 9: skep.v1.Consents.ChangeStackGrants:output_type -> skep.v1.ListConsentsResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_consent_proto_init() }
@@ -391,7 +612,7 @@ func file_skep_v1_consent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_consent_proto_rawDesc), len(file_skep_v1_consent_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,8 +21,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Consents_ListConsents_FullMethodName   = "/skep.v1.Consents/ListConsents"
-	Consents_ChangeConsents_FullMethodName = "/skep.v1.Consents/ChangeConsents"
+	Consents_ListConsents_FullMethodName      = "/skep.v1.Consents/ListConsents"
+	Consents_ChangeConsents_FullMethodName    = "/skep.v1.Consents/ChangeConsents"
+	Consents_ChangeStackGrants_FullMethodName = "/skep.v1.Consents/ChangeStackGrants"
 )
 
 // ConsentsClient is the client API for Consents service.
@@ -33,6 +34,8 @@ type ConsentsClient interface {
 	ListConsents(ctx context.Context, in *ListConsentsRequest, opts ...grpc.CallOption) (*ListConsentsResponse, error)
 	// ChangeConsents grants and revokes permissions. Running tasks are not affected.
 	ChangeConsents(ctx context.Context, in *ChangeConsentsRequest, opts ...grpc.CallOption) (*ListConsentsResponse, error)
+	// ChangeStackGrants adds grants or revokes them, in one transaction. Running tasks are not affected.
+	ChangeStackGrants(ctx context.Context, in *ChangeStackGrantsRequest, opts ...grpc.CallOption) (*ListConsentsResponse, error)
 }
 
 type consentsClient struct {
@@ -63,6 +66,16 @@ func (c *consentsClient) ChangeConsents(ctx context.Context, in *ChangeConsentsR
 	return out, nil
 }
 
+func (c *consentsClient) ChangeStackGrants(ctx context.Context, in *ChangeStackGrantsRequest, opts ...grpc.CallOption) (*ListConsentsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListConsentsResponse)
+	err := c.cc.Invoke(ctx, Consents_ChangeStackGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConsentsServer is the server API for Consents service.
 // All implementations must embed UnimplementedConsentsServer
 // for forward compatibility.
@@ -71,6 +84,8 @@ type ConsentsServer interface {
 	ListConsents(context.Context, *ListConsentsRequest) (*ListConsentsResponse, error)
 	// ChangeConsents grants and revokes permissions. Running tasks are not affected.
 	ChangeConsents(context.Context, *ChangeConsentsRequest) (*ListConsentsResponse, error)
+	// ChangeStackGrants adds grants or revokes them, in one transaction. Running tasks are not affected.
+	ChangeStackGrants(context.Context, *ChangeStackGrantsRequest) (*ListConsentsResponse, error)
 	mustEmbedUnimplementedConsentsServer()
 }
 
@@ -86,6 +101,9 @@ func (UnimplementedConsentsServer) ListConsents(context.Context, *ListConsentsRe
 }
 func (UnimplementedConsentsServer) ChangeConsents(context.Context, *ChangeConsentsRequest) (*ListConsentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeConsents not implemented")
+}
+func (UnimplementedConsentsServer) ChangeStackGrants(context.Context, *ChangeStackGrantsRequest) (*ListConsentsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeStackGrants not implemented")
 }
 func (UnimplementedConsentsServer) mustEmbedUnimplementedConsentsServer() {}
 func (UnimplementedConsentsServer) testEmbeddedByValue()                  {}
@@ -144,6 +162,24 @@ func _Consents_ChangeConsents_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Consents_ChangeStackGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeStackGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConsentsServer).ChangeStackGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Consents_ChangeStackGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConsentsServer).ChangeStackGrants(ctx, req.(*ChangeStackGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Consents_ServiceDesc is the grpc.ServiceDesc for Consents service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -158,6 +194,10 @@ var Consents_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeConsents",
 			Handler:    _Consents_ChangeConsents_Handler,
+		},
+		{
+			MethodName: "ChangeStackGrants",
+			Handler:    _Consents_ChangeStackGrants_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

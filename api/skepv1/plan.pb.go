@@ -232,7 +232,9 @@ type PlannedStep struct {
 	// True if the refusal is for lack of permission or by a policy, and not because the request is invalid.
 	Denied bool `protobuf:"varint,15,opt,name=denied,proto3" json:"denied,omitempty"`
 	// The number of canaries that would start. The tasks are replaced only after their promotion.
-	Canaries      uint32 `protobuf:"varint,16,opt,name=canaries,proto3" json:"canaries,omitempty"`
+	Canaries uint32 `protobuf:"varint,16,opt,name=canaries,proto3" json:"canaries,omitempty"`
+	// All grants that the caller lacks for this object. `skep allow` adds them.
+	MissingGrants []*StackGrant `protobuf:"bytes,40,rep,name=missing_grants,json=missingGrants,proto3" json:"missing_grants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -379,6 +381,13 @@ func (x *PlannedStep) GetCanaries() uint32 {
 	return 0
 }
 
+func (x *PlannedStep) GetMissingGrants() []*StackGrant {
+	if x != nil {
+		return x.MissingGrants
+	}
+	return nil
+}
+
 type SettingChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The setting's name in compose files, such as "image".
@@ -446,7 +455,7 @@ var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\"\xc6\x01\n" +
+	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x15skep/v1/insight.proto\"\xc6\x01\n" +
 	"\x10PlanStackRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
 	"\x05prune\x18\x02 \x01(\bR\x05prune\x12\x1a\n" +
@@ -462,7 +471,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"supersedes\x18\x03 \x01(\bR\n" +
 	"supersedes\x12%\n" +
 	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
-	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\"\xcc\x03\n" +
+	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\"\x88\x04\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -481,7 +490,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
 	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
 	"\x06denied\x18\x0f \x01(\bR\x06denied\x12\x1a\n" +
-	"\bcanaries\x18\x10 \x01(\rR\bcanaries\"G\n" +
+	"\bcanaries\x18\x10 \x01(\rR\bcanaries\x12:\n" +
+	"\x0emissing_grants\x18( \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"G\n" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -509,18 +519,20 @@ var file_skep_v1_plan_proto_goTypes = []any{
 	(*PlannedStep)(nil),      // 2: skep.v1.PlannedStep
 	(*SettingChange)(nil),    // 3: skep.v1.SettingChange
 	(*Refusal)(nil),          // 4: skep.v1.Refusal
+	(*StackGrant)(nil),       // 5: skep.v1.StackGrant
 }
 var file_skep_v1_plan_proto_depIdxs = []int32{
 	2, // 0: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
 	3, // 1: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
 	4, // 2: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
-	0, // 3: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
-	1, // 4: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
-	4, // [4:5] is the sub-list for method output_type
-	3, // [3:4] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 3: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
+	0, // 4: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
+	1, // 5: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_plan_proto_init() }
@@ -529,6 +541,7 @@ func file_skep_v1_plan_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_consent_proto_init()
 	file_skep_v1_insight_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -91,6 +91,7 @@ type SwarmPolicy struct {
 	ClosedNetworks []*ClosedNetworks `protobuf:"bytes,8,rep,name=closed_networks,json=closedNetworks,proto3" json:"closed_networks,omitempty"`
 	Egress         []*OutwardRule    `protobuf:"bytes,9,rep,name=egress,proto3" json:"egress,omitempty"`
 	Hosts          []*HostGrant      `protobuf:"bytes,10,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	Grants         []*StackGrant     `protobuf:"bytes,11,rep,name=grants,proto3" json:"grants,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -191,6 +192,13 @@ func (x *SwarmPolicy) GetEgress() []*OutwardRule {
 func (x *SwarmPolicy) GetHosts() []*HostGrant {
 	if x != nil {
 		return x.Hosts
+	}
+	return nil
+}
+
+func (x *SwarmPolicy) GetGrants() []*StackGrant {
+	if x != nil {
+		return x.Grants
 	}
 	return nil
 }
@@ -1270,7 +1278,7 @@ var File_skep_v1_policy_proto protoreflect.FileDescriptor
 
 const file_skep_v1_policy_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x14skep/v1/signin.proto\x1a\x13skep/v1/trust.proto\"\xcc\x03\n" +
+	"\x14skep/v1/policy.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/admission.proto\x1a\x15skep/v1/consent.proto\x1a\x16skep/v1/defaults.proto\x1a\x14skep/v1/limits.proto\x1a\x17skep/v1/netpolicy.proto\x1a\x14skep/v1/signin.proto\x1a\x13skep/v1/trust.proto\"\xf9\x03\n" +
 	"\vSwarmPolicy\x12#\n" +
 	"\x05teams\x18\x01 \x03(\v2\r.skep.v1.TeamR\x05teams\x12)\n" +
 	"\x05users\x18\x02 \x03(\v2\x13.skep.v1.PolicyUserR\x05users\x12\x14\n" +
@@ -1282,7 +1290,8 @@ const file_skep_v1_policy_proto_rawDesc = "" +
 	"\x0fclosed_networks\x18\b \x03(\v2\x17.skep.v1.ClosedNetworksR\x0eclosedNetworks\x12,\n" +
 	"\x06egress\x18\t \x03(\v2\x14.skep.v1.OutwardRuleR\x06egress\x12(\n" +
 	"\x05hosts\x18\n" +
-	" \x03(\v2\x12.skep.v1.HostGrantR\x05hosts\"k\n" +
+	" \x03(\v2\x12.skep.v1.HostGrantR\x05hosts\x12+\n" +
+	"\x06grants\x18\v \x03(\v2\x13.skep.v1.StackGrantR\x06grants\"k\n" +
 	"\tHostGrant\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04team\x18\x02 \x01(\tR\x04team\x12\x14\n" +
@@ -1426,9 +1435,10 @@ var file_skep_v1_policy_proto_goTypes = []any{
 	(*TrustRule)(nil),             // 21: skep.v1.TrustRule
 	(*ClosedNetworks)(nil),        // 22: skep.v1.ClosedNetworks
 	(*OutwardRule)(nil),           // 23: skep.v1.OutwardRule
-	(*Amounts)(nil),               // 24: skep.v1.Amounts
-	(*SignInRule)(nil),            // 25: skep.v1.SignInRule
-	(*ImageSignatures)(nil),       // 26: skep.v1.ImageSignatures
+	(*StackGrant)(nil),            // 24: skep.v1.StackGrant
+	(*Amounts)(nil),               // 25: skep.v1.Amounts
+	(*SignInRule)(nil),            // 26: skep.v1.SignInRule
+	(*ImageSignatures)(nil),       // 27: skep.v1.ImageSignatures
 }
 var file_skep_v1_policy_proto_depIdxs = []int32{
 	3,  // 0: skep.v1.SwarmPolicy.teams:type_name -> skep.v1.Team
@@ -1440,40 +1450,41 @@ var file_skep_v1_policy_proto_depIdxs = []int32{
 	22, // 6: skep.v1.SwarmPolicy.closed_networks:type_name -> skep.v1.ClosedNetworks
 	23, // 7: skep.v1.SwarmPolicy.egress:type_name -> skep.v1.OutwardRule
 	2,  // 8: skep.v1.SwarmPolicy.hosts:type_name -> skep.v1.HostGrant
-	24, // 9: skep.v1.Team.budget:type_name -> skep.v1.Amounts
-	4,  // 10: skep.v1.Team.task_limits:type_name -> skep.v1.TaskLimits
-	25, // 11: skep.v1.PolicyUser.sso:type_name -> skep.v1.SignInRule
-	1,  // 12: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
-	1,  // 13: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
-	26, // 14: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
-	10, // 15: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
-	11, // 16: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
-	1,  // 17: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
-	14, // 18: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
-	3,  // 19: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
-	5,  // 20: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
-	24, // 21: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
-	15, // 22: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
-	11, // 23: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
-	0,  // 24: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
-	3,  // 25: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
-	6,  // 26: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
-	8,  // 27: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	8,  // 28: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
-	12, // 29: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
-	16, // 30: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
-	17, // 31: skep.v1.SwarmPolicies.ChangeGrants:input_type -> skep.v1.ChangeGrantsRequest
-	7,  // 32: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
-	9,  // 33: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
-	9,  // 34: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
-	13, // 35: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
-	9,  // 36: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
-	9,  // 37: skep.v1.SwarmPolicies.ChangeGrants:output_type -> skep.v1.PolicyPlan
-	32, // [32:38] is the sub-list for method output_type
-	26, // [26:32] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	24, // 9: skep.v1.SwarmPolicy.grants:type_name -> skep.v1.StackGrant
+	25, // 10: skep.v1.Team.budget:type_name -> skep.v1.Amounts
+	4,  // 11: skep.v1.Team.task_limits:type_name -> skep.v1.TaskLimits
+	26, // 12: skep.v1.PolicyUser.sso:type_name -> skep.v1.SignInRule
+	1,  // 13: skep.v1.GetPolicyResponse.policy:type_name -> skep.v1.SwarmPolicy
+	1,  // 14: skep.v1.ApplyPolicyRequest.policy:type_name -> skep.v1.SwarmPolicy
+	27, // 15: skep.v1.ApplyPolicyRequest.found:type_name -> skep.v1.ImageSignatures
+	10, // 16: skep.v1.PolicyPlan.changes:type_name -> skep.v1.PolicyChange
+	11, // 17: skep.v1.PolicyPlan.violations:type_name -> skep.v1.PolicyViolation
+	1,  // 18: skep.v1.PolicyPlan.policy:type_name -> skep.v1.SwarmPolicy
+	14, // 19: skep.v1.ListTeamsResponse.teams:type_name -> skep.v1.TeamInfo
+	3,  // 20: skep.v1.TeamInfo.team:type_name -> skep.v1.Team
+	5,  // 21: skep.v1.TeamInfo.members:type_name -> skep.v1.PolicyUser
+	25, // 22: skep.v1.TeamInfo.used:type_name -> skep.v1.Amounts
+	15, // 23: skep.v1.TeamInfo.rules:type_name -> skep.v1.PolicyEntry
+	11, // 24: skep.v1.TeamInfo.violations:type_name -> skep.v1.PolicyViolation
+	0,  // 25: skep.v1.ChangeTeamRequest.change:type_name -> skep.v1.ChangeTeamRequest.Change
+	3,  // 26: skep.v1.ChangeTeamRequest.team:type_name -> skep.v1.Team
+	6,  // 27: skep.v1.SwarmPolicies.GetPolicy:input_type -> skep.v1.GetPolicyRequest
+	8,  // 28: skep.v1.SwarmPolicies.ApplyPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	8,  // 29: skep.v1.SwarmPolicies.PlanPolicy:input_type -> skep.v1.ApplyPolicyRequest
+	12, // 30: skep.v1.SwarmPolicies.ListTeams:input_type -> skep.v1.ListTeamsRequest
+	16, // 31: skep.v1.SwarmPolicies.ChangeTeam:input_type -> skep.v1.ChangeTeamRequest
+	17, // 32: skep.v1.SwarmPolicies.ChangeGrants:input_type -> skep.v1.ChangeGrantsRequest
+	7,  // 33: skep.v1.SwarmPolicies.GetPolicy:output_type -> skep.v1.GetPolicyResponse
+	9,  // 34: skep.v1.SwarmPolicies.ApplyPolicy:output_type -> skep.v1.PolicyPlan
+	9,  // 35: skep.v1.SwarmPolicies.PlanPolicy:output_type -> skep.v1.PolicyPlan
+	13, // 36: skep.v1.SwarmPolicies.ListTeams:output_type -> skep.v1.ListTeamsResponse
+	9,  // 37: skep.v1.SwarmPolicies.ChangeTeam:output_type -> skep.v1.PolicyPlan
+	9,  // 38: skep.v1.SwarmPolicies.ChangeGrants:output_type -> skep.v1.PolicyPlan
+	33, // [33:39] is the sub-list for method output_type
+	27, // [27:33] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_policy_proto_init() }
@@ -1483,6 +1494,7 @@ func file_skep_v1_policy_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_admission_proto_init()
+	file_skep_v1_consent_proto_init()
 	file_skep_v1_defaults_proto_init()
 	file_skep_v1_limits_proto_init()
 	file_skep_v1_netpolicy_proto_init()

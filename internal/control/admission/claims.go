@@ -4,8 +4,10 @@ import (
 	"context"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/claims"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -26,7 +28,7 @@ func checkClaims(ctx context.Context, tx *store.Tx) error {
 	if err != nil || access.Role == users.Admin && (who != nil || len(users.Stacks(s)) == 0) {
 		return err
 	}
-	c := claimant{Visibility: &scope.Visibility{User: who.GetUser(), Scope: access.Scope}, s: s, table: claims.Of(s)}
+	c := claimant{Visibility: scope.New(s, who.GetUser(), access.Scope), s: s, table: claims.Of(s)}
 	for _, e := range tx.Events() {
 		for _, claim := range c.table.Added(tx.Base(), e.Old, e.New) {
 			var err error
@@ -78,7 +80,7 @@ func (c claimant) check(claim claims.Claim) error {
 	case claims.DNSName:
 		// The stable host name belongs to no stack, so package netmap does not advertise it in the networks of others.
 		stable := claim.Name == model.StableHostname(name)
-		if !stable && !c.Scope.Holds(network) && !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
+		if !stable && !c.OwnsNetwork(claim.Network) && !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
 			return c.OutsideError(holder(claim)+": hostname", claim.Name+" on network "+network)
 		}
 	case claims.Image:
@@ -89,11 +91,28 @@ func (c claimant) check(claim claims.Claim) error {
 				"use an image of your own, or one that its registry resolves")
 		}
 	case claims.Volume:
-		if !c.HoldsName(claim.Name, name, users.Stacks(c.s)) {
-			return c.OutsideError(holder(claim)+": volume", claim.Name)
-		}
+		return c.checkVolume(claim)
 	}
 	return nil
+}
+
+// mayMount reports whether the volume of a claim is in the user's scope, or granted.
+func (c claimant) mayMount(claim claims.Claim) bool {
+	service := model.NameOf(claim.Holder)
+	return c.HoldsName(claim.Name, service, users.Stacks(c.s)) ||
+		claim.IsNodeVolume() && teams.Of(c.s).GrantsFor(c.Scope, service).Has(grants.Volume, claim.Name)
+}
+
+func (c claimant) checkVolume(claim claims.Claim) error {
+	if c.mayMount(claim) {
+		return nil
+	}
+	refusal := c.OutsideError(holder(claim)+": volume", claim.Name)
+	service, _ := claim.Holder.(*api.Service)
+	if missing := grantFor(c.s, c.Scope, service.GetSpec(), grants.Volume, claim.Name); claim.IsNodeVolume() && len(missing) > 0 {
+		return model.Errorf(model.Denied, "%v. To keep the name, have an admin run %s", refusal, missing.Commands())
+	}
+	return refusal
 }
 
 func (c claimant) deny(claim claims.Claim, what, advice string) error {

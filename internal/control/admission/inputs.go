@@ -28,10 +28,14 @@ func checkInputs(ctx context.Context, s *store.Snapshot, e model.Event) error {
 	if err != nil || access.Role >= users.Admin {
 		return err
 	}
-	name, host := model.NameOf(e.New), policy.Of(s).HostNetwork
+	name := model.NameOf(e.New)
+	mayChange := func(spec *api.ServiceSpec) bool {
+		a := spec.GetAnnotations()
+		return len(policy.HostAccess(spec, policy.AllowanceOf(s, access.Scope, a.GetName()))) == 0 && access.Covers(apigrant.Of(a))
+	}
 	for service := range s.Whole().Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
-			if !consumes(spec, e.New) || len(policy.HostAccess(spec, host)) == 0 && access.Covers(apigrant.Of(spec.GetAnnotations())) {
+			if !consumes(spec, e.New) || mayChange(spec) {
 				continue
 			}
 			user := "a service"

@@ -15,19 +15,26 @@ func checkPrivileges(ctx context.Context, s *store.Snapshot, old, service *api.S
 	return CheckPrivileges(ctx, s, old.GetSpec(), service.GetSpec())
 }
 
-// CheckPrivileges rejects creating or changing a service with access to its hosts, unless the user is an admin.
-// old is nil for a new service.
+// CheckPrivileges rejects creating or changing a service with access to its hosts, unless the user is an admin or has
+// grants for it. old is nil for a new service.
 func CheckPrivileges(ctx context.Context, s *store.Snapshot, old, spec *api.ServiceSpec) error {
 	who := wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)
 	if err != nil || access.Role >= users.Admin {
 		return err
 	}
-	by := policy.NeedsAdmin(old, spec, policy.Of(s).HostNetwork)
-	if by == "" {
+	needs := hostNeedsOf(s, access.Scope, old, spec)
+	if needs.setting == "" {
 		return nil
 	}
-	return users.NeedsAdmin(who.GetWho(), access.Role, "a service with "+by)
+	refusal := users.NeedsAdmin(who.GetWho(), access.Role, "a service with "+needs.setting)
+	switch {
+	case needs.conflict != nil:
+		return model.Errorf(model.Denied, "%v: %v", refusal, needs.conflict)
+	case len(needs.grants) > 0:
+		return model.Errorf(model.Denied, "%v, unless an admin runs %s", refusal, needs.grants.Commands())
+	}
+	return refusal
 }
 
 // checkNetworkPrivileges rejects creating a network that connects tasks to their hosts' networks, unless the user is an

@@ -26,7 +26,8 @@ func TestOperatorsDoNotReachMachines(t *testing.T) {
 		})
 		return err
 	}
-	const refusal = "permission denied: anna has the role operator, but a service with the bind mount of /var/log needs the role admin"
+	const refusal = "permission denied: anna has the role operator, but a service with the bind mount of /var/log needs the role admin, " +
+		"unless an admin runs `skep allow mount /var/log --stack shop`"
 	_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: fixture.Spec("shop_agent", bind)})
 	fixture.WantStatus(t, err, codes.PermissionDenied, refusal)
 	fixture.WantStatus(t, update(bind), codes.PermissionDenied, refusal)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -60,8 +61,12 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 			return err
 		}
 		for _, a := range model.NetworksOf(spec) {
-			if f.find(model.Networks, a.GetTarget()) == nil {
+			n, found := f.find(model.Networks, a.GetTarget()).(*api.Network)
+			if !found {
 				return model.NotFoundError("network", a.GetTarget())
+			}
+			if !refersTo(old.GetSpec(), n.GetId()) && !v.MayAttach(model.NameOf(service), n) { // another stack of the user has the grant
+				return UngrantedNetwork(grants.New(granteeOf(s, v.Scope, spec), grants.Network, model.NameOf(n)))
 			}
 		}
 		if err := checkImages(ctx, v, s.Whole(), old, spec); err != nil {
@@ -73,8 +78,8 @@ func checkScope(ctx context.Context, tx *store.Tx) error {
 
 // foreignNetwork reports whether other stacks resolve names in an attached network.
 func foreignNetwork(v *scope.Visibility, s *store.Snapshot, a *api.NetworkAttachmentConfig) bool {
-	name := model.NameOf(s.Network(a.GetTarget()))
-	return !v.Scope.Holds(name) && !netspec.PredefinedNetwork(name)
+	n := s.Network(a.GetTarget())
+	return !v.OwnsNetwork(n) && !netspec.PredefinedNetwork(model.NameOf(n))
 }
 
 // restrictNames keeps a scoped user's service from claiming the DNS names of other stacks: on a network outside the

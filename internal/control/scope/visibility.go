@@ -9,12 +9,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -24,6 +26,16 @@ import (
 type Visibility struct {
 	User  string
 	Scope users.Scope
+
+	owners teams.Owners
+	// granted are the grants of the stacks in the scope.
+	granted grants.List
+}
+
+// New returns the visibility of a user with a scope, including the networks that are granted to its stacks.
+func New(s *store.Snapshot, user string, scope users.Scope) *Visibility {
+	owners := teams.Of(s)
+	return &Visibility{User: user, Scope: scope, owners: owners, granted: owners.GrantsIn(scope)}
 }
 
 // Of returns the scope of the user on whose behalf a call is made. It returns nil, meaning
@@ -34,16 +46,16 @@ func Of(ctx context.Context, s *store.Snapshot) (*Visibility, error) {
 	if err != nil || access.Scope.Whole() {
 		return nil, err
 	}
-	return &Visibility{User: p.GetUser(), Scope: access.Scope}, nil
+	return New(s, p.GetUser(), access.Scope), nil
 }
 
-// Sees implements store.Visibility. A user sees objects named within the scope, shared objects, and the nodes.
+// Sees implements store.Visibility. A user sees objects named within the scope, shared and granted networks, and nodes.
 func (v *Visibility) Sees(o model.Object) bool {
 	switch o := o.(type) {
 	case *api.Service, *api.Secret, *api.Config, *api.Volume:
 		return v.Scope.Holds(model.NameOf(o))
 	case *api.Network:
-		return v.Scope.Holds(model.NameOf(o)) || netspec.Shared(o)
+		return v.Scope.Holds(model.NameOf(o)) || netspec.Shared(o) || v.granted.Has(grants.Network, model.NameOf(o))
 	case *api.Task:
 		return o.GetServiceId() != "" && v.Scope.Holds(o.GetServiceAnnotations().GetName())
 	case *api.Resource:
@@ -64,9 +76,8 @@ func (v *Visibility) Sees(o model.Object) bool {
 
 // Refuse implements store.Visibility.
 func (v *Visibility) Refuse(old, updated model.Object) error {
-	if n, ok := old.(*api.Network); ok && !v.Scope.Holds(model.NameOf(n)) { // visible but outside the scope, so it is shared
-		return model.Errorf(model.Denied, "network %s: user %s may use it, as all stacks may, but not change it: ask an admin",
-			model.NameOf(n), v.User)
+	if n, ok := old.(*api.Network); ok && !v.Scope.Holds(model.NameOf(n)) {
+		return v.refuseNetworkChange(n)
 	}
 	if r, ok := old.(*api.Resource); ok && r.GetKind() == model.VolumeKind && v.Sees(r) {
 		return nil // also if the user's last slot leaves it
@@ -90,7 +101,9 @@ func (v *Visibility) Refuse(old, updated model.Object) error {
 func (v *Visibility) owns(o model.Object) error {
 	table, name := model.TableOf(o), model.NameOf(o)
 	switch o := o.(type) {
-	case *api.Service, *api.Secret, *api.Config, *api.Network:
+	case *api.Network:
+		return v.checkNetworkName(o)
+	case *api.Service, *api.Secret, *api.Config:
 		if v.Scope.Holds(name) {
 			return nil
 		}

@@ -68,6 +68,9 @@ type Claim struct {
 	mount  *api.Mount
 }
 
+// IsNodeVolume reports whether a claim is for a volume that is not a cluster volume, or a group of those.
+func (c Claim) IsNodeVolume() bool { return c.Kind == Volume && !volumespec.IsClusterMount(c.mount) }
+
 // Table has the claims in one snapshot, whatever its scope.
 type Table struct {
 	s      *store.Snapshot

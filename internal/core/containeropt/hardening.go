@@ -273,6 +273,12 @@ func capabilities() []string {
 		SYS_CHROOT SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG WAKE_ALARM`)
 }
 
+// DefaultCapabilities returns those that Docker gives a container, without the CAP_ prefix.
+func DefaultCapabilities() []string {
+	return strings.Fields(`
+		CHOWN DAC_OVERRIDE FSETID FOWNER MKNOD NET_RAW SETGID SETUID SETFCAP SETPCAP NET_BIND_SERVICE SYS_CHROOT KILL AUDIT_WRITE`)
+}
+
 // NormalCapabilities rewrites a list of capabilities as a sorted set of names without the prefix CAP_.
 func NormalCapabilities(names []string) []string {
 	for i, n := range names {

@@ -163,7 +163,7 @@ func Levels() []LevelSpec {
 		}},
 		{Level: LevelSafeguards, Since: "1.1.0", Settings: []protoreflect.FullName{
 			"skep.v1.SlotSelector.ignore_standby", "skep.v1.Standby.checked_files", "skep.v1.VolumeRecord.predecessors",
-			"skep.v1.BackupTarget.swarm_requests",
+			"skep.v1.BackupTarget.swarm_requests", "skep.v1.SwarmPolicy.grants",
 		}},
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/follow"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -208,7 +209,7 @@ func internal() []Label {
 		nodespec.LacksLabel, nodespec.LeaseLabel, feature.LevelLabel, containeropt.StorageLabel, ports.ManagerLabel, netspec.PoliciesLabel,
 		containeropt.OptionsLabel, "skep.probes", netspec.AddressesLabel, netspec.SubnetsLabel, nodespec.ProtectsLabel, containeropt.UserNSLabel,
 		netspec.WireGuardKeyLabel, apigrant.NodeLabel, routespec.RouterLabel, imagespec.LayersPortLabel, ports.DaemonLabel)
-	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel, model.GitLabel)
+	add([]Object{Engine}, netspec.LocalAddrLabel, netspec.AdvertiseAddrLabel, hostdirs.StaleLabel, model.GitLabel, grants.DaemonPathsLabel)
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, workload.ReplacesLabel, workload.StartsBesideLabel,
 		volumespec.FormerMountsLabel, workload.EvictedLabel, volumespec.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")

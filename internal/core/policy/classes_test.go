@@ -68,7 +68,7 @@ func TestAdminOnlyOptions(t *testing.T) {
 			t.Errorf("%s has the class %d, and the value %q here", label, labelClasses()[label], value)
 		}
 		spec := &api.ServiceSpec{Annotations: &api.Annotations{Labels: map[string]string{label: value}}}
-		if _, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels()); listed && (err != nil || NeedsAdmin(nil, spec, "") == "") {
+		if _, err := containeropt.ReadOptions(spec.GetAnnotations().GetLabels()); listed && (err != nil || NeedsAdmin(nil, spec, Allowance{}) == "") {
 			t.Errorf("an operator may set %s=%s: %v", label, value, err)
 		}
 	}
@@ -82,7 +82,7 @@ func TestUlimits(t *testing.T) {
 	}{{"memlock", -1, false}, {"rtprio", 0, false}, {"rtprio", 99, true}, {"nice", 20, false}, {"nice", 21, true}, {"nice", -1, true}, {"new", 1, true}} {
 		container := &api.ContainerSpec{Ulimits: []*api.ContainerSpec_Ulimit{{Name: c.name, Hard: c.hard}}}
 		spec := &api.ServiceSpec{Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: container}}}
-		if by := NeedsAdmin(nil, spec, ""); (by != "") != c.admin {
+		if by := NeedsAdmin(nil, spec, Allowance{}); (by != "") != c.admin {
 			t.Errorf("%s=%d: %q", c.name, c.hard, by)
 		}
 	}

@@ -5,19 +5,22 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
+	"github.com/skep-dev/skep/internal/core/users"
 )
 
-// OpenInputs describes the volumes and image tags through which a team can change what a service with host access runs.
+// OpenInputs describes the mounts and image tags through which a team can change what a service with host access runs.
 // Each text follows the name of the service.
 func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 	owners, c := teams.Of(s), spec.GetTask().GetContainer()
-	if len(owners.Stacks()) == 0 {
+	if len(owners.Stacks()) == 0 && len(owners.Policy().GetGrants()) == 0 {
 		return nil
 	}
 	for _, m := range c.GetMounts() {
@@ -26,6 +29,9 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 		if stack := owners.Stack(name); stack != "" && volume {
 			texts = append(texts, fmt.Sprintf("has access to its nodes and mounts volume %s, which the operators of stack %s can write to: "+
 				"if it runs or trusts files there, they get that access. Use a volume whose name is in no stack", name, stack))
+		} else if stack := grantedWriter(owners, m); stack != "" {
+			texts = append(texts, fmt.Sprintf("has access to its nodes and mounts %s, which a grant lets the operators of stack %s write to: "+
+				"if it runs or trusts files there, they get that access. Mount something else, or revoke the grant", m.GetSource(), stack))
 		}
 	}
 	follows := spec.GetAnnotations().GetLabels()[workload.FollowLabel] != ""
@@ -34,8 +40,20 @@ func OpenInputs(s *store.Snapshot, spec *api.ServiceSpec) (texts []string) {
 			"credentials: any user who can push there gets that access. Deploy it with a digest and without the label %s",
 			image, workload.FollowLabel))
 	}
-	if len(texts) == 0 || len(HostAccess(spec, Of(s).HostNetwork)) == 0 {
+	if len(texts) == 0 || len(HostAccess(spec, AllowanceOf(s, users.Scope{}, spec.GetAnnotations().GetName()))) == 0 {
 		return nil
 	}
 	return texts
+}
+
+// grantedWriter returns a stack that a grant lets write to the source of a mount, or "".
+func grantedWriter(owners teams.Owners, m *api.Mount) string {
+	for _, g := range owners.Policy().GetGrants() {
+		isVolume := g.GetKind() == grants.Volume && m.GetType() == api.Mount_VOLUME && g.GetName() == m.GetSource()
+		isPath := g.GetKind() == grants.Mount && m.GetType() == api.Mount_BIND && hostpath.Within(g.GetName(), m.GetSource())
+		if isVolume || isPath && !g.GetReadOnly() {
+			return g.GetStack()
+		}
+	}
+	return ""
 }

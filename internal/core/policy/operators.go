@@ -47,9 +47,9 @@ func hasFields(f protoreflect.FieldDescriptor) bool {
 	return f.Message() != nil && !f.IsMap() && f.Message().ParentFile().Package() == f.ParentFile().Package()
 }
 
-// HostAccess lists the settings that give a service's tasks access to their hosts. It is empty for most services.
-// shared is the ID of the "host" network.
-func HostAccess(spec *api.ServiceSpec, shared string) []string {
+// HostAccess lists the settings that give a service's tasks access to their hosts, beyond what an operator is allowed.
+// It is empty for most services.
+func HostAccess(spec *api.ServiceSpec, allowed Allowance) []string {
 	var by []string
 	c := spec.GetTask().GetContainer()
 	for _, m := range c.GetMounts() {
@@ -59,14 +59,16 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 		case d.GetName() == imagespec.PluginRuntime:
 			by = append(by, "the runtime plugin")
 		case m.GetType() == api.Mount_BIND:
-			by = append(by, "the bind mount of "+m.GetSource())
+			if access := allowed.bindAccess(spec, m); access != "" {
+				by = append(by, access)
+			}
 		case len(d.GetOptions()) > 0 || d.GetName() != "" && d.GetName() != "local":
 			by = append(by, "the volume driver options of "+m.GetTarget())
 		case m.GetType() != api.Mount_VOLUME && m.GetType() != api.Mount_TMPFS && !volumespec.IsClusterMount(m):
 			by = append(by, "the mount of "+m.GetTarget())
 		}
 	}
-	if added := c.GetCapabilityAdd(); len(added) > 0 {
+	if added := slices.DeleteFunc(slices.Clone(c.GetCapabilityAdd()), allowed.allowsCapability); len(added) > 0 {
 		by = append(by, "the added capabilities "+strings.Join(added, ", "))
 	}
 	if !proto.Equal(restrictions(c.GetPrivileges()), c.GetPrivileges()) {
@@ -74,7 +76,7 @@ func HostAccess(spec *api.ServiceSpec, shared string) []string {
 	}
 	networks := slices.Concat(spec.GetTask().GetNetworks(), spec.GetNetworks()) //nolint:staticcheck // old members still write it
 	if slices.ContainsFunc(networks, func(n *api.NetworkAttachmentConfig) bool {
-		return n.GetTarget() == shared || n.GetTarget() == hostNetwork
+		return n.GetTarget() == allowed.HostNetwork || n.GetTarget() == hostNetwork
 	}) {
 		by = append(by, "the network of the host")
 	}
@@ -116,15 +118,14 @@ func restrictions(p *api.Privileges) *api.Privileges {
 }
 
 // NeedsAdmin returns a setting of a service that requires the admin role, or "" if an operator may write the service.
-// An operator may still scale such a service and force its tasks to be recreated. old is nil for a new service, and
-// shared is as for HostAccess.
-func NeedsAdmin(old, spec *api.ServiceSpec, shared string) string {
-	by := HostAccess(spec, shared)
-	if old != nil && SameProgram(old, spec) && slices.Equal(by, HostAccess(old, shared)) {
+// An operator may still scale such a service and force its tasks to be recreated. old is nil for a new service.
+func NeedsAdmin(old, spec *api.ServiceSpec, allowed Allowance) string {
+	by := HostAccess(spec, allowed)
+	if old != nil && SameProgram(old, spec) && slices.Equal(by, HostAccess(old, allowed)) {
 		return ""
 	}
 	if old != nil {
-		by = append(by, HostAccess(old, shared)...)
+		by = append(by, HostAccess(old, allowed)...)
 	}
 	had := adminOnly(old)
 	by = append(by, slices.DeleteFunc(adminOnly(spec), func(setting string) bool { return slices.Contains(had, setting) })...)

@@ -49,7 +49,7 @@ func TestHostAccess(t *testing.T) {
 		}),
 		"a runtime other than containers": {Task: &api.TaskSpec{Runtime: &api.TaskSpec_Generic{Generic: new(api.GenericRuntimeSpec)}}},
 	} {
-		if got := strings.Join(HostAccess(s, "hostid"), "; "); got != want {
+		if got := strings.Join(HostAccess(s, Allowance{HostNetwork: "hostid"}), "; "); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

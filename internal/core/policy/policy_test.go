@@ -118,6 +118,7 @@ func TestRules(t *testing.T) {
 			"no-bind-mounts /srv", "volume=none:/etc volume=none:/srv/x volume=overlay:overlay",
 			`a volume that mounts /etc, a volume that mounts overlay of type "overlay"`,
 		},
+		{"no-added-capabilities", "cap=CAP_CHOWN cap=setuid cap=ALL", "the capability ALL"},
 		{"no-added-capabilities net_bind_service", "cap=CAP_NET_BIND_SERVICE cap=SYS_ADMIN", "the capability SYS_ADMIN"},
 		{"no-low-ports", "port=80 port=1024 port=0 port=1023", "the published port 80, the published port 1023"},
 		{"no-low-ports 80 443", "port=80 port=443 port=22", "the published port 22"},

@@ -274,7 +274,7 @@ func nodeFolder(m *api.Mount) (folder, what string) {
 }
 
 func readCapability(v string) (string, error) {
-	name := strings.TrimPrefix(strings.ToUpper(v), "CAP_")
+	name := capabilityName(v)
 	if name == "" || strings.Trim(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ_") != "" {
 		return "", fmt.Errorf("%q is not the name of a capability, such as NET_ADMIN", v)
 	}
@@ -284,8 +284,8 @@ func readCapability(v string) (string, error) {
 func addedCapabilities(_ Set, spec *api.ServiceSpec, values []string) []Finding {
 	var out []Finding
 	for _, c := range spec.GetTask().GetContainer().GetCapabilityAdd() {
-		name := strings.TrimPrefix(strings.ToUpper(c), "CAP_")
-		if !slices.Contains(values, name) {
+		name := capabilityName(c)
+		if !slices.Contains(values, name) && !IsDefaultCapability(c) {
 			out = append(out, Finding{key: name, What: "the capability " + name, Instead: "remove it from cap_add"})
 		}
 	}

@@ -75,7 +75,7 @@ func checkReferences(s *store.Snapshot, p *skepv1.SwarmPolicy) error {
 		return model.Errorf(model.Exhausted,
 			"there are %d rules already: write one for several repositories, like 'registry.example/shop/*'", maxTrustRules)
 	}
-	return cmp.Or(append(errs, routes.CheckGrants(owners))...)
+	return cmp.Or(append(errs, routes.CheckGrants(owners), checkStackGrants(s, owners))...)
 }
 
 // Transfer is an object that has passed to another tenant.

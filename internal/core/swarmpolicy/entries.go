@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -37,6 +38,7 @@ func sections() []section {
 		},
 		list[*skepv1.OutwardRule]{Egress, func(p *p) *[]*skepv1.OutwardRule { return &p.Egress }, describeEgress, readEgress},
 		list[*skepv1.HostGrant]{Hosts, func(p *p) *[]*skepv1.HostGrant { return &p.Hosts }, describeGrant, readGrant},
+		list[*skepv1.StackGrant]{Grants, func(p *p) *[]*skepv1.StackGrant { return &p.Grants }, describeStackGrant, grants.Read},
 	}
 }
 

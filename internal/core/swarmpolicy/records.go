@@ -86,7 +86,7 @@ func Write(tx *store.Tx, random io.Reader, p *skepv1.SwarmPolicy, by string) err
 		return err
 	}
 	spare(tx.Snapshot(), rules, p)
-	w := writer{tx: tx, random: random, rest: &skepv1.SwarmPolicy{Teams: p.GetTeams(), Hosts: p.GetHosts()}}
+	w := writer{tx: tx, random: random, rest: &skepv1.SwarmPolicy{Teams: p.GetTeams(), Hosts: p.GetHosts(), Grants: p.GetGrants()}}
 	for _, write := range []func(*skepv1.SwarmPolicy) error{w.allow, w.admission, w.limits, w.defaults, w.trust, w.networks} {
 		if err := write(p); err != nil {
 			return err

@@ -23,6 +23,7 @@ const (
 	ClosedNetworks = "closed-networks"
 	Egress         = "egress"
 	Hosts          = "hosts"
+	Grants         = "grants"
 )
 
 // Entry describes one entry of a policy.
@@ -31,6 +32,14 @@ type Entry struct {
 	Section, Name, Settings string
 	// Team and Stack are the entry's scope. Both are empty if it concerns the whole swarm.
 	Team, Stack string
+}
+
+// entryKey returns the form in which the names of a section's entries are compared. Paths and volumes are case-sensitive.
+func entryKey(section, name string) string {
+	if section == Grants {
+		return name
+	}
+	return fold(name)
 }
 
 // EntryError is an error in the entry at an index of a section.
@@ -90,7 +99,7 @@ func (l list[T]) normalize(p, stored *skepv1.SwarmPolicy) error {
 			item, err = l.read(item)
 		}
 		if err == nil {
-			key := fold(l.describe(item).Name)
+			key := entryKey(l.name, l.describe(item).Name)
 			if items[i] = item; seen[key] {
 				err = model.Invalidf("section %s has two entries for %s: merge them", l.name, l.describe(item).Name)
 			}
@@ -187,10 +196,10 @@ func Diff(before, after *skepv1.SwarmPolicy) []*skepv1.PolicyChange {
 	for _, s := range sections() {
 		gone := map[string]Entry{}
 		for _, e := range s.entries(before) {
-			gone[fold(e.Name)] = e
+			gone[entryKey(e.Section, e.Name)] = e
 		}
 		for _, e := range s.entries(after) {
-			switch old, had := gone[fold(e.Name)]; {
+			switch old, had := gone[entryKey(e.Section, e.Name)]; {
 			case !had:
 				changes = append(changes, &skepv1.PolicyChange{Section: e.Section, Name: e.Name, Action: "add", To: e.Settings})
 			case old.Settings != e.Settings:
@@ -198,10 +207,10 @@ func Diff(before, after *skepv1.SwarmPolicy) []*skepv1.PolicyChange {
 					Section: e.Section, Name: e.Name, Action: "change", From: without(old.Settings, e.Settings), To: without(e.Settings, old.Settings),
 				})
 			}
-			delete(gone, fold(e.Name))
+			delete(gone, entryKey(e.Section, e.Name))
 		}
 		for _, e := range s.entries(before) {
-			if _, removed := gone[fold(e.Name)]; removed {
+			if _, removed := gone[entryKey(e.Section, e.Name)]; removed {
 				changes = append(changes, &skepv1.PolicyChange{Section: e.Section, Name: e.Name, Action: "remove", From: e.Settings})
 			}
 		}

@@ -12,7 +12,7 @@ import (
 // CheckEntry denies an operator entry to a task that has more rights than that operator, which only an admin can have
 // given it. name is what the error calls it.
 func (v *View) CheckEntry(spec *api.ServiceSpec, name string) error {
-	if by := policy.HostAccess(spec, v.State.IDByName(model.Networks, "host")); len(by) > 0 {
+	if by := policy.HostAccess(spec, policy.AllowanceOf(v.State, v.Scope, spec.GetAnnotations().GetName())); len(by) > 0 {
 		return model.Errorf(model.Denied, "permission denied: %s has %s, so entering it needs the role admin", name, by[0])
 	}
 	if g := apigrant.Of(spec.GetAnnotations()); !(users.Access{Role: users.Operator, Scope: v.Scope}).Covers(g) {

@@ -25,10 +25,13 @@ import (
 func (p *Deployment) planHostDirs(
 	ctx context.Context, binds []compose.Bind, deployed []swarm.Service, found hostPaths,
 ) (create []string, err error) {
-	if found.denied { // an admission rule may refuse only the relative sources, which are not mounted now
+	// The user may be denied only the relative sources, which are not mounted now, or the system paths of an admin's service.
+	if found.denied {
 		var sources []string
 		for _, b := range binds {
-			sources = append(sources, b.Source)
+			if hostpath.MayHoldData(b.Source) {
+				sources = append(sources, b.Source)
+			}
 		}
 		if found, err = p.findHostPaths(ctx, sources); err != nil {
 			return nil, err

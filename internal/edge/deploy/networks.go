@@ -9,6 +9,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -44,6 +46,21 @@ func (p *Deployment) networks(ctx context.Context) error {
 		case !n.External && n.Spec.Labels[netspec.ClosedLabel] == "true" && have.Labels[netspec.ClosedLabel] != "true":
 			p.report("network %s exists and is open: the label %s counts only for a new network. To close this one, "+
 				"run `skep net policy close %s`", name, netspec.ClosedLabel, name)
+		}
+	}
+	return nil
+}
+
+// checkExternalNetworks fails if an external network does not exist. One that lacks a grant may only be invisible, and the
+// plan reports it together with the other missing grants.
+func (p *Deployment) checkExternalNetworks(ctx context.Context, plan *skepv1.StackPlan) error {
+	ungranted := grants.Missing(plan.GetSteps())
+	for _, n := range p.stack.Networks {
+		if !n.External || ungranted.Has(grants.Network, n.Spec.Name) {
+			continue
+		}
+		if _, err := p.existingNetwork(ctx, n.Spec.Name); errdefs.IsNotFound(err) {
+			return missingNetwork(n.Spec.Name)
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -43,6 +44,9 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	plan, err := p.skep.Plan(ctx, p.request())
 	if err != nil {
 		return nil, fmt.Errorf("plan the deployment: %w", err)
+	}
+	if err := p.checkExternalNetworks(ctx, plan); err != nil {
+		return nil, err
 	}
 	p.supersedes, p.leaderDeploys, p.recordsMessage = plan.GetSupersedes(), plan.GetLeaderDeploys(), plan.GetRecordsMessage()
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
@@ -86,6 +90,11 @@ func Rejection(what string, plan *skepv1.StackPlan) error {
 	if len(list) == 0 {
 		return nil
 	}
+	for _, g := range grants.Missing(plan.GetSteps()) {
+		if command := grants.Command(g); !strings.Contains(strings.Join(list, "\n"), command) {
+			list = append(list, "an admin must also run `"+command+"`")
+		}
+	}
 	return errors.New("the swarm refuses the " + what + ", and nothing was changed\n" + strings.Join(list, "\n"))
 }
 
@@ -112,16 +121,8 @@ func (p *Deployment) request() skepclient.PlanRequest {
 	return r
 }
 
-// externals fails if the swarm lacks an object that the files declare as external.
+// externals fails if the swarm lacks a secret or config that the files declare as external. Plan checks the networks.
 func (p *Deployment) externals(ctx context.Context) error {
-	for _, n := range p.stack.Networks {
-		if !n.External {
-			continue
-		}
-		if _, err := p.existingNetwork(ctx, n.Spec.Name); errdefs.IsNotFound(err) {
-			return missingNetwork(n.Spec.Name)
-		}
-	}
 	for _, s := range p.stack.Secrets {
 		if !s.External {
 			continue

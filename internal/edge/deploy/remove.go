@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/clustervol"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // Object is a service, secret, config or network of a stack.
@@ -60,6 +61,8 @@ func Remove(ctx context.Context, d *client.Client, stack string, objects []Objec
 			return fmt.Errorf("remove service %s: %w", o.Name, err)
 		case strings.Contains(err.Error(), clustervol.SecretInUse): // the volume outlives the stack
 			report("kept secret %s, which a cluster volume needs", o.Name)
+		case o.Kind == "network" && errdefs.IsPermissionDenied(err) && !stackname.Contains(stack, o.Name):
+			report("kept network %s, which only an admin may remove", o.Name)
 		default:
 			errs = append(errs, fmt.Errorf("remove %s %s: %w", o.Kind, o.Name, err))
 		}

@@ -25,13 +25,18 @@ func (a *API) policyEndpoints() []Endpoint {
 		}, a.changePolicies),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/consents", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
-			Doc: "Lists the host access that services are allowed, and which services request it.",
+			Doc: "Lists the host access that services are allowed, which services request it, and the grants of stacks.",
 		}, skepv1.NewConsentsClient, skepv1.ConsentsClient.ListConsents, nil),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/consents", Role: users.Admin,
 			Summary: "changed the allowed host access",
 			Doc:     "Grants or revokes host access.",
 		}, skepv1.NewConsentsClient, skepv1.ConsentsClient.ChangeConsents, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/consents/grants", Role: users.Admin,
+			Summary: "changed the grants of stacks",
+			Doc:     "Grants host paths, networks, volumes or the default capabilities to the operators of stacks, or revokes them.",
+		}, skepv1.NewConsentsClient, skepv1.ConsentsClient.ChangeStackGrants, nil),
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/defaults", Role: users.Auditor,
 			Summary: "listed the default security options",

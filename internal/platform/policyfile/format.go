@@ -20,6 +20,7 @@ type file struct {
 	ClosedNetworks *[]closed   `yaml:"closed-networks" doc:"Networks in which a service accepts only the clients in its label skep.reach."`
 	Egress         *[]egress   `yaml:"egress" doc:"Where services may connect to outside the swarm."`
 	Hosts          *[]host     `yaml:"hosts" doc:"Which team or stack may use which host names of the HTTPS router."`
+	Grants         *[]grant    `yaml:"grants" doc:"What the operators of a stack may use outside it. Each entry grants one thing."`
 }
 
 type team struct {
@@ -113,4 +114,12 @@ type host struct {
 	Team       string `yaml:"team,omitempty" doc:"The team that owns it."`
 	Stack      string `yaml:"stack,omitempty" doc:"The stack that owns it, instead of a team."`
 	NewPerWeek count  `yaml:"new-per-week,omitempty" doc:"For how many new names its owner may order certificates in a week; 10 by default."`
+}
+
+type grant struct {
+	Stack               string `yaml:"stack" required:"true" doc:"The stack whose operators and git job get the grant."`
+	Mount               string `yaml:"mount,omitempty" doc:"An exact host path, with :ro for read-only access."`
+	Network             string `yaml:"network,omitempty" doc:"The name of a network."`
+	Volume              string `yaml:"volume,omitempty" doc:"The name of a volume."`
+	DefaultCapabilities bool   `yaml:"default-capabilities,omitempty" doc:"Let cap_add restore default capabilities despite cap-drop."`
 }

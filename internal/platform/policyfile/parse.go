@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/trust"
@@ -134,6 +135,7 @@ func (f file) policy() (p *skepv1.SwarmPolicy, errs []error) {
 			}
 			return &skepv1.HostGrant{Host: h.Host, Team: h.Team, Stack: h.Stack, NewPerWeek: uint32(n)}, nil
 		}),
+		Grants: convert(swarmpolicy.Grants, f.Grants, &errs, grant.message),
 	}
 	return p, errs
 }
@@ -188,4 +190,20 @@ func (c closed) message() (*skepv1.ClosedNetworks, error) {
 		return nil, errors.New("an entry of closed-networks needs exactly one of network, team, stack and `new: true`")
 	}
 	return &skepv1.ClosedNetworks{Network: c.Network, Team: c.Scope.Team, Stack: c.Scope.Stack, Warn: c.Scope.Warn}, nil
+}
+
+func (g grant) message() (*skepv1.StackGrant, error) {
+	var given grants.List
+	for kind, argument := range map[string]string{grants.Mount: g.Mount, grants.Network: g.Network, grants.Volume: g.Volume} {
+		if argument != "" {
+			given = append(given, grants.New(g.Stack, kind, argument))
+		}
+	}
+	if g.DefaultCapabilities {
+		given = append(given, grants.New(g.Stack, grants.DefaultCapabilities, ""))
+	}
+	if len(given) != 1 {
+		return nil, errors.New("an entry of grants needs exactly one of mount, network, volume and `default-capabilities: true`")
+	}
+	return given[0], nil
 }

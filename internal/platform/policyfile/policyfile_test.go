@@ -52,6 +52,8 @@ func TestErrorsNameTheLine(t *testing.T) {
 		"users:\n  - name: a":                                        "f:2: an entry of users needs the key role",
 		"users:\n  anna: {role: admin}":                              "f:2: users takes a list",
 		"users:\negress: []":                                         "f:1: users has no value",
+		"grants:\n  - {stack: a, mount: /srv, volume: v}":            "f:2: an entry of grants needs exactly one of",
+		"grants:\n  - {stack: a, mount: /etc}":                       `f:2: "mount /etc" cannot be granted`,
 		"egress: []\negress: []":                                     "f:2: egress is set twice: line 1 sets it as well",
 		"egress:\n  - rule: none\n  - rule: private":                 "f:3: section egress has two entries for all services",
 		"egress:\n  - rule: all":                                     "f:2: the egress rule for all services restricts nothing",

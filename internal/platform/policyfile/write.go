@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/limits"
 )
 
@@ -40,6 +41,7 @@ func Write(w io.Writer, p *skepv1.SwarmPolicy) error {
 		}),
 		Egress: each(p.GetEgress(), func(r *skepv1.OutwardRule) egress { return egress{r.GetRule(), scopeOf(r)} }),
 		Hosts:  each(p.GetHosts(), hostOf),
+		Grants: each(p.GetGrants(), grantOf),
 	}
 	if _, err := io.WriteString(w, header); err != nil {
 		return fmt.Errorf("write policy: %w", err)
@@ -101,6 +103,19 @@ func hostOf(g *skepv1.HostGrant) host {
 	out := host{Host: g.GetHost(), Team: g.GetTeam(), Stack: g.GetStack()}
 	if g.GetNewPerWeek() > 0 {
 		out.NewPerWeek = count(limits.Tasks.Exact(int64(g.GetNewPerWeek())))
+	}
+	return out
+}
+
+func grantOf(g *skepv1.StackGrant) grant {
+	out := grant{Stack: g.GetStack(), DefaultCapabilities: g.GetKind() == grants.DefaultCapabilities}
+	switch g.GetKind() {
+	case grants.Mount:
+		out.Mount = grants.Argument(g)
+	case grants.Network:
+		out.Network = g.GetName()
+	case grants.Volume:
+		out.Volume = g.GetName()
 	}
 	return out
 }

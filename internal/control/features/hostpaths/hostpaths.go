@@ -108,10 +108,10 @@ func check(ctx context.Context, s *store.Snapshot, req *skepv1.FindHostPathsRequ
 		if !path.IsAbs(p) || len(p) > maxPathLength || strings.ContainsRune(p, 0) {
 			return model.Invalidf("%.100q is not an absolute path of at most %d bytes", p, maxPathLength)
 		}
-		if err := admission.CheckPrivileges(ctx, s, nil, mounting("", p)); err != nil {
-			return err
+		refusal := func(service string) error {
+			spec := mounting(service, p)
+			return cmp.Or(admission.CheckPrivileges(ctx, s, nil, spec), policy.Refusal(service, rules.CheckBinds(spec)))
 		}
-		refusal := func(service string) error { return policy.Refusal(service, rules.CheckBinds(mounting(service, p))) }
 		if !slices.ContainsFunc(req.GetServices(), func(service string) bool { return refusal(service) == nil }) {
 			return refusal(req.GetServices()[0])
 		}
@@ -119,8 +119,8 @@ func check(ctx context.Context, s *store.Snapshot, req *skepv1.FindHostPathsRequ
 	return nil
 }
 
-// mounting returns the spec of a service that has only a bind mount.
+// mounting returns the spec of a service that has only a read-only bind mount.
 func mounting(service, source string) *api.ServiceSpec {
-	c := &api.ContainerSpec{Mounts: []*api.Mount{{Type: api.Mount_BIND, Source: source}}}
+	c := &api.ContainerSpec{Mounts: []*api.Mount{{Type: api.Mount_BIND, Source: source, Readonly: true}}}
 	return &api.ServiceSpec{Annotations: &api.Annotations{Name: service}, Task: &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: c}}}
 }

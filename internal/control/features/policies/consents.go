@@ -49,6 +49,9 @@ func (c *Consents) ListConsents(ctx context.Context, _ *skepv1.ListConsentsReque
 	for _, info := range resp.GetConsents() {
 		info.Except = visibleNames(s, visibility, info.GetExcept())
 	}
+	resp.Grants = slices.DeleteFunc(resp.GetGrants(), func(info *skepv1.StackGrantInfo) bool {
+		return visibility != nil && !visibility.HoldsServicesOf(info.GetGrant().GetStack())
+	})
 	return resp, nil
 }
 
@@ -140,7 +143,7 @@ func consentList(s *store.Snapshot) *skepv1.ListConsentsResponse {
 			}
 		}
 	}
-	resp := new(skepv1.ListConsentsResponse)
+	resp := &skepv1.ListConsentsResponse{Grants: grantList(s)}
 	for _, c := range containeropt.Consents() {
 		slices.Sort(users[c])
 		resp.Consents = append(resp.Consents, &skepv1.ConsentInfo{

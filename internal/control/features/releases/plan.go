@@ -114,6 +114,7 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 	if !req.GetPrune() && t.stack != "" {
 		t.others(specdiff.PlanLeave)
 	}
+	t.listMissingGrants()
 	return t.warnOfSharing()
 }
 

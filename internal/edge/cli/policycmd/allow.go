@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -24,7 +25,8 @@ func allowCommand(a *cmdutil.App) *cobra.Command {
 	set.Use, set.Args = "set FEATURE...", cmdutil.Args(1, -1)
 	c.AddCommand(set, cmdutil.Verb(disallowCommand(a), "rm", "Revoke a feature, like skep disallow", "  skep allow rm devices --team ai"),
 		&cobra.Command{
-			Use: "ls", Short: "List the allowed features", Long: "List the allowed features and the services that request them.",
+			Use: "ls", Short: "List the allowed features and grants",
+			Long:    "List the allowed features, the grants of stacks, and the services that use them.",
 			Example: "  skep allow ls", Args: cmdutil.Args(0, 0),
 			RunE: func(c *cobra.Command, _ []string) error {
 				return showConsents(c.Context(), a, (*skepclient.Client).ListConsents)
@@ -37,7 +39,7 @@ func grantCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.ChangeConsentsRequest)
 	c := &cobra.Command{
 		Use:   "allow [FEATURE...]",
-		Short: "Allow privileged mode, devices, host namespaces, plugins or builds",
+		Short: "Allow privileged features, or grant a stack a path, network or volume",
 		Long: `Allow services in this swarm to use features that Docker swarm mode does not offer. A new swarm
 allows none of them, because any user who can create such a service can take over the nodes it runs
 on:
@@ -53,7 +55,7 @@ the allowed features and the services that request them.
 
   builds           let the operators and the git job of a stack build its images
 
-` + buildTrust,
+` + buildTrust + "\n\n" + stackGrantsHelp,
 		Example: `  # List what is allowed
   skep allow
 
@@ -64,7 +66,11 @@ the allowed features and the services that request them.
   skep allow devices --team ai
 
   # Let a stack's operators deploy services with the key build
-  skep allow builds --stack shop`,
+  skep allow builds --stack shop
+
+  # Let them mount a host directory read-only, and use an existing network
+  skep allow mount /srv/media:ro --stack shop
+  skep allow network proxy --stack shop`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {
@@ -72,7 +78,7 @@ the allowed features and the services that request them.
 				return showConsents(c.Context(), a, (*skepclient.Client).ListConsents)
 			}
 			req.Allow = given
-			if slices.Contains(given, string(containeropt.ConsentBuilds)) {
+			if slices.Contains(given, string(containeropt.ConsentBuilds)) && !isGrantKind(given[0]) {
 				_, _ = fmt.Fprintln(a.Err, "warning: "+buildTrust) // a write error cannot be reported
 			}
 			return changeConsents(c.Context(), a, req)
@@ -89,8 +95,12 @@ func disallowCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Revoke privileges granted with skep allow",
 		Long: `Revoke permissions granted with skep allow. Running tasks are not affected. New tasks that need the
 permission stay pending, and skep ps shows why. To stop the running tasks as well, remove or
-update their services.`,
-		Example:           `  skep disallow devices`,
+update their services.
+
+Revoking a stack's grant stops no task, and services keep what they use. Only an admin can then change
+or enter a service with the mount or the capabilities, or add the network or volume to a service.`,
+		Example: `  skep disallow devices
+  skep disallow mount /srv/media --stack shop`,
 		Args:              cmdutil.Args(1, -1),
 		ValidArgsFunction: completeConsents,
 		RunE: func(c *cobra.Command, given []string) error {
@@ -103,6 +113,9 @@ update their services.`,
 }
 
 func changeConsents(ctx context.Context, a *cmdutil.App, req *skepv1.ChangeConsentsRequest) error {
+	if slices.ContainsFunc(slices.Concat(req.GetAllow(), req.GetDisallow()), isGrantKind) {
+		return changeStackGrants(ctx, a, req)
+	}
 	if req.GetDryRun() {
 		a.Infof(dryRunHeading)
 	}
@@ -114,7 +127,7 @@ func completeConsents(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 	for _, c := range containeropt.Consents() {
 		names = append(names, cobra.CompletionWithDesc(string(c), c.Meaning()))
 	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+	return append(names, grants.Kinds()...), cobra.ShellCompDirectiveNoFileComp
 }
 
 // showConsents sends a request and lists the privileges that it returns.
@@ -130,6 +143,10 @@ func showConsents(ctx context.Context, a *cmdutil.App, r cmdutil.Request[*skepv1
 			}
 			rows = append(rows, []string{info.GetName(), state, info.GetMeaning(), strings.Join(info.GetServices(), ",")})
 		}
-		return a.Table([]string{"FEATURE", "ALLOWED", "SERVICES CAN", "USED BY"}, rows)
+		if err := a.Table([]string{"FEATURE", "ALLOWED", "SERVICES CAN", "USED BY"}, rows); err != nil || len(answer.GetGrants()) == 0 {
+			return err
+		}
+		a.Infof("")
+		return printStackGrants(a, answer.GetGrants())
 	})
 }

@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/platform/textfile"
@@ -24,7 +27,7 @@ func policyExportCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Export the admission rules or the whole policy as a file",
 		Long: `Print the swarm-wide admission rules, one per line, in the syntax of skep policy set. With --all,
 print the whole policy as YAML: teams, users without their keys, limits, admission rules, defaults,
-trusted keys and network rules. That needs the role admin or auditor.
+trusted keys, network rules and grants. That needs the role admin or auditor.
 
 Keep the file with your compose files: skep policy test checks them against it, and skep policy apply
 applies it to a swarm.`,
@@ -152,6 +155,11 @@ func applyFile(ctx context.Context, a *cmdutil.App, name string, dry bool) (*ske
 		send = (*skepclient.Client).PlanPolicy
 	}
 	plan, err := cmdutil.Call(ctx, a, cmdutil.With(send, req))
+	predatesGrants := err != nil && strings.Contains(err.Error(), `a policy has no section "grants"`)
+	if predatesGrants && len(req.GetPolicy().GetGrants()) == 0 { // every export has the section
+		req.Sections = slices.DeleteFunc(req.GetSections(), func(section string) bool { return section == swarmpolicy.Grants })
+		plan, err = cmdutil.Call(ctx, a, cmdutil.With(send, req))
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -84,3 +84,14 @@ hosts:
   - host: '*.shop.example.com'
     team: shop
     new-per-week: 20
+grants:
+  - stack: shop
+    default-capabilities: true
+  - stack: shop
+    mount: /srv/Media
+  - stack: shop
+    mount: /srv/media:ro
+  - stack: shop
+    network: proxy
+  - stack: shop
+    volume: uploads

@@ -1,0 +1,84 @@
+package policies
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/policyedit"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
+)
+
+// ChangeStackGrants adds grants or revokes them.
+func (c *Consents) ChangeStackGrants(ctx context.Context, req *skepv1.ChangeStackGrantsRequest) (*skepv1.ListConsentsResponse, error) {
+	result, err := c.editor.Update(ctx, policyedit.Edit{
+		Request: req, Level: feature.LevelSafeguards, What: "grants for stacks",
+		Change: func(_ *store.Snapshot, p *skepv1.SwarmPolicy) error {
+			if len(req.GetGrants()) == 0 {
+				return model.Invalidf("no grant given")
+			}
+			for _, g := range req.GetGrants() {
+				if err := changeGrant(p, grants.Normal(g), req.GetRevoke()); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return consentList(result.After), nil
+}
+
+func changeGrant(p *skepv1.SwarmPolicy, g *skepv1.StackGrant, revoke bool) error {
+	others := grants.List(p.GetGrants()).Where(func(has *skepv1.StackGrant) bool { return !grants.Same(has, g) })
+	if revoke && len(others) == len(p.GetGrants()) {
+		return model.Errorf(model.NotFound, "stack %s has no grant for %s: `skep allow ls` lists the grants", g.GetStack(), grants.Describe(g))
+	}
+	if p.Grants = others; !revoke {
+		p.Grants = append(p.Grants, g)
+	}
+	return nil
+}
+
+// grantList returns all grants, with the services in the snapshot's scope that use them.
+func grantList(s *store.Snapshot) (list []*skepv1.StackGrantInfo) {
+	for _, g := range s.Policy().GetGrants() {
+		info := &skepv1.StackGrantInfo{Grant: g}
+		for o := range s.WithNamePrefix(model.Services, g.GetStack()+"_") {
+			service, _ := o.(*api.Service)
+			if s.Sees(o) && teams.Of(s).Grants(g.GetStack(), model.NameOf(o)) && usesGrant(s, service.GetSpec(), g) {
+				info.Services = append(info.Services, model.NameOf(o))
+			}
+		}
+		slices.Sort(info.GetServices())
+		list = append(list, info)
+	}
+	return list
+}
+
+func usesGrant(s *store.Snapshot, spec *api.ServiceSpec, g *skepv1.StackGrant) bool {
+	c := spec.GetTask().GetContainer()
+	switch g.GetKind() {
+	case grants.Mount:
+		return slices.ContainsFunc(c.GetMounts(), func(m *api.Mount) bool {
+			return m.GetType() == api.Mount_BIND && grants.Same(g, policy.MountGrant(g.GetStack(), m))
+		})
+	case grants.Volume:
+		return slices.ContainsFunc(c.GetMounts(), func(m *api.Mount) bool {
+			return m.GetType() == api.Mount_VOLUME && m.GetSource() == g.GetName()
+		})
+	case grants.Network:
+		id := s.IDByName(model.Networks, g.GetName())
+		return slices.ContainsFunc(model.NetworksOf(spec), func(a *api.NetworkAttachmentConfig) bool { return a.GetTarget() == id })
+	default:
+		return slices.ContainsFunc(c.GetCapabilityAdd(), policy.IsDefaultCapability)
+	}
+}
