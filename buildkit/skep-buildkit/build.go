@@ -19,6 +19,7 @@ import (
 	"github.com/moby/buildkit/session"
 	"github.com/moby/buildkit/session/auth/authprovider"
 	"github.com/moby/buildkit/session/grpchijack"
+	"github.com/moby/buildkit/session/secrets/secretsprovider"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
@@ -155,7 +156,7 @@ func (s *server) build(w http.ResponseWriter, r *http.Request) error {
 	if up != nil && up.dockerfile == "" {
 		return badRequest("Cannot locate specified Dockerfile: %s", dockerfile)
 	}
-	own, err := s.openSession(ctx, r.Header.Get("X-Registry-Config"))
+	own, err := s.openSession(ctx, r.Header)
 	if err != nil {
 		return err
 	}
@@ -173,10 +174,14 @@ func (s *server) build(w http.ResponseWriter, r *http.Request) error {
 	return s.solve(ctx, own.ID(), o, out, newClassic(out, text, o))
 }
 
-// openSession makes a session for a client that has none. It has nothing but the credentials that came with
-// the request.
-func (s *server) openSession(ctx context.Context, registryConfig string) (*session.Session, error) {
-	credentials, err := parseCredentials(registryConfig)
+// openSession makes a session for a client that has none. It has nothing but the credentials and secrets that came
+// with the request.
+func (s *server) openSession(ctx context.Context, header http.Header) (*session.Session, error) {
+	credentials, err := parseCredentials(header.Get("X-Registry-Config"))
+	if err != nil {
+		return nil, err
+	}
+	secrets, err := parseSecrets(header.Get(secretsHeader))
 	if err != nil {
 		return nil, err
 	}
@@ -185,6 +190,7 @@ func (s *server) openSession(ctx context.Context, registryConfig string) (*sessi
 		return nil, err
 	}
 	own.Allow(authprovider.NewDockerAuthProvider(authprovider.DockerAuthProviderConfig{AuthConfigProvider: credentials.find}))
+	own.Allow(secretsprovider.FromMap(secrets))
 	go func() { _ = own.Run(ctx, grpchijack.Dialer(s.client.ControlClient())) }() // it ends with own
 	return own, nil
 }

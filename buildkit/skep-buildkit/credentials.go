@@ -49,3 +49,13 @@ func registryHost(address string) string {
 	host, _, _ := strings.Cut(address, "/")
 	return host
 }
+
+// secretsHeader has the secrets of a build, as a JSON object of values in base64 by ID. Skep's package buildsecrets sets it.
+const secretsHeader = "Skep-Build-Secrets" //nolint:gosec // the name of a header
+
+func parseSecrets(header string) (secrets map[string][]byte, _ error) {
+	if header != "" && json.Unmarshal([]byte(header), &secrets) != nil { // its error may quote a value
+		return nil, badRequest("the %s header is not a JSON object of base64-encoded values", secretsHeader)
+	}
+	return secrets, nil
+}

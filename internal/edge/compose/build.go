@@ -26,6 +26,9 @@ type Build struct {
 	Ulimits                   []*container.Ulimit
 	ShmSize                   int64
 	NoCache, Pull             bool
+	// Secrets are the values of the build's secrets, by ID. SecretFault says why one has none, which only fails a build.
+	Secrets     map[string][]byte `json:"-"`
+	SecretFault string            `json:",omitempty"`
 	// Unsupported are the keys that need Buildx.
 	Unsupported []string
 }
@@ -34,7 +37,7 @@ type Build struct {
 func builtImage(stack, service string) string { return strings.ToLower(stack + "-" + service) }
 
 // buildOf converts the build key. It returns nil if there is none.
-func buildOf(c types.ServiceConfig) *Build {
+func buildOf(p *types.Project, c types.ServiceConfig) *Build {
 	b := c.Build
 	if b == nil {
 		return nil
@@ -47,11 +50,12 @@ func buildOf(c types.ServiceConfig) *Build {
 	if len(b.Platforms) == 1 {
 		out.Platform = b.Platforms[0]
 	}
+	out.Secrets, out.SecretFault = buildSecrets(p, b)
 	asked := func(attestation string) bool { return attestation != "" && attestation != "false" }
 	given := map[string]bool{
 		"additional_contexts": len(b.AdditionalContexts) > 0, "cache_to": len(b.CacheTo) > 0, "entitlements": len(b.Entitlements) > 0,
 		"no_cache_filter": len(b.NoCacheFilter) > 0, "platforms": len(b.Platforms) > 1, "privileged": b.Privileged,
-		"provenance": asked(b.Provenance), "sbom": asked(b.SBOM), "secrets": len(b.Secrets) > 0, "ssh": len(b.SSH) > 0,
+		"provenance": asked(b.Provenance), "sbom": asked(b.SBOM), "ssh": len(b.SSH) > 0,
 	}
 	out.Unsupported = orNil(slices.DeleteFunc(slices.Sorted(maps.Keys(given)), func(key string) bool { return !given[key] }))
 	return out

@@ -42,7 +42,7 @@ func (s *Stack) skipInactive(p *types.Project) {
 func payloadsOf(services types.Services) (secrets, configs map[string]bool) {
 	secrets, configs = map[string]bool{}, map[string]bool{}
 	for _, c := range services {
-		for _, r := range c.Secrets {
+		for _, r := range slices.Concat(c.Secrets, buildSecretRefs(c)) {
 			secrets[r.Source] = true
 		}
 		for _, r := range c.Configs {

@@ -24,7 +24,7 @@ import (
 // service converts one service.
 func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error) {
 	at := "services." + c.Name
-	build := buildOf(c)
+	build := buildOf(p, c)
 	switch {
 	case c.Image == "" && build != nil:
 		c.Image = builtImage(s.Name, c.Name)

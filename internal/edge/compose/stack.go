@@ -292,6 +292,7 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+	s.dropBuildSecrets(p)
 	if len(s.Services) == 0 {
 		return nil, errors.New("the compose files have no service to deploy; services with profiles need --profile")
 	}

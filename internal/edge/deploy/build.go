@@ -21,9 +21,11 @@ import (
 	"github.com/moby/moby/api/types/registry"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/platform/buildsecrets"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
@@ -83,8 +85,11 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		}
 		return nil
 	case len(s.Build.Unsupported) > 0:
-		return fmt.Errorf("%s needs Buildx: run `docker compose --project-name %s build`, then `skep deploy --no-build`",
+		return fmt.Errorf("%s needs Buildx: run `docker compose --project-name %s build`, then `skep deploy --no-build`. "+
+			"For git, push the image to a registry and name it with the key image",
 			strings.Join(s.Build.Unsupported, ", "), p.stack.Name)
+	case s.Build.SecretFault != "":
+		return errors.New(s.Build.SecretFault)
 	case p.o.DryRun && !p.o.Build:
 		if _, err := os.Stat(s.Build.Context); err != nil && filepath.IsAbs(s.Build.Context) {
 			return fmt.Errorf("read the context: %w", err)
@@ -92,8 +97,25 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		p.warn(warning.Note, fmt.Sprintf("note: service %s: the deployment builds the image %s first", s.Spec.Name, image))
 		return nil
 	}
+	if err := p.checkBuildSecrets(ctx, s.Build.Secrets); err != nil {
+		return err
+	}
 	p.announceBuild(image, s)
-	return explainBuild(p.buildImage(ctx, s.Build, image, p.o.Err))
+	out := buildsecrets.NewMasker(p.o.Err, s.Build.Secrets)
+	defer out.Flush() //nolint:errcheck // there is no other place to report to
+	return explainBuild(p.buildImage(ctx, s.Build, image, out))
+}
+
+// checkBuildSecrets fails if a build cannot get its secrets. An older manager would silently build without them.
+func (p *Deployment) checkBuildSecrets(ctx context.Context, secrets buildsecrets.Values) error {
+	if len(secrets) == 0 {
+		return nil
+	}
+	old, err := p.managerBelow(ctx, feature.LevelSafeguards)
+	if old != "" {
+		return fmt.Errorf("manager %s does not support build secrets: upgrade it to Skep %s", old, feature.SinceVersion(feature.LevelSafeguards))
+	}
+	return cmp.Or(err, secrets.Check())
 }
 
 // explainBuild adds the consequence and the next step to the error of a build, if there is one.
@@ -104,7 +126,7 @@ func explainBuild(err error) error {
 			"or use --no-build if an admin has built it", err)
 	case err != nil && strings.Contains(err.Error(), "failed to resolve source metadata"):
 		return fmt.Errorf("%w\nnothing was deployed: a base image must be in a registry, or on the manager that builds. "+
-			"For git, that is the leader", err)
+			"For git, that is the leader. A private one needs `docker login`, or for git `skep registry login`", err)
 	case err != nil:
 		return fmt.Errorf("%w\nnothing was deployed", err)
 	}
@@ -118,6 +140,7 @@ func (p *Deployment) buildImage(ctx context.Context, b *compose.Build, image str
 		Labels: builtLabels(b, image), CacheFrom: b.CacheFrom, ExtraHosts: b.Hosts, Ulimits: b.Ulimits, ShmSize: b.ShmSize, NoCache: b.NoCache,
 		PullParent: b.Pull, Remove: true, AuthConfigs: p.allCredentials(),
 	}
+	ctx = buildsecrets.NewContext(ctx, b.Secrets)
 	if b.Platform != "" {
 		platform, err := platforms.Parse(b.Platform)
 		if err != nil {

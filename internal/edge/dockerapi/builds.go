@@ -10,7 +10,9 @@ import (
 
 	"github.com/distribution/reference"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/policy"
@@ -21,6 +23,9 @@ import (
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/buildcontext"
 )
+
+// registryConfigHeader has the registry credentials of a build.
+const registryConfigHeader = "X-Registry-Config"
 
 // guardBuilds opens POST /build to operators, for the images of the stacks whose builds an admin has allowed.
 func (a *API) guardBuilds(routes []httpapi.Route) {
@@ -37,11 +42,13 @@ func (a *API) guardBuilds(routes []httpapi.Route) {
 			query.Del("buildid")
 		}
 		if caller.Role != users.Admin {
-			if err := a.checkBuild(r.Context(), caller, query); err != nil {
+			stored, err := a.admitBuild(r.Context(), caller, query)
+			if err != nil {
 				return model.Errorf(model.Denied, "permission denied: cannot build an image: %s has the role %s, but %v",
 					caller.Who, caller.Role, err)
 			}
 			query.Set("restricted", "1")
+			r.Header.Set(registryConfigHeader, logins.AddToConfig(r.Header.Get(registryConfigHeader), stored))
 		}
 		if isReduced {
 			query.Set(buildcontext.KeyParam, buildcontext.KeyOf(caller.Account(), key))
@@ -51,17 +58,27 @@ func (a *API) guardBuilds(routes []httpapi.Route) {
 	}
 }
 
-// checkBuild says why an operator may not run a build.
-func (a *API) checkBuild(ctx context.Context, caller authz.Caller, query url.Values) error {
+// admitBuild checks an operator's build, and returns the swarm's logins for its stack. The operator never receives them.
+func (a *API) admitBuild(ctx context.Context, caller authz.Caller, query url.Values) ([]*skepv1.RegistryLogin, error) {
 	cursor, err := a.manager.Follow()
 	if err != nil {
-		return model.Invalidf("a build on a worker needs the role admin")
+		return nil, model.Invalidf("a build on a worker needs the role admin")
 	}
+	s := cursor.Snapshot()
+	if err := a.checkBuild(ctx, s, caller, query); err != nil {
+		return nil, err
+	}
+	named, _ := reference.ParseNormalizedNamed(query.Get("t")) // checkBuild has parsed it
+	return logins.OfService(s, stackOfBuild(s, caller.Scope, reference.FamiliarName(named))+"_x"), nil
+}
+
+// checkBuild says why an operator may not run a build.
+func (a *API) checkBuild(ctx context.Context, s *store.Snapshot, caller authz.Caller, query url.Values) error {
 	if len(query["t"]) == 0 {
 		return model.Invalidf("a build without a tag needs the role admin")
 	}
 	for _, tag := range query["t"] {
-		if err := checkBuildTag(cursor.Snapshot(), caller.Scope, tag); err != nil {
+		if err := checkBuildTag(s, caller.Scope, tag); err != nil {
 			return err
 		}
 		if a.images.IsPulled(ctx, tag) {
@@ -98,22 +115,12 @@ func checkBuildTag(s *store.Snapshot, scope users.Scope, tag string) error {
 	if _, hasDigest := named.(reference.Digested); err != nil || hasDigest || reference.Domain(named) != "docker.io" {
 		return model.Invalidf("building %.100q, which is not a name without a registry, needs the role admin", tag)
 	}
-	name, known := reference.FamiliarName(named), slices.Concat(users.Stacks(s), scope.Stacks())
-	rules := policy.Of(s)
-	if rule, _ := policy.ForConsent(containeropt.ConsentBuilds); rules.Setting(rule.Name) != nil {
-		known = append(known, rules.Setting(rule.Name).GetExcept()...)
-	}
-	for service := range s.Services() {
-		known = append(known, stackname.FromLabel(service.GetSpec().GetAnnotations()))
-	}
-	stack := stackname.ImageOwner(name, known)
-	if stack == "" { // a new one
-		stack = name[:max(0, strings.LastIndexAny(name, "_-/"))]
-	}
+	name := reference.FamiliarName(named)
+	stack := stackOfBuild(s, scope, name)
 	switch service := stack + "_x"; {
 	case stack == "" || !scope.HoldsImage(name) || !scope.Holds(service):
 		return model.Invalidf("building %s, which is not named after a stack in the scope, needs the role admin: name it STACK-SERVICE", name)
-	case !slices.Contains(rules.Consents(service), containeropt.ConsentBuilds):
+	case !slices.Contains(policy.Of(s).Consents(service), containeropt.ConsentBuilds):
 		return model.Invalidf("a build needs the role admin, unless an admin runs `skep allow builds --stack %s`", stack)
 	}
 	for service := range s.Services() {
@@ -126,4 +133,21 @@ func checkBuildTag(s *store.Snapshot, scope users.Scope, tag string) error {
 		}
 	}
 	return nil
+}
+
+// stackOfBuild returns the stack after which an image is named, or "".
+func stackOfBuild(s *store.Snapshot, scope users.Scope, name string) string {
+	known := slices.Concat(users.Stacks(s), scope.Stacks())
+	rules := policy.Of(s)
+	if rule, _ := policy.ForConsent(containeropt.ConsentBuilds); rules.Setting(rule.Name) != nil {
+		known = append(known, rules.Setting(rule.Name).GetExcept()...)
+	}
+	for service := range s.Services() {
+		known = append(known, stackname.FromLabel(service.GetSpec().GetAnnotations()))
+	}
+	stack := stackname.ImageOwner(name, known)
+	if stack == "" { // a new one
+		stack = name[:max(0, strings.LastIndexAny(name, "_-/"))]
+	}
+	return stack
 }

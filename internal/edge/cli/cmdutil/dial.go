@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 	"github.com/skep-dev/skep/internal/edge/multiplex"
+	"github.com/skep-dev/skep/internal/platform/buildsecrets"
 )
 
 // session opens the connections of a command to one server.
@@ -100,7 +101,7 @@ func withTransport(t *http.Transport) client.Opt {
 }
 
 func newClient(host string, opts ...client.Opt) (*client.Client, error) {
-	c, err := client.New(append(opts, client.WithUserAgent("skep"))...)
+	c, err := client.New(append(opts, client.WithUserAgent("skep"), client.WithHTTPRequestHook(buildsecrets.AddHeader))...)
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", host, err)
 	}
