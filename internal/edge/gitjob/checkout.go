@@ -11,6 +11,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"unicode"
 
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/filemode"
@@ -106,6 +107,7 @@ func (w *writer) entry(parent *object.Tree, entry object.TreeEntry, name string)
 		w.notes = append(w.notes, fmt.Sprintf("%q is a submodule, and is left empty", name))
 		return w.root.Mkdir(name, 0o755)
 	}
+	parent, entry = withPrintableName(*parent, entry)
 	if entry.Mode == filemode.Dir {
 		below, err := parent.Tree(entry.Name)
 		if err == nil {
@@ -127,6 +129,19 @@ func (w *writer) entry(parent *object.Tree, entry object.TreeEntry, name string)
 		return fmt.Errorf("check out %q: %w", name, err)
 	}
 	return nil
+}
+
+// withPrintableName returns a tree with only one entry, whose name has no control characters. The library refuses to read
+// an entry that has some, although git checks it out: macOS keeps the icon of a folder in "Icon\r".
+func withPrintableName(t object.Tree, entry object.TreeEntry) (*object.Tree, object.TreeEntry) {
+	entry.Name = strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return '_'
+		}
+		return r
+	}, entry.Name)
+	t.Entries = []object.TreeEntry{entry}
+	return &t, entry
 }
 
 // file writes a file or a symbolic link, and verifies that it has the content that the commit names.

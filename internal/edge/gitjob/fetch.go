@@ -17,6 +17,8 @@ import (
 	"github.com/go-git/go-git/v5/plumbing"
 	"github.com/go-git/go-git/v5/plumbing/cache"
 	"github.com/go-git/go-git/v5/plumbing/object"
+	"github.com/go-git/go-git/v5/plumbing/protocol/packp/capability"
+	"github.com/go-git/go-git/v5/plumbing/transport"
 	"github.com/go-git/go-git/v5/storage/filesystem"
 	"google.golang.org/protobuf/proto"
 
@@ -90,10 +92,17 @@ func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := errors.Join(proto.Unmarshal(request.Record, r), os.RemoveAll(workDir)); err != nil {
 		return err
 	}
+	requestMultiACK()
 	results := json.NewEncoder(out)
 	return results.Encode(fetch(ctx, r, request.Skip, func(head string) {
 		_ = results.Encode(refused(head, "the git client has crashed, as it does if the repository needs more memory than the job has"))
 	}))
+}
+
+// requestMultiACK makes this process request the capability multi_ack, without which Azure DevOps refuses a fetch. The
+// library omits it because it cannot negotiate common commits with it, but a fetch into an empty store has none.
+func requestMultiACK() {
+	transport.UnsupportedCapabilities = []capability.Capability{capability.ThinPack}
 }
 
 func refused(head, why string) fetched {

@@ -5,11 +5,13 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/go-git/go-git/v5"
 	"github.com/go-git/go-git/v5/config"
@@ -23,6 +25,9 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 )
+
+// defaultUser is sent with a token if the URL names no user.
+const defaultUser = "x-access-token"
 
 // remote is the server of a repository, with the credentials for it.
 type remote struct {
@@ -45,7 +50,7 @@ func newRemote(r *skepv1.GitRecord) *remote {
 			HostKeyCallback: server.checkHostKey, HostKeyAlgorithms: hostKeyAlgorithms(r.GetSource().GetHostKeys()),
 		}}
 	case r.GetToken() != "":
-		server.auth = &githttp.BasicAuth{Username: cmp.Or(user, "x-access-token"), Password: r.GetToken()}
+		server.auth = &githttp.BasicAuth{Username: cmp.Or(user, defaultUser), Password: r.GetToken()}
 	}
 	return server
 }
@@ -158,19 +163,55 @@ func (r *remote) unreachable(err error) fetched {
 			what, ssh.FingerprintSHA256(r.offered), stack)}
 	case errors.Is(err, transport.ErrEmptyRemoteRepository):
 		text = "the repository is empty: push a commit"
+	case strings.Contains(text, "object-format=sha256"): // the library quotes the capabilities that it cannot parse
+		text = "the repository has the object format SHA-256, but Skep reads only SHA-1: deploy it from CI with `skep deploy`"
+	case isRefused && isAzureSSH(r.source):
+		text = "Azure DevOps accepts no Ed25519 deploy key: run `skep git add` again with the HTTPS URL and --token-file"
 	case isRefused && gitsource.UsesSSH(r.source):
 		text = "the server refuses the deploy key: add it to the repository; `skep git ls " + stack + "` shows it"
 	case isRefused && r.auth == nil:
 		text = "the server requires a token: run `skep git add` again with --token-file"
 	case isRefused:
-		text = "the server refuses the token: run `skep git add` again with a valid one in --token-file"
+		text = "the server refuses the token: run `skep git add` again with a valid one in --token-file" + r.userAdvice()
 	case isHidden:
 		text = "the server has no such repository, or the deploy key or token may not read it: check the URL " + r.source.GetUrl()
 	case untrusted:
 		text += ": if the server has a private CA, run `skep git add` again with --ca-file"
 	}
+	if reason := serverReason(err); reason != "" {
+		text += ". The server says: " + reason
+	}
 	if basic, ok := r.auth.(*githttp.BasicAuth); ok { // errors quote responses, which could repeat it
-		text = strings.ReplaceAll(text, basic.Password, "***")
+		encoded := base64.StdEncoding.EncodeToString([]byte(basic.Username + ":" + basic.Password))
+		text = strings.NewReplacer(encoded, "***", basic.Password, "***").Replace(text)
 	}
 	return fetched{Unreachable: strings.ToValidUTF8(text[:min(len(text), 1000)], "?")}
+}
+
+func isAzureSSH(s *skepv1.GitSource) bool {
+	return strings.Contains(s.GetUrl(), "@ssh.dev.azure.com") || strings.Contains(s.GetUrl(), "@vs-ssh.visualstudio.com")
+}
+
+// userAdvice says which user was sent with a refused token, since some servers accept only one.
+func (r *remote) userAdvice() string {
+	user := "the user in the URL"
+	if basic, ok := r.auth.(*githttp.BasicAuth); ok && basic.Username == defaultUser {
+		user = "the user " + defaultUser
+	}
+	return ". It was sent with " + user + "; an access token of Bitbucket needs https://x-token-auth@HOST/PATH"
+}
+
+// serverReason returns the body of a response with status 403 or an unexpected one, in one line. It omits web pages.
+func serverReason(err error) string {
+	_, body, _ := strings.Cut(err.Error(), transport.ErrAuthorizationFailed.Error()+": ")
+	if unexpected, ok := errors.AsType[*plumbing.UnexpectedError](err); ok {
+		if response, ok := errors.AsType[*githttp.Err](unexpected.Err); ok {
+			body = response.Reason
+		}
+	}
+	body = strings.Join(strings.FieldsFunc(body, func(r rune) bool { return !unicode.IsPrint(r) }), " ")
+	if body = strings.TrimSpace(body); strings.HasPrefix(body, "<") {
+		return ""
+	}
+	return body
 }

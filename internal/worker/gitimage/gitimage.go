@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 
@@ -59,13 +60,25 @@ func (p *Provider) Mounts() ([]mount.Mount, error) {
 			return nil, err
 		}
 	}
-	const debian = "/etc/ssl/certs/ca-certificates.crt"
-	for _, bundle := range []string{debian, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"} {
-		if _, err := os.Stat(bundle); err == nil {
-			return append(mounts, mount.Mount{Type: mount.TypeBind, Source: bundle, Target: debian, ReadOnly: true}), nil
-		}
+	if bundle := rootCertificates("/"); bundle != "" {
+		mounts = append(mounts, mount.Mount{Type: mount.TypeBind, Source: bundle, Target: debianBundle, ReadOnly: true})
 	}
 	return mounts, nil
+}
+
+const debianBundle = "/etc/ssl/certs/ca-certificates.crt"
+
+// rootCertificates returns the file with the root certificates of a file system, or "". It looks where package x509 does.
+func rootCertificates(root string) string {
+	for _, bundle := range []string{
+		debianBundle, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/pki/tls/cacert.pem",
+		"/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/cert.pem",
+	} {
+		if _, err := os.Stat(filepath.Join(root, bundle)); err == nil {
+			return bundle
+		}
+	}
+	return ""
 }
 
 // checkStatic refuses a program that needs the host's libraries.
