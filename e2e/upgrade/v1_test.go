@@ -25,6 +25,7 @@ func TestFromV1(t *testing.T) {
 	u.LoadImages(t)
 	scenarios := []v1Scenario{
 		newDamagedCheckout(t, u), newRenamedVolumes(t, u), newStateBackups(t, u),
+		newFirstGrant(t, u),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}
