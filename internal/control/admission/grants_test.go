@@ -269,3 +269,11 @@ func TestPlanListsAllMissingGrants(t *testing.T) {
 		}
 	}
 }
+
+func TestGitJobMayLabelAnAdminsService(t *testing.T) {
+	t.Parallel()
+	s, anna, _ := newTeams(t)
+	s.want(s.update(t.Context(), forward, mounts("/")), "")
+	s.want(s.update(anna, forward, mounts("/"), fixture.WithLabel("skep.files", "copy")), "")
+	s.want(s.update(anna, forward, mounts("/"), fixture.WithLabel("other", "copy")), "needs the role admin")
+}

@@ -138,11 +138,15 @@ func NeedsAdmin(old, spec *api.ServiceSpec, allowed Allowance) string {
 	return by[0]
 }
 
-// SameProgram reports whether two specs differ at most in the number of replicas, a forced restart and registry
-// credentials. Another value of a secret counts as a change, because a secret can be a script or a configuration file.
+// SameProgram reports whether two specs differ at most in the number of replicas, a forced restart, registry
+// credentials, and the label that a deployment from git gives every service. Another value of a secret counts as a
+// change, because a secret can be a script or a configuration file.
 func SameProgram(old, spec *api.ServiceSpec) bool {
 	old, spec = specdiff.Normal(old), specdiff.Normal(spec)
 	for _, s := range []*api.ServiceSpec{old, spec} {
+		if labels := s.GetAnnotations().GetLabels(); labels[volumespec.FilesLabel] == volumespec.FilesCopy {
+			delete(labels, volumespec.FilesLabel)
+		}
 		if r := s.GetReplicated(); r != nil {
 			r.Replicas = 0
 		}
