@@ -2,6 +2,7 @@ package gitjob
 
 import (
 	"bytes"
+	"encoding/pem"
 	"io"
 	"net/http"
 	"net/http/cgi"
@@ -21,9 +22,10 @@ import (
 // serveRemote returns a remote, with the token "honey", whose server is a handler on the loopback interface.
 func serveRemote(t *testing.T, handler http.HandlerFunc) *remote {
 	t.Helper()
-	server := httptest.NewServer(handler)
+	server := httptest.NewTLSServer(handler)
 	t.Cleanup(server.Close)
-	return newRemote(&skepv1.GitRecord{Source: &skepv1.GitSource{Url: server.URL + "/.git"}, Token: "honey"})
+	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	return newRemote(&skepv1.GitRecord{Source: &skepv1.GitSource{Url: server.URL + "/.git", CaCertificates: string(ca)}, Token: "honey"})
 }
 
 // gitBackend serves a new repository with one commit.
