@@ -554,10 +554,10 @@ const file_skep_v1_hostpaths_proto_rawDesc = "" +
 	"\bhostname\x18\x03 \x01(\tR\bhostname\x123\n" +
 	"\aleft_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06leftAt\x12\x1a\n" +
 	"\baccepted\x18\x05 \x01(\bR\baccepted\x12\x18\n" +
-	"\awritten\x18\x06 \x01(\bR\awritten2t\n" +
-	"\tHostPaths\x12g\n" +
-	"\rFindHostPaths\x12\x1d.skep.v1.FindHostPathsRequest\x1a\x1e.skep.v1.FindHostPathsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
-	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\awritten\x18\x06 \x01(\bR\awritten2v\n" +
+	"\tHostPaths\x12i\n" +
+	"\rFindHostPaths\x12\x1d.skep.v1.FindHostPathsRequest\x1a\x1e.skep.v1.FindHostPathsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_hostpaths_proto_rawDescOnce sync.Once

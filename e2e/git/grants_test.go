@@ -54,7 +54,7 @@ volumes: {uploads: {name: uploads}}
 	f.Sh(t, "skep disallow mount '"+host+"/my media' --stack shop; skep git sync shop --force")
 	f.WantFailure(t, operator+"skep exec shop_web true", "needs the role admin")
 	f.Push(t, "Change a file", "site.conf", "two")
-	f.Want(t, operator+"chmod 644 site.conf; skep --json deploy --name shop --plan || true", "missingGrants")
+	f.Want(t, operator+"chmod 644 site.conf; skep --json deploy --name shop --plan || true", "missing_grants")
 	f.followGrantAdvice(t, f.WantFailure(t, "skep git sync shop", "skep allow mount"))
 	f.Want(t, "skep git sync shop; skep exec shop_web cat /site.conf", "two")
 

@@ -47,9 +47,9 @@ func (a *API) volumeEndpoints() []Endpoint {
 			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),
 		forward(a, Endpoint{
-			Pattern: "POST /skep/v1/host-paths/find", Role: users.Admin, MaxBody: largeBody,
+			Pattern: "POST /skep/v1/host-paths/find", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
 			Summary: "looked for paths on the nodes",
-			Doc:     "Says which nodes have the sources of some bind mounts. The admission rules must allow these mounts.",
+			Doc:     "Says which nodes have the sources of some bind mounts. The caller must be allowed to mount them.",
 		}, skepv1.NewHostPathsClient, skepv1.HostPathsClient.FindHostPaths, func(r *http.Request, _ *skepv1.FindHostPathsRequest) {
 			authz.SetDryRun(r, true)
 		}),
