@@ -23,6 +23,9 @@ type DeploymentRequest struct {
 	Timeout time.Duration `json:",omitempty"`
 	// Message is one line that the history of the stack records, such as a commit. It needs Skep 0.22.0 on all managers.
 	Message string `json:",omitempty"`
+	// ProtectJobs starts nothing while a job or migration of the stack is running; the response then names that service.
+	// Managers before Skep 1.1.0 ignore it.
+	ProtectJobs bool `json:",omitempty"`
 }
 
 // DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.

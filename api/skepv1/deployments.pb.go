@@ -537,8 +537,10 @@ type StartDeploymentRequest struct {
 	// The client's address, for the audit log.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	// Set by a manager that has resolved the images in the definitions.
-	Digest        string             `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
-	Options       *DeploymentOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
+	Digest  string             `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
+	Options *DeploymentOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
+	// Start nothing while a job or migration of the stack is running. A leader before 1.1.0 ignores it.
+	ProtectJobs   bool `protobuf:"varint,6,opt,name=protect_jobs,json=protectJobs,proto3" json:"protect_jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -608,6 +610,13 @@ func (x *StartDeploymentRequest) GetOptions() *DeploymentOptions {
 	return nil
 }
 
+func (x *StartDeploymentRequest) GetProtectJobs() bool {
+	if x != nil {
+		return x.ProtectJobs
+	}
+	return false
+}
+
 type StartDeploymentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the raft log at which the deployment was stored.
@@ -617,7 +626,9 @@ type StartDeploymentResponse struct {
 	// True if it was already running.
 	Joined bool `protobuf:"varint,3,opt,name=joined,proto3" json:"joined,omitempty"`
 	// Warnings about its images.
-	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// If set, nothing was started, because of protect_jobs and this service.
+	RunningJob    string `protobuf:"bytes,5,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +689,13 @@ func (x *StartDeploymentResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *StartDeploymentResponse) GetRunningJob() string {
+	if x != nil {
+		return x.RunningJob
+	}
+	return ""
 }
 
 type GetDeploymentRequest struct {
@@ -935,19 +953,22 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x06images\x18\t \x03(\tR\x06images\x12\x18\n" +
 	"\avolumes\x18\n" +
 	" \x03(\tR\avolumes\x12 \n" +
-	"\vconstraints\x18\v \x03(\tR\vconstraints\"\xc8\x01\n" +
+	"\vconstraints\x18\v \x03(\tR\vconstraints\"\xeb\x01\n" +
 	"\x16StartDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x126\n" +
 	"\bservices\x18\x02 \x03(\v2\x1a.skep.v1.DeploymentServiceR\bservices\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\tR\x06digest\x124\n" +
-	"\aoptions\x18\x05 \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\"|\n" +
+	"\aoptions\x18\x05 \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x12!\n" +
+	"\fprotect_jobs\x18\x06 \x01(\bR\vprotectJobs\"\x9d\x01\n" +
 	"\x17StartDeploymentResponse\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x01 \x01(\x04R\traftIndex\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x16\n" +
 	"\x06joined\x18\x03 \x01(\bR\x06joined\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"V\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12\x1f\n" +
+	"\vrunning_job\x18\x05 \x01(\tR\n" +
+	"runningJob\"V\n" +
 	"\x14GetDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +

@@ -37,6 +37,10 @@ const (
 	GitStatus_FAILED GitStatus_State = 3
 	// The deployment ended without a verdict on the commit, and is tried again.
 	GitStatus_RETRYING GitStatus_State = 4
+	// The commit would hide data, and nothing was changed. It is deployed once an operator accepts it.
+	GitStatus_HELD GitStatus_State = 5
+	// The deployment cannot begin yet, such as for lack of an image, and is tried again.
+	GitStatus_WAITING GitStatus_State = 6
 )
 
 // Enum value maps for GitStatus_State.
@@ -47,6 +51,8 @@ var (
 		2: "DEPLOYED",
 		3: "FAILED",
 		4: "RETRYING",
+		5: "HELD",
+		6: "WAITING",
 	}
 	GitStatus_State_value = map[string]int32{
 		"NONE":      0,
@@ -54,6 +60,8 @@ var (
 		"DEPLOYED":  2,
 		"FAILED":    3,
 		"RETRYING":  4,
+		"HELD":      5,
+		"WAITING":   6,
 	}
 )
 
@@ -89,7 +97,7 @@ type ControlGitRequest_Action int32
 const (
 	// Check the branch now, and try a failed commit again.
 	ControlGitRequest_SYNC ControlGitRequest_Action = 0
-	// Also deploy a commit that has been deployed.
+	// Also deploy a commit that has been deployed, and wait neither for a migration nor for an image.
 	ControlGitRequest_FORCE  ControlGitRequest_Action = 1
 	ControlGitRequest_PAUSE  ControlGitRequest_Action = 2
 	ControlGitRequest_RESUME ControlGitRequest_Action = 3
@@ -135,7 +143,56 @@ func (x ControlGitRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Action.Descriptor instead.
 func (ControlGitRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{11, 0}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12, 0}
+}
+
+type ControlGitRequest_Hold int32
+
+const (
+	ControlGitRequest_HOLD_UNCHANGED ControlGitRequest_Hold = 0
+	ControlGitRequest_HOLD_ON        ControlGitRequest_Hold = 1
+	ControlGitRequest_HOLD_OFF       ControlGitRequest_Hold = 2
+)
+
+// Enum value maps for ControlGitRequest_Hold.
+var (
+	ControlGitRequest_Hold_name = map[int32]string{
+		0: "HOLD_UNCHANGED",
+		1: "HOLD_ON",
+		2: "HOLD_OFF",
+	}
+	ControlGitRequest_Hold_value = map[string]int32{
+		"HOLD_UNCHANGED": 0,
+		"HOLD_ON":        1,
+		"HOLD_OFF":       2,
+	}
+)
+
+func (x ControlGitRequest_Hold) Enum() *ControlGitRequest_Hold {
+	p := new(ControlGitRequest_Hold)
+	*p = x
+	return p
+}
+
+func (x ControlGitRequest_Hold) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ControlGitRequest_Hold) Descriptor() protoreflect.EnumDescriptor {
+	return file_skep_v1_git_proto_enumTypes[2].Descriptor()
+}
+
+func (ControlGitRequest_Hold) Type() protoreflect.EnumType {
+	return &file_skep_v1_git_proto_enumTypes[2]
+}
+
+func (x ControlGitRequest_Hold) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ControlGitRequest_Hold.Descriptor instead.
+func (ControlGitRequest_Hold) EnumDescriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12, 1}
 }
 
 // GitSource says what a stack is deployed from.
@@ -164,8 +221,10 @@ type GitSource struct {
 	HostKeys []string `protobuf:"bytes,11,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	// Further root certificates for HTTPS, in PEM.
 	CaCertificates string `protobuf:"bytes,12,opt,name=ca_certificates,json=caCertificates,proto3" json:"ca_certificates,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The active profiles of the compose files.
+	Profiles      []string `protobuf:"bytes,13,rep,name=profiles,proto3" json:"profiles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitSource) Reset() {
@@ -282,6 +341,13 @@ func (x *GitSource) GetCaCertificates() string {
 	return ""
 }
 
+func (x *GitSource) GetProfiles() []string {
+	if x != nil {
+		return x.Profiles
+	}
+	return nil
+}
+
 // GitRecord is the payload of a resource of kind skep.git, named skep.git/STACK. Only the stack's job receives it.
 type GitRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -296,9 +362,15 @@ type GitRecord struct {
 	// Counts the changes of what is deployed from a commit: its repository, files and options.
 	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Counts the requests for a check. forced_sync is the last one that deploys an unchanged commit too.
-	Sync          uint64     `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
-	ForcedSync    uint64     `protobuf:"varint,8,opt,name=forced_sync,json=forcedSync,proto3" json:"forced_sync,omitempty"`
-	Status        *GitStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	Sync       uint64     `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
+	ForcedSync uint64     `protobuf:"varint,8,opt,name=forced_sync,json=forcedSync,proto3" json:"forced_sync,omitempty"`
+	Status     *GitStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	// Hold the commits that would hide data.
+	Hold bool `protobuf:"varint,10,opt,name=hold,proto3" json:"hold,omitempty"`
+	// Identifies the held content that an operator has accepted, until it is deployed.
+	Accepted string `protobuf:"bytes,11,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// Counts the requests for a plan.
+	PlanRequest   uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +468,27 @@ func (x *GitRecord) GetStatus() *GitStatus {
 	return nil
 }
 
+func (x *GitRecord) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+func (x *GitRecord) GetAccepted() string {
+	if x != nil {
+		return x.Accepted
+	}
+	return ""
+}
+
+func (x *GitRecord) GetPlanRequest() uint64 {
+	if x != nil {
+		return x.PlanRequest
+	}
+	return 0
+}
+
 // GitCommit describes a commit.
 type GitCommit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -470,7 +563,7 @@ type GitStatus struct {
 	// The state of attempted, and since when.
 	State     GitStatus_State        `protobuf:"varint,5,opt,name=state,proto3,enum=skep.v1.GitStatus_State" json:"state,omitempty"`
 	ChangedAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=changed_at,json=changedAt,proto3" json:"changed_at,omitempty"`
-	// Why attempted failed, and the end of the deployment's output.
+	// Why attempted has failed, is held or waits, and the end of the deployment's output.
 	Error  string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
 	Output string `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
 	// The number of attempts without a verdict.
@@ -486,8 +579,16 @@ type GitStatus struct {
 	// Set by the leader: the message in the history of what ran once deployed was deployed. It names an earlier commit if
 	// that one changed no service.
 	DeployedMessage string `protobuf:"bytes,14,opt,name=deployed_message,json=deployedMessage,proto3" json:"deployed_message,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The warnings and notes of attempted, the most serious first.
+	Warnings []*Warning `protobuf:"bytes,16,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The commit whose unfinished deployment a newer one has replaced.
+	Replaced *GitCommit `protobuf:"bytes,17,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// The running job or migration for whose end head waits.
+	BlockedBy string `protobuf:"bytes,18,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	// The last plan that was requested.
+	Plan          *GitPlan `protobuf:"bytes,19,opt,name=plan,proto3" json:"plan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitStatus) Reset() {
@@ -625,6 +726,124 @@ func (x *GitStatus) GetDeployedMessage() string {
 	return ""
 }
 
+func (x *GitStatus) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *GitStatus) GetReplaced() *GitCommit {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *GitStatus) GetBlockedBy() string {
+	if x != nil {
+		return x.BlockedBy
+	}
+	return ""
+}
+
+func (x *GitStatus) GetPlan() *GitPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+// GitPlan says what the deployment of a commit would do.
+type GitPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The request that it answers.
+	Request uint64 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
+	// Unset if the branch could not be read.
+	Commit *GitCommit `protobuf:"bytes,2,opt,name=commit,proto3" json:"commit,omitempty"`
+	// The steps, as `skep deploy --plan` prints them.
+	Text     string     `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Warnings []*Warning `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Why the commit cannot be deployed.
+	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// The grants that the stack lacks for it.
+	MissingGrants []*StackGrant `protobuf:"bytes,6,rep,name=missing_grants,json=missingGrants,proto3" json:"missing_grants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GitPlan) Reset() {
+	*x = GitPlan{}
+	mi := &file_skep_v1_git_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GitPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GitPlan) ProtoMessage() {}
+
+func (x *GitPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GitPlan.ProtoReflect.Descriptor instead.
+func (*GitPlan) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GitPlan) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+func (x *GitPlan) GetCommit() *GitCommit {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+func (x *GitPlan) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *GitPlan) GetWarnings() []*Warning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *GitPlan) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *GitPlan) GetMissingGrants() []*StackGrant {
+	if x != nil {
+		return x.MissingGrants
+	}
+	return nil
+}
+
 // GitOrder is what the job of a stack works from.
 type GitOrder struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -634,14 +853,18 @@ type GitOrder struct {
 	// Changes with every request to the job.
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The version of Skep on the job's node. The job restarts when it changes, and so gets the node's new programs.
-	NodeVersion   string `protobuf:"bytes,4,opt,name=node_version,json=nodeVersion,proto3" json:"node_version,omitempty"`
+	NodeVersion string `protobuf:"bytes,4,opt,name=node_version,json=nodeVersion,proto3" json:"node_version,omitempty"`
+	// The swarm's feature level; zero from a leader before 1.1.0.
+	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
+	// A job or migration of the stack that a deployment could interrupt.
+	RunningJob    string `protobuf:"bytes,6,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitOrder) Reset() {
 	*x = GitOrder{}
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +876,7 @@ func (x *GitOrder) String() string {
 func (*GitOrder) ProtoMessage() {}
 
 func (x *GitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +889,7 @@ func (x *GitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitOrder.ProtoReflect.Descriptor instead.
 func (*GitOrder) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GitOrder) GetRecord() *GitRecord {
@@ -697,6 +920,20 @@ func (x *GitOrder) GetNodeVersion() string {
 	return ""
 }
 
+func (x *GitOrder) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *GitOrder) GetRunningJob() string {
+	if x != nil {
+		return x.RunningJob
+	}
+	return ""
+}
+
 // GitInfo describes the connection of a stack, without its credentials.
 type GitInfo struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -713,15 +950,19 @@ type GitInfo struct {
 	// The state in words, such as "deployed" or "failed: ...".
 	Summary string `protobuf:"bytes,8,opt,name=summary,proto3" json:"summary,omitempty"`
 	// The name of the job, and why it does not run, if so.
-	Job           string `protobuf:"bytes,9,opt,name=job,proto3" json:"job,omitempty"`
-	JobError      string `protobuf:"bytes,10,opt,name=job_error,json=jobError,proto3" json:"job_error,omitempty"`
+	Job      string `protobuf:"bytes,9,opt,name=job,proto3" json:"job,omitempty"`
+	JobError string `protobuf:"bytes,10,opt,name=job_error,json=jobError,proto3" json:"job_error,omitempty"`
+	// True if commits that would hide data are held.
+	Hold bool `protobuf:"varint,11,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The last request for a plan. It is complete once status.plan.request has reached it.
+	PlanRequest   uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitInfo) Reset() {
 	*x = GitInfo{}
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +974,7 @@ func (x *GitInfo) String() string {
 func (*GitInfo) ProtoMessage() {}
 
 func (x *GitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +987,7 @@ func (x *GitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitInfo.ProtoReflect.Descriptor instead.
 func (*GitInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GitInfo) GetSource() *GitSource {
@@ -819,6 +1060,20 @@ func (x *GitInfo) GetJobError() string {
 	return ""
 }
 
+func (x *GitInfo) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
+}
+
+func (x *GitInfo) GetPlanRequest() uint64 {
+	if x != nil {
+		return x.PlanRequest
+	}
+	return 0
+}
+
 type ListGitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for all stacks.
@@ -829,7 +1084,7 @@ type ListGitRequest struct {
 
 func (x *ListGitRequest) Reset() {
 	*x = ListGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +1096,7 @@ func (x *ListGitRequest) String() string {
 func (*ListGitRequest) ProtoMessage() {}
 
 func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +1109,7 @@ func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitRequest.ProtoReflect.Descriptor instead.
 func (*ListGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListGitRequest) GetStack() string {
@@ -873,7 +1128,7 @@ type ListGitResponse struct {
 
 func (x *ListGitResponse) Reset() {
 	*x = ListGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -885,7 +1140,7 @@ func (x *ListGitResponse) String() string {
 func (*ListGitResponse) ProtoMessage() {}
 
 func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -898,7 +1153,7 @@ func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitResponse.ProtoReflect.Descriptor instead.
 func (*ListGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListGitResponse) GetStacks() []*GitInfo {
@@ -912,14 +1167,16 @@ type PutGitRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Source *GitSource             `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// Empty keeps the stored token, if the URL is the same.
-	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	// Pause the stack, so that the plan can be reviewed first. It has no effect if the job is too old to plan.
+	Pause         bool `protobuf:"varint,3,opt,name=pause,proto3" json:"pause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutGitRequest) Reset() {
 	*x = PutGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -931,7 +1188,7 @@ func (x *PutGitRequest) String() string {
 func (*PutGitRequest) ProtoMessage() {}
 
 func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -944,7 +1201,7 @@ func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGitRequest.ProtoReflect.Descriptor instead.
 func (*PutGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PutGitRequest) GetSource() *GitSource {
@@ -961,6 +1218,13 @@ func (x *PutGitRequest) GetToken() string {
 	return ""
 }
 
+func (x *PutGitRequest) GetPause() bool {
+	if x != nil {
+		return x.Pause
+	}
+	return false
+}
+
 type RemoveGitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -970,7 +1234,7 @@ type RemoveGitRequest struct {
 
 func (x *RemoveGitRequest) Reset() {
 	*x = RemoveGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1246,7 @@ func (x *RemoveGitRequest) String() string {
 func (*RemoveGitRequest) ProtoMessage() {}
 
 func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1259,7 @@ func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveGitRequest) GetStack() string {
@@ -1013,7 +1277,7 @@ type RemoveGitResponse struct {
 
 func (x *RemoveGitResponse) Reset() {
 	*x = RemoveGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1289,7 @@ func (x *RemoveGitResponse) String() string {
 func (*RemoveGitResponse) ProtoMessage() {}
 
 func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,20 +1302,26 @@ func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
 }
 
 type ControlGitRequest struct {
-	state         protoimpl.MessageState   `protogen:"open.v1"`
-	Stack         string                   `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	Action        ControlGitRequest_Action `protobuf:"varint,2,opt,name=action,proto3,enum=skep.v1.ControlGitRequest_Action" json:"action,omitempty"`
+	state  protoimpl.MessageState   `protogen:"open.v1"`
+	Stack  string                   `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Action ControlGitRequest_Action `protobuf:"varint,2,opt,name=action,proto3,enum=skep.v1.ControlGitRequest_Action" json:"action,omitempty"`
+	// With SYNC or FORCE: deploy the commit that is held.
+	Accept bool `protobuf:"varint,3,opt,name=accept,proto3" json:"accept,omitempty"`
+	// Request a plan, in place of the action.
+	Plan bool `protobuf:"varint,4,opt,name=plan,proto3" json:"plan,omitempty"`
+	// Change whether commits that would hide data are held, in place of the action.
+	Hold          ControlGitRequest_Hold `protobuf:"varint,5,opt,name=hold,proto3,enum=skep.v1.ControlGitRequest_Hold" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ControlGitRequest) Reset() {
 	*x = ControlGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1333,7 @@ func (x *ControlGitRequest) String() string {
 func (*ControlGitRequest) ProtoMessage() {}
 
 func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1346,7 @@ func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlGitRequest.ProtoReflect.Descriptor instead.
 func (*ControlGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ControlGitRequest) GetStack() string {
@@ -1093,6 +1363,27 @@ func (x *ControlGitRequest) GetAction() ControlGitRequest_Action {
 	return ControlGitRequest_SYNC
 }
 
+func (x *ControlGitRequest) GetAccept() bool {
+	if x != nil {
+		return x.Accept
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetPlan() bool {
+	if x != nil {
+		return x.Plan
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetHold() ControlGitRequest_Hold {
+	if x != nil {
+		return x.Hold
+	}
+	return ControlGitRequest_HOLD_UNCHANGED
+}
+
 type ReportGitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1103,7 +1394,7 @@ type ReportGitRequest struct {
 
 func (x *ReportGitRequest) Reset() {
 	*x = ReportGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1406,7 @@ func (x *ReportGitRequest) String() string {
 func (*ReportGitRequest) ProtoMessage() {}
 
 func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1419,7 @@ func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitRequest.ProtoReflect.Descriptor instead.
 func (*ReportGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReportGitRequest) GetStack() string {
@@ -1153,7 +1444,7 @@ type ReportGitResponse struct {
 
 func (x *ReportGitResponse) Reset() {
 	*x = ReportGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1456,7 @@ func (x *ReportGitResponse) String() string {
 func (*ReportGitResponse) ProtoMessage() {}
 
 func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1469,7 @@ func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitResponse.ProtoReflect.Descriptor instead.
 func (*ReportGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
 }
 
 // StackVariables is the payload of a resource of kind skep.variables, named skep.variables/STACK.
@@ -1192,7 +1483,7 @@ type StackVariables struct {
 
 func (x *StackVariables) Reset() {
 	*x = StackVariables{}
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1495,7 @@ func (x *StackVariables) String() string {
 func (*StackVariables) ProtoMessage() {}
 
 func (x *StackVariables) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1508,7 @@ func (x *StackVariables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackVariables.ProtoReflect.Descriptor instead.
 func (*StackVariables) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StackVariables) GetStack() string {
@@ -1244,7 +1535,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1256,7 +1547,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1269,7 +1560,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -1288,7 +1579,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1591,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1604,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -1334,7 +1625,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1637,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1650,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -1393,7 +1684,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1696,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1709,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -1432,7 +1723,7 @@ var File_skep_v1_git_proto protoreflect.FileDescriptor
 
 const file_skep_v1_git_proto_rawDesc = "" +
 	"\n" +
-	"\x11skep/v1/git.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe3\x02\n" +
+	"\x11skep/v1/git.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x12skep/v1/plan.proto\"\xff\x02\n" +
 	"\tGitSource\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x16\n" +
@@ -1446,7 +1737,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05build\x18\n" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
-	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\"\xaa\x02\n" +
+	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xfd\x02\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -1460,11 +1752,15 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x04sync\x18\a \x01(\x04R\x04sync\x12\x1f\n" +
 	"\vforced_sync\x18\b \x01(\x04R\n" +
 	"forcedSync\x12*\n" +
-	"\x06status\x18\t \x01(\v2\x12.skep.v1.GitStatusR\x06status\"M\n" +
+	"\x06status\x18\t \x01(\v2\x12.skep.v1.GitStatusR\x06status\x12\x12\n" +
+	"\x04hold\x18\n" +
+	" \x01(\bR\x04hold\x12\x1a\n" +
+	"\baccepted\x18\v \x01(\tR\baccepted\x12!\n" +
+	"\fplan_request\x18\f \x01(\x04R\vplanRequest\"M\n" +
 	"\tGitCommit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
-	"\x06author\x18\x03 \x01(\tR\x06author\"\xfa\x04\n" +
+	"\x06author\x18\x03 \x01(\tR\x06author\"\xb4\x06\n" +
 	"\tGitStatus\x12\x16\n" +
 	"\x06synced\x18\x01 \x01(\x04R\x06synced\x12&\n" +
 	"\x04head\x18\x02 \x01(\v2\x12.skep.v1.GitCommitR\x04head\x120\n" +
@@ -1485,19 +1781,36 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\vfetch_error\x18\f \x01(\tR\n" +
 	"fetchError\x12(\n" +
 	"\x10offered_host_key\x18\r \x01(\tR\x0eofferedHostKey\x12)\n" +
-	"\x10deployed_message\x18\x0e \x01(\tR\x0fdeployedMessage\"H\n" +
+	"\x10deployed_message\x18\x0e \x01(\tR\x0fdeployedMessage\x12,\n" +
+	"\bwarnings\x18\x10 \x03(\v2\x10.skep.v1.WarningR\bwarnings\x12.\n" +
+	"\breplaced\x18\x11 \x01(\v2\x12.skep.v1.GitCommitR\breplaced\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\x12 \x01(\tR\tblockedBy\x12$\n" +
+	"\x04plan\x18\x13 \x01(\v2\x10.skep.v1.GitPlanR\x04plan\"_\n" +
 	"\x05State\x12\b\n" +
 	"\x04NONE\x10\x00\x12\r\n" +
 	"\tDEPLOYING\x10\x01\x12\f\n" +
 	"\bDEPLOYED\x10\x02\x12\n" +
 	"\n" +
 	"\x06FAILED\x10\x03\x12\f\n" +
-	"\bRETRYING\x10\x04\"\x91\x01\n" +
+	"\bRETRYING\x10\x04\x12\b\n" +
+	"\x04HELD\x10\x05\x12\v\n" +
+	"\aWAITING\x10\x06\"\xe3\x01\n" +
+	"\aGitPlan\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\x04R\arequest\x12*\n" +
+	"\x06commit\x18\x02 \x01(\v2\x12.skep.v1.GitCommitR\x06commit\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12,\n" +
+	"\bwarnings\x18\x04 \x03(\v2\x10.skep.v1.WarningR\bwarnings\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12:\n" +
+	"\x0emissing_grants\x18\x06 \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"\xc8\x01\n" +
 	"\bGitOrder\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.skep.v1.GitRecordR\x06record\x12\x1c\n" +
 	"\tvariables\x18\x02 \x01(\x04R\tvariables\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12!\n" +
-	"\fnode_version\x18\x04 \x01(\tR\vnodeVersion\"\xac\x02\n" +
+	"\fnode_version\x18\x04 \x01(\tR\vnodeVersion\x12\x14\n" +
+	"\x05level\x18\x05 \x01(\rR\x05level\x12\x1f\n" +
+	"\vrunning_job\x18\x06 \x01(\tR\n" +
+	"runningJob\"\xe3\x02\n" +
 	"\aGitInfo\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x1d\n" +
 	"\n" +
@@ -1510,26 +1823,36 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\asummary\x18\b \x01(\tR\asummary\x12\x10\n" +
 	"\x03job\x18\t \x01(\tR\x03job\x12\x1b\n" +
 	"\tjob_error\x18\n" +
-	" \x01(\tR\bjobError\"&\n" +
+	" \x01(\tR\bjobError\x12\x12\n" +
+	"\x04hold\x18\v \x01(\bR\x04hold\x12!\n" +
+	"\fplan_request\x18\f \x01(\x04R\vplanRequest\"&\n" +
 	"\x0eListGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\";\n" +
 	"\x0fListGitResponse\x12(\n" +
-	"\x06stacks\x18\x01 \x03(\v2\x10.skep.v1.GitInfoR\x06stacks\"V\n" +
+	"\x06stacks\x18\x01 \x03(\v2\x10.skep.v1.GitInfoR\x06stacks\"l\n" +
 	"\rPutGitRequest\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
-	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\"(\n" +
+	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x14\n" +
+	"\x05pause\x18\x03 \x01(\bR\x05pause\"(\n" +
 	"\x10RemoveGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x13\n" +
-	"\x11RemoveGitResponse\"\x9a\x01\n" +
+	"\x11RemoveGitResponse\"\xb2\x02\n" +
 	"\x11ControlGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x129\n" +
-	"\x06action\x18\x02 \x01(\x0e2!.skep.v1.ControlGitRequest.ActionR\x06action\"4\n" +
+	"\x06action\x18\x02 \x01(\x0e2!.skep.v1.ControlGitRequest.ActionR\x06action\x12\x16\n" +
+	"\x06accept\x18\x03 \x01(\bR\x06accept\x12\x12\n" +
+	"\x04plan\x18\x04 \x01(\bR\x04plan\x123\n" +
+	"\x04hold\x18\x05 \x01(\x0e2\x1f.skep.v1.ControlGitRequest.HoldR\x04hold\"4\n" +
 	"\x06Action\x12\b\n" +
 	"\x04SYNC\x10\x00\x12\t\n" +
 	"\x05FORCE\x10\x01\x12\t\n" +
 	"\x05PAUSE\x10\x02\x12\n" +
 	"\n" +
-	"\x06RESUME\x10\x03\"T\n" +
+	"\x06RESUME\x10\x03\"5\n" +
+	"\x04Hold\x12\x12\n" +
+	"\x0eHOLD_UNCHANGED\x10\x00\x12\v\n" +
+	"\aHOLD_ON\x10\x01\x12\f\n" +
+	"\bHOLD_OFF\x10\x02\"T\n" +
 	"\x10ReportGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12*\n" +
 	"\x06status\x18\x02 \x01(\v2\x12.skep.v1.GitStatusR\x06status\"\x13\n" +
@@ -1583,74 +1906,85 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 	return file_skep_v1_git_proto_rawDescData
 }
 
-var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
-	(*GitSource)(nil),             // 2: skep.v1.GitSource
-	(*GitRecord)(nil),             // 3: skep.v1.GitRecord
-	(*GitCommit)(nil),             // 4: skep.v1.GitCommit
-	(*GitStatus)(nil),             // 5: skep.v1.GitStatus
-	(*GitOrder)(nil),              // 6: skep.v1.GitOrder
-	(*GitInfo)(nil),               // 7: skep.v1.GitInfo
-	(*ListGitRequest)(nil),        // 8: skep.v1.ListGitRequest
-	(*ListGitResponse)(nil),       // 9: skep.v1.ListGitResponse
-	(*PutGitRequest)(nil),         // 10: skep.v1.PutGitRequest
-	(*RemoveGitRequest)(nil),      // 11: skep.v1.RemoveGitRequest
-	(*RemoveGitResponse)(nil),     // 12: skep.v1.RemoveGitResponse
-	(*ControlGitRequest)(nil),     // 13: skep.v1.ControlGitRequest
-	(*ReportGitRequest)(nil),      // 14: skep.v1.ReportGitRequest
-	(*ReportGitResponse)(nil),     // 15: skep.v1.ReportGitResponse
-	(*StackVariables)(nil),        // 16: skep.v1.StackVariables
-	(*ListVariablesRequest)(nil),  // 17: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 18: skep.v1.ListVariablesResponse
-	(*SetVariablesRequest)(nil),   // 19: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 20: skep.v1.SetVariablesResponse
-	nil,                           // 21: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 22: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 23: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(ControlGitRequest_Hold)(0),   // 2: skep.v1.ControlGitRequest.Hold
+	(*GitSource)(nil),             // 3: skep.v1.GitSource
+	(*GitRecord)(nil),             // 4: skep.v1.GitRecord
+	(*GitCommit)(nil),             // 5: skep.v1.GitCommit
+	(*GitStatus)(nil),             // 6: skep.v1.GitStatus
+	(*GitPlan)(nil),               // 7: skep.v1.GitPlan
+	(*GitOrder)(nil),              // 8: skep.v1.GitOrder
+	(*GitInfo)(nil),               // 9: skep.v1.GitInfo
+	(*ListGitRequest)(nil),        // 10: skep.v1.ListGitRequest
+	(*ListGitResponse)(nil),       // 11: skep.v1.ListGitResponse
+	(*PutGitRequest)(nil),         // 12: skep.v1.PutGitRequest
+	(*RemoveGitRequest)(nil),      // 13: skep.v1.RemoveGitRequest
+	(*RemoveGitResponse)(nil),     // 14: skep.v1.RemoveGitResponse
+	(*ControlGitRequest)(nil),     // 15: skep.v1.ControlGitRequest
+	(*ReportGitRequest)(nil),      // 16: skep.v1.ReportGitRequest
+	(*ReportGitResponse)(nil),     // 17: skep.v1.ReportGitResponse
+	(*StackVariables)(nil),        // 18: skep.v1.StackVariables
+	(*ListVariablesRequest)(nil),  // 19: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 20: skep.v1.ListVariablesResponse
+	(*SetVariablesRequest)(nil),   // 21: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 22: skep.v1.SetVariablesResponse
+	nil,                           // 23: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 24: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*Warning)(nil),               // 27: skep.v1.Warning
+	(*StackGrant)(nil),            // 28: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	23, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	23, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
-	2,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
-	5,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
-	4,  // 4: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
-	4,  // 5: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
-	4,  // 6: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
+	25, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	25, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
+	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
+	5,  // 4: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
+	5,  // 5: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
+	5,  // 6: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 7: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	24, // 8: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	3,  // 9: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
-	2,  // 10: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
-	5,  // 11: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
-	7,  // 12: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
-	2,  // 13: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
-	1,  // 14: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
-	5,  // 15: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	21, // 16: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	16, // 17: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	22, // 18: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	8,  // 19: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	10, // 20: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	11, // 21: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	13, // 22: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	14, // 23: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	17, // 24: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	19, // 25: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	9,  // 26: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	7,  // 27: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	12, // 28: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	7,  // 29: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	15, // 30: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	18, // 31: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	20, // 32: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	26, // 8: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	27, // 9: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	5,  // 10: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
+	7,  // 11: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
+	5,  // 12: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
+	27, // 13: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	28, // 14: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	4,  // 15: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
+	3,  // 16: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
+	6,  // 17: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
+	9,  // 18: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
+	3,  // 19: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
+	1,  // 20: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
+	2,  // 21: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
+	6,  // 22: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
+	23, // 23: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	18, // 24: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	24, // 25: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	10, // 26: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	12, // 27: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	13, // 28: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	15, // 29: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	16, // 30: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	19, // 31: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	21, // 32: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	11, // 33: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	9,  // 34: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	14, // 35: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	9,  // 36: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	17, // 37: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	20, // 38: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	22, // 39: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	33, // [33:40] is the sub-list for method output_type
+	26, // [26:33] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -1659,13 +1993,15 @@ func file_skep_v1_git_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_consent_proto_init()
+	file_skep_v1_plan_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   21,
+			NumEnums:      3,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

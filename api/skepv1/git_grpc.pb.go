@@ -39,7 +39,7 @@ type GitClient interface {
 	PutGit(ctx context.Context, in *PutGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(ctx context.Context, in *RemoveGitRequest, opts ...grpc.CallOption) (*RemoveGitResponse, error)
-	// ControlGit requests a check of the branch, or pauses or resumes the checks.
+	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
 	ControlGit(ctx context.Context, in *ControlGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
 	// ReportGit stores a status. Only the task of the stack's job may call it.
 	ReportGit(ctx context.Context, in *ReportGitRequest, opts ...grpc.CallOption) (*ReportGitResponse, error)
@@ -113,7 +113,7 @@ type GitServer interface {
 	PutGit(context.Context, *PutGitRequest) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(context.Context, *RemoveGitRequest) (*RemoveGitResponse, error)
-	// ControlGit requests a check of the branch, or pauses or resumes the checks.
+	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
 	ControlGit(context.Context, *ControlGitRequest) (*GitInfo, error)
 	// ReportGit stores a status. Only the task of the stack's job may call it.
 	ReportGit(context.Context, *ReportGitRequest) (*ReportGitResponse, error)

@@ -131,6 +131,8 @@ type StackPlan struct {
 	LeaderDeploys bool `protobuf:"varint,4,opt,name=leader_deploys,json=leaderDeploys,proto3" json:"leader_deploys,omitempty"`
 	// True if the leader also records the message of a deployment.
 	RecordsMessage bool `protobuf:"varint,5,opt,name=records_message,json=recordsMessage,proto3" json:"records_message,omitempty"`
+	// The warnings about the files that belong to no step. Only `skep deploy --plan --json` sets them.
+	WarningDetails []*Warning `protobuf:"bytes,6,rep,name=warning_details,json=warningDetails,proto3" json:"warning_details,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -200,6 +202,13 @@ func (x *StackPlan) GetRecordsMessage() bool {
 	return false
 }
 
+func (x *StackPlan) GetWarningDetails() []*Warning {
+	if x != nil {
+		return x.WarningDetails
+	}
+	return nil
+}
+
 type PlannedStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "network", "secret", "config" or "service".
@@ -223,8 +232,9 @@ type PlannedStep struct {
 	RunsAgain bool `protobuf:"varint,10,opt,name=runs_again,json=runsAgain,proto3" json:"runs_again,omitempty"`
 	// Why the service's tasks could not be scheduled on any node; empty if they could.
 	Refusals []*Refusal `protobuf:"bytes,11,rep,name=refusals,proto3" json:"refusals,omitempty"`
-	// Violations of admission rules that do not block the service.
-	Warnings []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// What is probably a mistake, but does not block the step. warning_details has the same texts with their codes.
+	Warnings       []string   `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	WarningDetails []*Warning `protobuf:"bytes,17,rep,name=warning_details,json=warningDetails,proto3" json:"warning_details,omitempty"`
 	// True for a service that already has the requested spec, apart from registry credentials.
 	Unchanged bool `protobuf:"varint,13,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	// The images that a service would start to use.
@@ -353,6 +363,13 @@ func (x *PlannedStep) GetWarnings() []string {
 	return nil
 }
 
+func (x *PlannedStep) GetWarningDetails() []*Warning {
+	if x != nil {
+		return x.WarningDetails
+	}
+	return nil
+}
+
 func (x *PlannedStep) GetUnchanged() bool {
 	if x != nil {
 		return x.Unchanged
@@ -451,6 +468,60 @@ func (x *SettingChange) GetTo() string {
 	return ""
 }
 
+// Warning is a finding that does not make a deployment invalid.
+type Warning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies its kind, such as "mount-replaced". Codes never change, but texts may.
+	Code          string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Warning) Reset() {
+	*x = Warning{}
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Warning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Warning) ProtoMessage() {}
+
+func (x *Warning) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_plan_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Warning.ProtoReflect.Descriptor instead.
+func (*Warning) Descriptor() ([]byte, []int) {
+	return file_skep_v1_plan_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Warning) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *Warning) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
@@ -463,7 +534,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\fR\asecrets\x12\x18\n" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
-	"\binactive\x18\a \x03(\tR\binactive\"\xb7\x01\n" +
+	"\binactive\x18\a \x03(\tR\binactive\"\xf2\x01\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
@@ -471,7 +542,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"supersedes\x18\x03 \x01(\bR\n" +
 	"supersedes\x12%\n" +
 	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
-	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\"\x88\x04\n" +
+	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\x129\n" +
+	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xc3\x04\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -486,7 +558,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"runs_again\x18\n" +
 	" \x01(\bR\trunsAgain\x12,\n" +
 	"\brefusals\x18\v \x03(\v2\x10.skep.v1.RefusalR\brefusals\x12\x1a\n" +
-	"\bwarnings\x18\f \x03(\tR\bwarnings\x12\x1c\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\x129\n" +
+	"\x0fwarning_details\x18\x11 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\x12\x1c\n" +
 	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
 	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
 	"\x06denied\x18\x0f \x01(\bR\x06denied\x12\x1a\n" +
@@ -495,7 +568,10 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to2^\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\"1\n" +
+	"\aWarning\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text2^\n" +
 	"\x05Plans\x12U\n" +
 	"\tPlanStack\x12\x19.skep.v1.PlanStackRequest\x1a\x12.skep.v1.StackPlan\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
@@ -512,27 +588,30 @@ func file_skep_v1_plan_proto_rawDescGZIP() []byte {
 	return file_skep_v1_plan_proto_rawDescData
 }
 
-var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_skep_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_skep_v1_plan_proto_goTypes = []any{
 	(*PlanStackRequest)(nil), // 0: skep.v1.PlanStackRequest
 	(*StackPlan)(nil),        // 1: skep.v1.StackPlan
 	(*PlannedStep)(nil),      // 2: skep.v1.PlannedStep
 	(*SettingChange)(nil),    // 3: skep.v1.SettingChange
-	(*Refusal)(nil),          // 4: skep.v1.Refusal
-	(*StackGrant)(nil),       // 5: skep.v1.StackGrant
+	(*Warning)(nil),          // 4: skep.v1.Warning
+	(*Refusal)(nil),          // 5: skep.v1.Refusal
+	(*StackGrant)(nil),       // 6: skep.v1.StackGrant
 }
 var file_skep_v1_plan_proto_depIdxs = []int32{
 	2, // 0: skep.v1.StackPlan.steps:type_name -> skep.v1.PlannedStep
-	3, // 1: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
-	4, // 2: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
-	5, // 3: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
-	0, // 4: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
-	1, // 5: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 1: skep.v1.StackPlan.warning_details:type_name -> skep.v1.Warning
+	3, // 2: skep.v1.PlannedStep.changes:type_name -> skep.v1.SettingChange
+	5, // 3: skep.v1.PlannedStep.refusals:type_name -> skep.v1.Refusal
+	4, // 4: skep.v1.PlannedStep.warning_details:type_name -> skep.v1.Warning
+	6, // 5: skep.v1.PlannedStep.missing_grants:type_name -> skep.v1.StackGrant
+	0, // 6: skep.v1.Plans.PlanStack:input_type -> skep.v1.PlanStackRequest
+	1, // 7: skep.v1.Plans.PlanStack:output_type -> skep.v1.StackPlan
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_plan_proto_init() }
@@ -549,7 +628,7 @@ func file_skep_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_plan_proto_rawDesc), len(file_skep_v1_plan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,8 +23,9 @@ func TestFromV1(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
 	u.LoadImages(t)
+	checkout := newDamagedCheckout(t, u)
 	scenarios := []v1Scenario{
-		newDamagedCheckout(t, u), newRenamedVolumes(t, u), newStateBackups(t, u),
+		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
 		newFirstGrant(t, u),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),

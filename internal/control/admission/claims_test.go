@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -246,7 +247,7 @@ func TestPrivilegedServiceOnTeamVolume(t *testing.T) {
 	s.wantStatus("privileged-input", false)
 	s.want(s.create(t.Context(), "agent", mounts(volume, bind)), "")
 	s.wantStatus("privileged-input", true)
-	if text := strings.Join(admission.Warnings(s.state.View(), nil, fixture.Spec("agent", mounts(volume, bind))), "\n"); !strings.Contains(text, "stack blog can write") {
+	if text := strings.Join(warning.Texts(admission.Warnings(s.state.View(), nil, fixture.Spec("agent", mounts(volume, bind)))), "\n"); !strings.Contains(text, "stack blog can write") {
 		t.Errorf("the warnings: %s", text)
 	}
 }

@@ -22,28 +22,29 @@ import (
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // Warnings returns what a user should know about an admitted service: labels that have no effect, addresses that no
 // node has, rule violations that do not block it, and risks to its data and its tasks. old is nil for a new service.
-func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []string {
+func Warnings(s *store.Snapshot, old, spec *api.ServiceSpec) []warning.Warning {
 	return slices.Concat(
-		labels.ServiceWarnings(spec),
-		ports.AbsentWarnings(s, spec),
-		policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec)),
-		swarmpolicy.Warnings(s, spec),
-		inputWarnings(s, old, spec),
-		cronjobWarnings(spec),
-		WriterWarnings(spec),
-		moveWarnings(s, spec),
-		clusterMountWarnings(s, spec),
+		warning.List(warning.Label, labels.ServiceWarnings(spec)...),
+		warning.List(warning.Network, ports.AbsentWarnings(s, spec)...),
+		warning.List(warning.Policy, policy.Warnings(spec.GetAnnotations().GetName(), policy.Of(s).Check(old, spec))...),
+		warning.List(warning.Policy, swarmpolicy.Warnings(s, spec)...),
+		warning.List(warning.Policy, inputWarnings(s, old, spec)...),
+		warning.List(warning.Label, cronjobWarnings(spec)...),
+		warning.List(warning.SecondWriter, WriterWarnings(spec)...),
+		warning.List(warning.Placement, moveWarnings(s, spec)...),
+		warning.List(warning.Volume, clusterMountWarnings(s, spec)...),
 		DataWarnings(old, spec),
-		authWarnings(old, spec),
-		volumes.Warnings(s, old, spec),
-		volumes.BindWarnings(s, spec),
-		hostdirs.StaleMounts(spec, eligibleNodes(s, spec)),
-		globalWarnings(s, old, spec),
-		backups.Warnings(s, spec),
+		warning.List(warning.Auth, authWarnings(old, spec)...),
+		warning.List(warning.Volume, volumes.Warnings(s, old, spec)...),
+		warning.List(warning.HostPath, volumes.BindWarnings(s, spec)...),
+		warning.List(warning.HostPath, hostdirs.StaleMounts(spec, eligibleNodes(s, spec))...),
+		warning.List(warning.Placement, globalWarnings(s, old, spec)...),
+		warning.List(warning.Backup, backups.Warnings(s, spec)...),
 	)
 }
 
@@ -115,9 +116,8 @@ func WriterWarnings(spec *api.ServiceSpec) []string {
 
 // DataWarnings warns of changes by which a service would run without its data or its backups. Old is nil for a new
 // service.
-func DataWarnings(old, spec *api.ServiceSpec) []string {
+func DataWarnings(old, spec *api.ServiceSpec) []warning.Warning {
 	name, stays := spec.GetAnnotations().GetName(), volumespec.Stays(spec.GetAnnotations())
-	mounts := spec.GetTask().GetContainer().GetMounts()
 	list := backups.EndWarnings(old, spec)
 	if volumespec.HasStandby(old.GetAnnotations()) && !volumespec.HasStandby(spec.GetAnnotations()) {
 		list = append(list,
@@ -127,25 +127,42 @@ func DataWarnings(old, spec *api.ServiceSpec) []string {
 		list = append(list,
 			fmt.Sprintf("service %s loses the label %s: when its node is down, it may start elsewhere without its data", name, volumespec.StayLabel))
 	}
+	return append(warning.List(warning.ProtectionEnds, list...), mountWarnings(old, spec)...)
+}
+
+// mountWarnings warns of the paths at which a service no longer finds what it has written.
+func mountWarnings(old, spec *api.ServiceSpec) (list []warning.Warning) {
+	name, mounts := spec.GetAnnotations().GetName(), spec.GetTask().GetContainer().GetMounts()
+	stays := volumespec.Stays(spec.GetAnnotations())
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
+		hasData := volumespec.IsLocalVolume(was) || volumespec.PersistsWrites(was) && (stays || was.GetType() != api.Mount_BIND)
 		atTarget := func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) }
-		covered := slices.ContainsFunc(mounts, atTarget)
+		isSame := func(m *api.Mount) bool {
+			return atTarget(m) && m.GetSource() == was.GetSource() && subpathOf(m) == subpathOf(was)
+		}
 		switch {
-		case !volumespec.IsLocalVolume(was) && (!stays || !volumespec.PersistsWrites(was)):
-		case !covered:
-			list = append(list, fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
-				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was)))
-		case covered && !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return atTarget(m) && m.GetSource() == was.GetSource() }):
-			list = append(list, fmt.Sprintf("service %s no longer mounts %s at %s: its data is not copied to the mount that replaces it",
-				name, mountName(was), was.GetTarget()))
+		case !hasData:
+		case !slices.ContainsFunc(mounts, atTarget):
+			text := fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
+				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was))
+			list = append(list, warning.Warning{Code: warning.MountRemoved, Text: text})
+		case !slices.ContainsFunc(mounts, isSame):
+			text := fmt.Sprintf("service %s no longer mounts %s at %s: its data is not copied to the mount that replaces it",
+				name, mountName(was), was.GetTarget())
+			list = append(list, warning.Warning{Code: warning.MountReplaced, Text: text})
 		}
 	}
 	return list
 }
 
+func subpathOf(m *api.Mount) string { return path.Clean(m.GetVolumeOptions().GetSubpath()) }
+
 func mountName(m *api.Mount) string {
 	if m.GetType() == api.Mount_BIND {
 		return m.GetSource()
+	}
+	if subpath := subpathOf(m); subpath != "." {
+		return subpath + " of volume " + m.GetSource()
 	}
 	return "volume " + m.GetSource()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -47,7 +48,7 @@ func TestBindWarning(t *testing.T) {
 		fixture.Spec("stays", bind, fixture.WithLabel(volumespec.StayLabel, "true")):   false,
 		fixture.Spec("shared", bind, fixture.WithLabel(volumespec.StayLabel, "false")): false,
 	} {
-		if got := strings.Join(admission.Warnings(s, nil, spec), ""); strings.Contains(got, "writes to /srv on its node") != warns {
+		if got := strings.Join(warning.Texts(admission.Warnings(s, nil, spec)), ""); strings.Contains(got, "writes to /srv on its node") != warns {
 			t.Errorf("%s: %q", spec.GetAnnotations().GetName(), got)
 		}
 	}

@@ -1,10 +1,14 @@
 package gitsource_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
@@ -91,5 +95,26 @@ func TestAnyCommitMakesAValidMessage(t *testing.T) {
 	gitsource.CleanCommit(c)
 	if message := gitsource.Message(c); deployments.CheckMessage(message) != nil || strings.ContainsRune(message, '\u202e') {
 		t.Errorf("got %q", message)
+	}
+}
+
+// TestAnyStatusFitsIntoAReport: the job would repeat a report that is too large forever.
+func TestAnyStatusFitsIntoAReport(t *testing.T) {
+	long := strings.Repeat("😀", 10_000)
+	s := &skepv1.GitStatus{Error: long, Output: long, FetchError: long, Plan: &skepv1.GitPlan{Text: long, Error: long}}
+	for i := range 100 {
+		s.Warnings = append(s.Warnings, &skepv1.Warning{Code: "label", Text: fmt.Sprint(i, long)})
+		s.Plan.MissingGrants = append(s.Plan.MissingGrants, &skepv1.StackGrant{Name: long[:2400]}, &skepv1.StackGrant{Name: "/a\r/b"})
+	}
+	s.Warnings = append(s.Warnings, &skepv1.Warning{Code: "mount-removed"})
+	s.Plan.Warnings = s.GetWarnings()
+	gitsource.Clean(s)
+	data, _ := protojson.Marshal(s)
+	if len(data) > gitsource.MaxStatusBytes || s.GetWarnings()[0].GetCode() != "mount-removed" || strings.Contains(string(data), "/a") {
+		t.Errorf("%d bytes, and the first warning is %s", len(data), s.GetWarnings()[0].GetCode())
+	}
+	again := proto.CloneOf(s)
+	if gitsource.Clean(again); !proto.Equal(s, again) {
+		t.Error("the leader stores another status than the job has sent")
 	}
 }

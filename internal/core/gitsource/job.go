@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
@@ -68,14 +69,24 @@ func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
 		return nil, err
 	}
 	s = s.Whole()
-	return &skepv1.GitOrder{
-		Record: r, Variables: variables.Version(s, stack), Version: fmt.Sprint(r.GetSync(), r.GetPaused()),
+	order := &skepv1.GitOrder{
+		Record: r, Variables: variables.Version(s, stack), Version: fmt.Sprint(r.GetSync(), r.GetPaused(), r.GetPlanRequest()),
 		NodeVersion: s.Node(s.Task(taskID).GetNodeId()).GetDescription().GetEngine().GetLabels()[model.GitLabel],
-	}, nil
+		Level:       uint32(s.Level()),
+	}
+	if HasSafeguards(order) {
+		order.RunningJob = deployments.RunningJob(s, stack)
+	}
+	return order, nil
 }
 
 // Requested reports whether a user waits for a check.
 func Requested(r *skepv1.GitRecord) bool { return r.GetSync() > r.GetStatus().GetSynced() }
+
+// PlanRequested reports whether a user waits for a plan.
+func PlanRequested(r *skepv1.GitRecord) bool {
+	return r.GetPlanRequest() > r.GetStatus().GetPlan().GetRequest()
+}
 
 // Repeats reports whether the content of the last attempt is deployed again, a time after that attempt.
 func Repeats(o *skepv1.GitOrder, waited time.Duration) bool {
@@ -88,8 +99,28 @@ func Repeats(o *skepv1.GitOrder, waited time.Duration) bool {
 		return true
 	case Requested(r):
 		return status.GetState() != skepv1.GitStatus_DEPLOYED || o.GetVariables() != status.GetVariables()
+	case status.GetState() == skepv1.GitStatus_HELD:
+		return MayHideData(r, status)
+	case status.GetState() == skepv1.GitStatus_WAITING:
+		return waited >= WaitingDelay(status)
 	}
 	return status.GetState() == skepv1.GitStatus_RETRYING && waited >= backoff(status.GetAttempts())
+}
+
+const (
+	// WaitingGrace is how long a commit may wait before that is a problem. CI often pushes an image after its commit.
+	WaitingGrace = 10 * time.Minute
+	// firstDelay is the shortest wait between two attempts.
+	firstDelay = 15 * time.Second
+)
+
+// WaitingDelay returns the time until a commit that waits is tried again. It grows only after WaitingGrace.
+func WaitingDelay(status *skepv1.GitStatus) time.Duration {
+	const quickAttempts = uint32(WaitingGrace / firstDelay)
+	if status.GetAttempts() <= quickAttempts {
+		return firstDelay
+	}
+	return min(backoff(status.GetAttempts()-quickAttempts), WaitingGrace)
 }
 
 // backoff returns the wait after some attempts without a verdict.
@@ -97,5 +128,5 @@ func backoff(attempts uint32) time.Duration {
 	if attempts == 0 {
 		return 0
 	}
-	return min(15*time.Second<<min(attempts-1, 10), time.Hour)
+	return min(firstDelay<<min(attempts-1, 10), time.Hour)
 }

@@ -66,6 +66,11 @@ func Normalize(s *skepv1.GitSource) error {
 	if err := cleanPaths(s); err != nil {
 		return err
 	}
+	for _, profile := range s.GetProfiles() {
+		if profile == "" || strings.Contains(profile, ",") || strings.ContainsFunc(profile, isBlank) {
+			return model.Invalidf("%.80q is not a name of a profile: give --profile once for each name", profile)
+		}
+	}
 	if s.GetEvery() == nil {
 		s.Every = durationpb.New(DefaultEvery)
 	}
@@ -162,7 +167,7 @@ func SameDeployment(a, b *skepv1.GitSource) bool {
 	essence := func(s *skepv1.GitSource) *skepv1.GitSource {
 		return &skepv1.GitSource{
 			Url: s.GetUrl(), Branch: s.GetBranch(), Path: s.GetPath(), Files: s.GetFiles(), Watch: s.GetWatch(), Prune: s.GetPrune(),
-			Build: s.GetBuild(),
+			Build: s.GetBuild(), Profiles: s.GetProfiles(),
 		}
 	}
 	return proto.Equal(essence(a), essence(b))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"unicode"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -12,49 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
-
-// The bounds of the texts of a status, in characters. A commit's fit into the message of a deployment.
-const (
-	maxSubject = 120
-	maxAuthor  = 60
-	maxError   = 2000
-	// MaxOutput is how much of the end of a deployment's output is kept.
-	MaxOutput = 4000
-)
-
-// CleanCommit bounds the texts of a commit, which may be nil, and removes what could control a terminal.
-func CleanCommit(c *skepv1.GitCommit) {
-	if c != nil {
-		c.Id, c.Subject, c.Author = cleanLine(c.GetId(), 64), cleanLine(c.GetSubject(), maxSubject), cleanLine(c.GetAuthor(), maxAuthor)
-	}
-}
-
-// Clean does the same for all texts of a status.
-func Clean(s *skepv1.GitStatus) {
-	for _, c := range []*skepv1.GitCommit{s.GetHead(), s.GetAttempted(), s.GetDeployed()} {
-		CleanCommit(c)
-	}
-	s.Error, s.Output, s.Content = cleanText(s.GetError(), maxError), cleanText(s.GetOutput(), MaxOutput), cleanLine(s.GetContent(), 64)
-	s.FetchError, s.OfferedHostKey = cleanLine(s.GetFetchError(), maxError), cleanLine(s.GetOfferedHostKey(), maxError)
-}
-
-func cleanLine(text string, limit int) string {
-	return cleanText(strings.Join(strings.Fields(text), " "), limit)
-}
-
-func cleanText(text string, limit int) string {
-	runes := []rune(strings.Map(func(r rune) rune {
-		if r != '\n' && unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
-			return ' '
-		}
-		return r
-	}, text))
-	if len(runes) > limit {
-		runes = append(runes[:limit-1], '…')
-	}
-	return strings.TrimSpace(string(runes))
-}
 
 // ShortID returns the abbreviated ID of a commit.
 func ShortID(c *skepv1.GitCommit) string { return fmt.Sprintf("%.7s", c.GetId()) }
@@ -89,14 +47,14 @@ func CurrentMessage(s *store.Snapshot, stack string) string {
 	return ""
 }
 
-// isHalfDeployed reports whether a service still has the spec of a commit that has failed or is being deployed.
-func isHalfDeployed(s *store.Snapshot, stack string, status *skepv1.GitStatus) bool {
-	if status.GetAttempted().GetId() == status.GetDeployed().GetId() {
+// isHalfDeployed reports whether a service has the spec of a commit, which may be nil, other than the deployed one.
+func isHalfDeployed(s *store.Snapshot, stack string, commit, deployed *skepv1.GitCommit) bool {
+	if commit == nil || commit.GetId() == deployed.GetId() {
 		return false
 	}
 	for service := range s.ServicesOfStack(stack) {
 		revisions := history.Of(s, service.GetId())
-		if !model.IsJob(service.GetSpec()) && len(revisions) > 0 && revisions[0].Message == Message(status.GetAttempted()) {
+		if !model.IsJob(service.GetSpec()) && len(revisions) > 0 && revisions[0].Message == Message(commit) {
 			return true
 		}
 	}
@@ -119,20 +77,53 @@ func isChangedByHand(s *store.Snapshot, stack string) bool {
 	return false
 }
 
-// Failure says why the last commit that was tried does not run. It is "" if that has not failed.
+// Failure says why the last commit that was tried does not run. It is "" unless that has failed, is held or waits.
 func Failure(status *skepv1.GitStatus) string {
 	cause, rest, _ := strings.Cut(status.GetError(), "\n")
 	if strings.HasPrefix(cause, "the swarm refuses") { // the reasons follow
 		first, _, _ := strings.Cut(rest, "\n")
 		cause += ": " + strings.TrimSpace(first)
 	}
-	switch {
-	case cause == "":
+	if cause == "" {
 		return ""
-	case status.GetState() == skepv1.GitStatus_FAILED:
-		return fmt.Sprintf("commit %s failed: %s", ShortID(status.GetAttempted()), cause)
 	}
-	return fmt.Sprintf("commit %s failed, and is tried again: %s", ShortID(status.GetAttempted()), cause)
+	return Verdict(status) + ": " + cause
+}
+
+// Verdict is Failure without the cause, which may quote the output of a build or a task.
+func Verdict(status *skepv1.GitStatus) string {
+	commit := "commit " + ShortID(status.GetAttempted())
+	switch status.GetState() {
+	case skepv1.GitStatus_FAILED:
+		return commit + " failed"
+	case skepv1.GitStatus_HELD:
+		return commit + " is held"
+	case skepv1.GitStatus_WAITING:
+		return commit + " waits, and is tried again"
+	default:
+		return commit + " failed, and is tried again"
+	}
+}
+
+// Blocked says which job or migration the newest commit waits for. It is "" if there is none.
+func Blocked(stack string, status *skepv1.GitStatus) string {
+	if status.GetBlockedBy() == "" {
+		return ""
+	}
+	return fmt.Sprintf("commit %s waits until %s has completed; `skep git sync --force %s` interrupts that",
+		ShortID(status.GetHead()), status.GetBlockedBy(), stack)
+}
+
+// Warnings returns the warnings of the last attempt, without its notes.
+func Warnings(status *skepv1.GitStatus) []warning.Warning {
+	return warning.Filter(warning.FromProto(status.GetWarnings()), func(w warning.Warning) bool { return !w.IsNote() })
+}
+
+// Details returns the warnings and notes of the last attempt, and the end of its output.
+func Details(status *skepv1.GitStatus) string {
+	notInOutput := func(w warning.Warning) bool { return !strings.Contains(status.GetOutput(), w.Message()) }
+	list := warning.Filter(warning.FromProto(status.GetWarnings()), notInOutput)
+	return strings.TrimSpace(warning.Lines(list) + "\n" + status.GetOutput())
 }
 
 // JobError says why the job of a record does not run, or is "" if it does or is starting.
@@ -166,13 +157,18 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	info := &skepv1.GitInfo{
 		Source: r.GetSource(), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(), Status: status,
 		Job: JobName(stack), JobError: JobError(s, r), Running: Message(status.GetDeployed()),
+		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(),
 	}
 	deployed, current := "deployed", CurrentMessage(s, stack)
 	switch {
 	case !hasServices(s, stack):
 		info.Running, deployed = "", "the stack has been removed, until the next commit or `skep git sync --force "+stack+"`"
-	case isHalfDeployed(s, stack, status):
+	case isHalfDeployed(s, stack, status.GetAttempted(), status.GetDeployed()):
 		info.Running = "an incomplete rollout of " + ShortID(status.GetAttempted())
+	case status.GetState() != skepv1.GitStatus_DEPLOYED && isHalfDeployed(s, stack, status.GetReplaced(), status.GetDeployed()):
+		if info.Running = current; current != Message(status.GetReplaced()) { // which the leader has finished otherwise
+			info.Running = "an incomplete rollout of " + ShortID(status.GetReplaced())
+		}
 	case current == status.GetDeployedMessage():
 	case current == "":
 		deployed = "deployed, and changed by hand since"
@@ -203,10 +199,14 @@ func summary(info *skepv1.GitInfo, deployed string) string {
 		return "paused"
 	case info.GetJobError() != "":
 		return info.GetJobError()
+	case status.GetBlockedBy() != "" && status.GetFetchError() == "":
+		return Blocked(info.GetSource().GetStack(), status)
 	case status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return "deploying " + Message(status.GetAttempted())
 	case status.GetFetchError() != "":
 		return "cannot read the branch: " + status.GetFetchError()
+	case status.GetState() == skepv1.GitStatus_HELD:
+		return Failure(status) + ". " + AcceptAdvice(info.GetSource().GetStack())
 	case status.GetError() != "":
 		return Failure(status)
 	case status.GetState() == skepv1.GitStatus_NONE:

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"fmt"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -22,17 +24,14 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Text = "stack " + stack + " does not follow its branch: " + jobError
 		case status.GetFetchError() != "":
 			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
+		case status.GetState() == skepv1.GitStatus_HELD:
+			p.Code, p.Text = problemcode.GitCommitHeld, e.commitText(r)+". "+gitsource.AcceptAdvice(stack)
+		case e.isCommitWithinGrace(status):
+			continue
+		case status.GetState() == skepv1.GitStatus_WAITING:
+			p.Code, p.Text = problemcode.GitCommitOverdue, e.commitText(r)
 		case status.GetError() != "":
-			p.Code, p.Text = problemcode.GitCommitFailed, "stack "+stack+": "+gitsource.Failure(status)
-			if e.OmitOutput { // the error may quote a build or any task
-				p.Text = "stack " + stack + ": commit " + gitsource.ShortID(status.GetAttempted()) + " failed"
-				if status.GetState() != skepv1.GitStatus_FAILED {
-					p.Text += ", and is tried again"
-				}
-			}
-			if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
-				p.Text += ". The stack runs " + running
-			}
+			p.Code, p.Text = problemcode.GitCommitFailed, e.commitText(r)
 		default:
 			continue
 		}
@@ -41,15 +40,59 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 	return list
 }
 
-// gitNotes names the stacks that ignore their branch for now.
+// isCommitWithinGrace reports whether a commit waits, but not yet for long enough to be a problem.
+func (e *evaluation) isCommitWithinGrace(status *skepv1.GitStatus) bool {
+	return status.GetState() == skepv1.GitStatus_WAITING && !e.lasted(status.GetChangedAt().AsTime(), gitsource.WaitingGrace)
+}
+
+// commitText says why the last commit of a stack does not run, and what does.
+func (e *evaluation) commitText(r *skepv1.GitRecord) string {
+	text := gitsource.Failure(r.GetStatus())
+	if e.OmitOutput && r.GetStatus().GetState() != skepv1.GitStatus_HELD { // the error may quote a build or any task
+		text = gitsource.Verdict(r.GetStatus())
+	}
+	if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
+		text += ". The stack runs " + running
+	}
+	return "stack " + r.GetSource().GetStack() + ": " + text
+}
+
+// gitNotes names the stacks that are paused, whose commit waits, or whose commit was deployed with warnings.
 func gitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, r := range gitsource.Records().List(e.State, "") {
-		if stack := r.GetSource().GetStack(); r.GetPaused() {
-			notes = append(notes, &skepv1.Problem{
-				Code: problemcode.GitPaused, Kind: OfSwarm, Text: "stack " + stack + " does not follow its branch: it is paused",
-				Command: "skep git resume " + stack,
-			})
+		stack, status := r.GetSource().GetStack(), r.GetStatus()
+		note := &skepv1.Problem{Code: problemcode.GitCommitWaiting, Kind: OfSwarm, Command: "skep git ls " + stack}
+		switch {
+		case r.GetPaused():
+			note.Code, note.Command = problemcode.GitPaused, "skep git resume "+stack
+			note.Text = "stack " + stack + " does not follow its branch: it is paused"
+		case status.GetBlockedBy() != "":
+			note.Text = "stack " + stack + ": " + gitsource.Blocked(stack, status)
+		case e.isCommitWithinGrace(status):
+			note.Text = e.commitText(r)
+		case status.GetState() == skepv1.GitStatus_DEPLOYED && len(gitsource.Warnings(status)) > 0:
+			note.Code, note.Text = problemcode.GitWarnings, e.commitWarningsText(r)
+		default:
+			continue
 		}
+		notes = append(notes, note)
 	}
 	return notes
+}
+
+// commitWarningsText quotes the most serious warning of the deployed commit, which must have one.
+func (e *evaluation) commitWarningsText(r *skepv1.GitRecord) string {
+	stack, list := r.GetSource().GetStack(), gitsource.Warnings(r.GetStatus())
+	count := "a warning"
+	if len(list) > 1 {
+		count = fmt.Sprintf("%d warnings", len(list))
+	}
+	text := fmt.Sprintf("stack %s: commit %s was deployed with %s", stack, gitsource.ShortID(r.GetStatus().GetDeployed()), count)
+	if !e.OmitOutput { // a warning may quote a task
+		text += ": " + list[0].Message()
+	}
+	if list[0].HidesData() && !r.GetHold() {
+		text += ". " + gitsource.HoldAdvice(stack)
+	}
+	return text
 }

@@ -49,8 +49,10 @@ const (
 
 // Area: git.
 const (
-	GitCommitFailed = "git-commit-failed"
-	GitUnreachable  = "git-unreachable"
+	GitCommitFailed  = "git-commit-failed"
+	GitCommitHeld    = "git-commit-held"
+	GitCommitOverdue = "git-commit-overdue"
+	GitUnreachable   = "git-unreachable"
 )
 
 // Area: placement and scaling.
@@ -168,4 +170,6 @@ const (
 	PrivilegedInput     = "privileged-input"
 	StandbyKept         = "standby-kept"
 	GitPaused           = "git-paused"
+	GitCommitWaiting    = "git-commit-waiting"
+	GitWarnings         = "git-warnings"
 )

@@ -43,7 +43,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		{resourceFilter, plural("insufficient resources on %s"), resources(t)},
 	}
 	all = append(all, options(t)...)
-	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t), gitImage(t), projectVolumes(t))
+	all = append(all, s.teamNodes(t), s.checksRoot(t), s.userNamespace(t), selinux(t), apiSocket(t), s.gitImage(t), projectVolumes(t))
 	all = append(all, s.keptImage(t)...)
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/clustervol"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -58,6 +59,8 @@ type State struct {
 	wake   time.Time
 	// pool holds the cluster volumes and the tasks that have them.
 	pool *clustervol.Pool
+	// level is the swarm's feature level.
+	level feature.Level
 	// rules are the swarm's admission rules.
 	rules policy.Set
 	// defaults are the default security options for containers.

@@ -72,6 +72,26 @@ func Texts(list []Warning) (texts []string) {
 	return texts
 }
 
+// Lines returns warnings with their prefixes, one below the other.
+func Lines(list []Warning) string {
+	var lines []string
+	for _, w := range list {
+		lines = append(lines, w.String())
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Union joins lists, and keeps the first warning with each text.
+func Union(lists ...[]Warning) (union []Warning) {
+	seen := map[string]bool{}
+	for _, w := range slices.Concat(lists...) {
+		if !seen[w.Text] {
+			seen[w.Text], union = true, append(union, w)
+		}
+	}
+	return union
+}
+
 // Filter returns a new list of the warnings that match.
 func Filter(list []Warning, matches func(Warning) bool) []Warning {
 	return slices.DeleteFunc(slices.Clone(list), func(w Warning) bool { return !matches(w) })

@@ -63,6 +63,8 @@ type Stack struct {
 	CopyFiles bool `json:",omitempty"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
+	// Defaults are the places where the default of an unset variable is used.
+	Defaults []Default `json:"-"`
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
 	Inactive []string `json:",omitempty"`
 	// FormerName is the name that Skep derived before 0.6.0, if it differs. Former is the stack under that name, or
@@ -113,7 +115,11 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	gaps := missing{}
 	included := newIncludes()
 	defer included.close()
-	src, err := read(ctx, o, included, func(text []byte, values types.Mapping) { gaps.look(heard, text, values) })
+	var defaults []Default
+	src, err := read(ctx, o, included, func(text []byte, values types.Mapping) {
+		gaps.look(heard, text, values)
+		defaults = append(defaults, findDefaults(text, values)...)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("read compose file: %w", err)
 	}
@@ -136,6 +142,7 @@ func Load(ctx context.Context, o Options) (*Stack, error) {
 	if !o.Build {
 		s.noteUnbuilt()
 	}
+	s.Defaults = defaults
 	s.Notes = slices.Concat(gaps.notes(heard, project), notes(found), s.Notes)
 	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
 		s.FormerName = former

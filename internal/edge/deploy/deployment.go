@@ -61,6 +61,8 @@ type Options struct {
 	AskConsent func() (bool, error)
 	// Unattended is set in a git job, where no user reads the warnings in time.
 	Unattended bool
+	// Force makes an unattended deployment begin even if an image is unavailable, or a job of the stack is running.
+	Force bool
 	// Checkout is the root directory of a git job's checkout, in which every file is tracked. It is empty outside the job.
 	Checkout string
 	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.
@@ -83,6 +85,8 @@ type Options struct {
 	Out, Err io.Writer
 	// NewProgress is called at the start of each wait for services, and returns the receiver of its progress.
 	NewProgress func() Progress
+	// Submitted, if not nil, is called by Run once the leader has the deployment. No file is read after that.
+	Submitted func()
 	// Deployed, if not nil, is called for each service once it is created, updated, or skipped because it is unchanged.
 	Deployed func(*skepv1.DeploymentService)
 }
@@ -178,6 +182,9 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	p.prefetch(ctx, true)
 	if err := p.prepare(ctx); err != nil {
 		return err
+	}
+	if p.o.DryRun || p.o.Unattended {
+		p.noteDefaults()
 	}
 	if p.o.DryRun {
 		p.noteRestarts()

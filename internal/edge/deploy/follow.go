@@ -35,6 +35,9 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 	}
 	f := &follower{Deployment: p, request: &skepv1.GetDeploymentRequest{Stack: p.stack.Name, Id: started.GetId()}, joined: started.GetJoined()}
 	if started.GetId() != "" {
+		if p.o.Submitted != nil {
+			p.o.Submitted()
+		}
 		err = f.follow(ctx)
 	}
 	switch {

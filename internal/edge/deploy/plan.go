@@ -34,7 +34,13 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 		for _, text := range planfmt.Unplaced(step) {
 			p.warn(warning.Placement, fmt.Sprintf("note: %s %s: %s", step.GetKind(), step.GetName(), text))
 		}
-		p.warn(warning.Other, step.GetWarnings()...)
+		if p.o.Unattended && step.GetAction() == specdiff.PlanLeave && step.GetNote() == "" {
+			p.warn(warning.ServiceLeft, fmt.Sprintf("note: service %s is not in the files, and keeps running: "+
+				"run `skep rm --service %[1]s`, or `skep git add` again with --prune", step.GetName()))
+		}
+		for _, w := range warning.OfStep(step) {
+			p.warn(w.Code, w.Text)
+		}
 	}
 	return p.checkConsent()
 }

@@ -84,7 +84,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		unknown = append(unknown, p.pin(ctx, one))
 	}
 	if err := errors.Join(unknown...); err != nil {
-		return fmt.Errorf("%w\nnothing was changed: correct the name or push the image. If the nodes have it, use --resolve-image never", err)
+		return fmt.Errorf("%w\nnothing was changed: %s", err, p.imageAdvice())
 	}
 	return nil
 }

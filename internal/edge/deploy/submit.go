@@ -43,12 +43,16 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	if err != nil {
 		return nil, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
 	}
+	if job := started.GetRunningJob(); job != "" {
+		return nil, postponedError{deployments.JobRunning, fmt.Errorf("service %s is running, and a deployment could interrupt it", job)}
+	}
 	p.warn(warning.Image, started.GetWarnings()...)
 	return started, nil
 }
 
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(1, p.o.Timeout)}
+	req.ProtectJobs = p.isCautious()
 	if p.recordsMessage {
 		req.Message = p.o.Message
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
@@ -20,7 +21,7 @@ import (
 func (a *API) serviceWarnings(ctx context.Context, c api.ControlClient, old, spec *api.ServiceSpec) []string {
 	warnings := append(driverWarnings(ctx, c, spec), reachWarnings(ctx, c, spec, old == nil)...)
 	if cursor, err := a.manager.Follow(); err == nil {
-		warnings = append(warnings, admission.Warnings(cursor.Snapshot(), old, spec)...)
+		warnings = append(warnings, warning.Texts(admission.Warnings(cursor.Snapshot(), old, spec))...)
 	}
 	return warnings
 }

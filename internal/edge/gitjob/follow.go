@@ -6,6 +6,7 @@
 package gitjob
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -26,65 +27,145 @@ const (
 	retryAfter = 2 * time.Second
 	// longestWait bounds one wait for a new order.
 	longestWait = 4 * time.Minute
+	// blockedWait bounds it while a commit waits for a migration, whose end does not change the order's version.
+	blockedWait = 2 * time.Second
 	// socket is the job's API socket.
 	socket = "unix://" + apigrant.Path
 )
 
-// job follows one branch. It is used by one goroutine.
+// job follows one branch. It is used by one goroutine; that of an attempt only calls deploy.
 type job struct {
 	log io.Writer
-	// report stores a status, and fails only when ctx ends. fetch and deploy run the child processes.
-	report func(ctx context.Context, status *skepv1.GitStatus) error
+	// awaitOrder returns the order once its version differs, or after a timeout. store stores a status.
+	awaitOrder func(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error)
+	store      func(ctx context.Context, status *skepv1.GitStatus) error
+	// fetch and deploy run the child processes.
 	fetch  func(ctx context.Context, r *skepv1.GitRecord, skip string) fetched
-	deploy func(ctx context.Context, s *skepv1.GitSource, f fetched) outcome
+	deploy func(ctx context.Context, r deployRequest) outcome
 	// cleanUp removes the checkout, which is in memory.
 	cleanUp func()
 
-	// attempted is the end of the last attempt, or the start of the job.
-	attempted time.Time
+	// order is the last one received. status is the status in it, which the job edits, and stored what the leader has.
+	order          *skepv1.GitOrder
+	status, stored *skepv1.GitStatus
+	// active is the attempt that waits for the leader, or nil.
+	active *attempt
+	// attempted is the end of the last attempt, or the start of the job. due is the time of the next check.
+	attempted, due time.Time
 	// unreachable is set if the last check could not read the branch.
 	unreachable bool
 }
 
-// Follow deploys the commits of a stack's branch until ctx ends, or until its node has new programs.
+// Follow deploys the commits of a stack's branch until ctx ends, or until its node has new programs. log must be safe
+// for concurrent use.
 func Follow(ctx context.Context, stack string, log io.Writer) error {
 	docker, err := moby.New(moby.WithHost(socket))
 	if err != nil {
 		return err
 	}
 	api := client.New(docker)
-	j := &job{log: log, fetch: fetchInChild, attempted: time.Now()}
+	j := &job{log: log, fetch: fetchInChild}
 	j.cleanUp = func() { _ = os.RemoveAll(workDir) } // the next fetch starts with that too
-	j.deploy = func(ctx context.Context, s *skepv1.GitSource, f fetched) outcome {
-		return deployInChild(ctx, s, f, docker, log)
+	j.deploy = func(ctx context.Context, r deployRequest) outcome { return deployInChild(ctx, r, log) }
+	j.awaitOrder = func(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error) {
+		return api.AwaitGitOrder(ctx, stack, version, timeout)
 	}
-	j.report = func(ctx context.Context, status *skepv1.GitStatus) error {
-		return j.retry(ctx, func(ctx context.Context) error {
-			_, err := api.ReportGit(ctx, &skepv1.ReportGitRequest{Stack: stack, Status: status})
+	j.store = func(ctx context.Context, status *skepv1.GitStatus) error {
+		_, err := api.ReportGit(ctx, &skepv1.ReportGitRequest{Stack: stack, Status: status})
+		return err
+	}
+	j.run(ctx)
+	return nil
+}
+
+func (j *job) run(ctx context.Context) {
+	j.attempted, j.due = time.Now(), time.Now()
+	for programs := ""; j.receive(ctx) == nil; {
+		if programs = cmp.Or(programs, j.order.GetNodeVersion()); programs != j.order.GetNodeVersion() && j.active == nil {
+			j.logf("restarting with the programs of Skep %s", j.order.GetNodeVersion())
+			return
+		}
+		if j.step(ctx) != nil {
+			break
+		}
+	}
+	if j.active != nil {
+		j.active.stop()
+	}
+}
+
+// receive waits for a new order, the next check or the end of the active attempt. It fails only when ctx ends.
+func (j *job) receive(ctx context.Context) error {
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if a := j.active; a != nil {
+		go func() {
+			select {
+			case <-a.ended:
+				cancel()
+			case <-wait.Done():
+			}
+		}()
+	}
+	limit := longestWait
+	if j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" {
+		limit = blockedWait
+	}
+	_ = j.retry(wait, func(ctx context.Context) error { // it fails only when the wait is canceled
+		// The leader counts whole milliseconds, and must not respond before the check is due.
+		order, err := j.awaitOrder(ctx, j.order.GetVersion(), min(time.Until(j.due)+time.Millisecond, limit))
+		if err == nil {
+			j.adopt(order)
+		}
+		return err
+	})
+	return ctx.Err()
+}
+
+// adopt takes a new order, and brings the next check forward if that asks for one. A request for a plan does not.
+func (j *job) adopt(order *skepv1.GitOrder) {
+	was, r := j.order.GetRecord(), order.GetRecord()
+	isUnblocked := j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" && order.GetRunningJob() == ""
+	if isUnblocked || r.GetSync() != was.GetSync() || r.GetPaused() != was.GetPaused() {
+		j.due = time.Now()
+	}
+	if j.stored = cmp.Or(r.GetStatus(), new(skepv1.GitStatus)); j.active == nil {
+		j.status = proto.CloneOf(j.stored)
+	}
+	j.status.ChangedAt, j.status.DeployedMessage = j.stored.GetChangedAt(), j.stored.GetDeployedMessage() // the leader sets them
+	j.order, r.Status = order, j.status
+}
+
+// step does one thing that is due, and reports what has changed. It fails only when ctx ends.
+func (j *job) step(ctx context.Context) error {
+	switch r := j.order.GetRecord(); {
+	case gitsource.PlanRequested(r):
+		j.plan(ctx)
+	case j.active != nil && j.active.hasEnded():
+		j.conclude()
+	case time.Now().Before(j.due):
+	case r.GetPaused():
+		j.due = time.Now().Add(j.interval())
+	default:
+		if err := j.check(ctx); err != nil {
 			return err
-		})
+		}
+		j.due = time.Now().Add(j.interval())
 	}
-	var order *skepv1.GitOrder
-	for due := time.Now(); ; {
-		last := order
-		if j.retry(ctx, func(ctx context.Context) (err error) {
-			order, err = api.AwaitGitOrder(ctx, stack, last.GetVersion(), min(time.Until(due), longestWait))
-			return err
-		}) != nil {
-			return nil //nolint:nilerr // the task is being stopped
-		}
-		if last.GetNodeVersion() != "" && order.GetNodeVersion() != last.GetNodeVersion() {
-			j.logf("restarting with the programs of Skep %s", order.GetNodeVersion())
-			return nil
-		}
-		if order.GetVersion() == last.GetVersion() && time.Until(due) > time.Second {
-			continue
-		}
-		due = time.Now().Add(order.GetRecord().GetSource().GetEvery().AsDuration())
-		if !order.GetRecord().GetPaused() && j.check(ctx, order) != nil {
-			return nil //nolint:nilerr // the task is being stopped
-		}
+	return j.report(ctx)
+}
+
+// report stores the status if it has changed. It fails only when ctx ends.
+func (j *job) report(ctx context.Context) error {
+	if gitsource.Clean(j.status); ctx.Err() != nil || proto.Equal(j.status, j.stored) {
+		return ctx.Err()
 	}
+	j.stored = proto.CloneOf(j.status)
+	status := j.stored
+	if !gitsource.HasSafeguards(j.order) {
+		status = gitsource.Downgrade(status)
+	}
+	return j.retry(ctx, func(ctx context.Context) error { return j.store(ctx, status) })
 }
 
 func (j *job) logf(format string, args ...any) {
@@ -109,76 +190,4 @@ func (j *job) retry(ctx context.Context, request func(ctx context.Context) error
 		case <-time.After(retryAfter):
 		}
 	}
-}
-
-// check reads the branch, deploys it if necessary, and reports what has changed. It fails only when ctx ends.
-func (j *job) check(ctx context.Context, order *skepv1.GitOrder) error {
-	defer j.cleanUp()
-	r, status := order.GetRecord(), new(skepv1.GitStatus)
-	proto.Merge(status, r.GetStatus())
-	repeats, skip := gitsource.Repeats(order, time.Since(j.attempted)), status.GetHead().GetId()
-	if repeats {
-		skip = ""
-	}
-	f := j.fetch(ctx, r, skip)
-	j.noteReachability(r, status, f)
-	if f.Commit != nil {
-		status.Head = f.Commit
-	}
-	if f.Commit != nil && (repeats || f.Content != status.GetContent()) {
-		if err := j.attempt(ctx, order, status, f); err != nil {
-			return err
-		}
-	}
-	if status.Synced = r.GetSync(); ctx.Err() != nil || proto.Equal(status, r.GetStatus()) {
-		return ctx.Err()
-	}
-	return j.report(ctx, status)
-}
-
-// noteReachability records why the branch cannot be read. One failure in a row is not reported, and neither is a mere
-// change of the error's text, unless a user waits for the result.
-func (j *job) noteReachability(r *skepv1.GitRecord, status *skepv1.GitStatus, f fetched) {
-	isNews := status.GetFetchError() == "" && j.unreachable || f.OfferedHostKey != status.GetOfferedHostKey()
-	j.unreachable = f.Unreachable != ""
-	if j.unreachable && !isNews && !gitsource.Requested(r) {
-		return
-	}
-	if j.unreachable {
-		j.logf("cannot read the branch: %s", f.Unreachable)
-	}
-	status.FetchError, status.OfferedHostKey = f.Unreachable, f.OfferedHostKey
-}
-
-// attempt deploys a commit, and records the result in status.
-func (j *job) attempt(ctx context.Context, order *skepv1.GitOrder, status *skepv1.GitStatus, f fetched) error {
-	if f.Content != status.GetContent() {
-		status.Attempts, status.Error, status.Output = 0, "", ""
-	}
-	status.State, status.Attempted, status.Content = skepv1.GitStatus_DEPLOYING, f.Commit, f.Content
-	status.Generation, status.Variables = order.GetRecord().GetGeneration(), order.GetVariables()
-	status.Attempts++
-	result := outcome{state: skepv1.GitStatus_FAILED, error: f.Refused}
-	if f.Refused == "" {
-		j.logf("deploying %s", gitsource.Message(f.Commit))
-		if err := j.report(ctx, status); err != nil {
-			return err
-		}
-		if result = j.deploy(ctx, order.GetRecord().GetSource(), f); ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
-	j.attempted = time.Now()
-	status.State, status.Error, status.Output = result.state, result.error, result.output
-	if result.state != skepv1.GitStatus_RETRYING {
-		status.Attempts = 0
-	}
-	if result.state == skepv1.GitStatus_DEPLOYED {
-		status.Deployed = f.Commit
-		j.logf("deployed %s", gitsource.ShortID(f.Commit))
-	} else {
-		j.logf("%s", gitsource.Failure(status))
-	}
-	gitsource.Clean(status)
-	return nil
 }

@@ -2,96 +2,274 @@ package gitjob
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io"
+	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// world is the leader, the server and the deployments of a job.
+// world is the leader, the server and the deployments of a job that checks every minute.
 type world struct {
+	t       *testing.T
+	changed chan struct{}
+
+	mu     sync.Mutex
 	record *skepv1.GitRecord
-	// head is the branch's commit, or "" while the server is down. result is that of the next deployment.
-	head                 string
-	result               skepv1.GitStatus_State
-	reports, deployments int
+	level  feature.Level
+	// head is the branch's commit, or "" while the server is down.
+	head, migration string
+	// result is that of the next deployments, and rollout the time for which they wait for the leader.
+	result  deployments.Result
+	rollout time.Duration
+	// The job has done these since the last change.
+	reports  []*skepv1.GitStatus
+	attempts []deployRequest
 }
 
-func (w *world) job() *job {
-	return &job{
-		log: io.Discard, cleanUp: func() {},
-		report: func(_ context.Context, status *skepv1.GitStatus) error {
-			w.record = &skepv1.GitRecord{Status: proto.CloneOf(status)}
-			w.reports++
-			return nil
-		},
-		fetch: func(_ context.Context, _ *skepv1.GitRecord, skip string) fetched {
-			switch w.head {
-			case "":
-				return fetched{Unreachable: "down at " + time.Now().String()}
-			case skip:
-				return fetched{}
-			}
-			return fetched{Commit: &skepv1.GitCommit{Id: w.head}, Content: w.head}
-		},
-		deploy: func(context.Context, *skepv1.GitSource, fetched) outcome {
-			w.deployments++
-			return outcome{state: w.result}
-		},
+var (
+	succeeds  = deployments.Result{Changed: true}
+	hidesData = deployments.Result{Changed: true, WarningDetails: warning.List(warning.MountReplaced, "db loses its volume")}
+	noImage   = deployments.Result{Error: "no image", Reason: deployments.ImageUnavailable}
+)
+
+// inWorld runs a test once a job has deployed commit a.
+func inWorld(t *testing.T, test func(w *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{
+			t: t, changed: make(chan struct{}, 1), level: feature.LevelNewest, head: "a", result: succeeds,
+			record: &skepv1.GitRecord{Source: &skepv1.GitSource{Every: durationpb.New(time.Minute)}, Hold: true},
+		}
+		j := &job{log: io.Discard, cleanUp: func() {}, awaitOrder: w.awaitOrder, store: w.store, fetch: w.fetch, deploy: w.deploy}
+		go j.run(t.Context())
+		w.after(time.Second, func() {})
+		test(w)
+	})
+}
+
+func (w *world) order() *skepv1.GitOrder {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := proto.CloneOf(w.record)
+	return &skepv1.GitOrder{Record: r, Level: uint32(w.level), RunningJob: w.migration, Version: fmt.Sprint(r.Sync, r.Paused, r.PlanRequest)}
+}
+
+func (w *world) awaitOrder(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error) {
+	for end := time.After(timeout); w.order().GetVersion() == version; {
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-end:
+			return w.order(), nil
+		case <-w.changed:
+		}
 	}
+	return w.order(), nil
+}
+
+func (w *world) store(_ context.Context, status *skepv1.GitStatus) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if level, field := feature.SettingLevel(status); level > w.level {
+		w.t.Errorf("the leader does not know %s", field)
+	}
+	w.record.Status, w.reports = proto.CloneOf(status), append(w.reports, proto.CloneOf(status))
+	gitsource.ExpireAcceptance(w.record)
+	return nil
+}
+
+func (w *world) fetch(_ context.Context, _ *skepv1.GitRecord, skip string) fetched {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch w.head {
+	case "":
+		return fetched{Unreachable: "down at " + time.Now().String()}
+	case skip:
+		return fetched{}
+	}
+	return fetched{Commit: &skepv1.GitCommit{Id: w.head}, Content: w.head}
+}
+
+func (w *world) deploy(ctx context.Context, r deployRequest) outcome {
+	w.mu.Lock()
+	result, rollout := w.result, w.rollout
+	if !r.onlyPlans {
+		w.attempts = append(w.attempts, r)
+	}
+	w.mu.Unlock()
+	switch {
+	case r.onlyPlans, !result.Changed:
+	case !r.accept && slices.ContainsFunc(result.WarningDetails, warning.Warning.HidesData):
+		result.Changed, result.Error, result.Reason = false, "no consent", deployments.NeedsConsent
+	default:
+		if r.submitted != nil {
+			r.submitted(result.WarningDetails)
+		}
+		select {
+		case <-ctx.Done():
+			result.Error = "killed"
+		case <-time.After(rollout):
+		}
+	}
+	return outcome{Result: result}
+}
+
+// after changes the world, and lets time pass.
+func (w *world) after(d time.Duration, change func()) *world {
+	synctest.Wait()
+	w.mu.Lock()
+	w.reports, w.attempts = nil, nil
+	change()
+	w.mu.Unlock()
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+	time.Sleep(d)
+	synctest.Wait()
+	return w
+}
+
+// want checks the last attempt, as in "a DEPLOYED", and the number of attempts since the last change.
+func (w *world) want(state string, attempts int) *skepv1.GitStatus {
+	w.t.Helper()
+	status := w.order().GetRecord().GetStatus()
+	if got := status.GetAttempted().GetId() + " " + status.GetState().String(); got != state || len(w.attempts) != attempts {
+		w.t.Fatalf("got %s after %d attempts, want %s after %d: %v", got, len(w.attempts), state, attempts, status)
+	}
+	return status
 }
 
 func TestChecks(t *testing.T) {
-	w := &world{record: new(skepv1.GitRecord)}
-	j := w.job()
-	for _, step := range []struct {
-		what, head                   string
-		result                       skepv1.GitStatus_State
-		checks, reports, deployments int
-	}{
-		{"a good commit", "a", skepv1.GitStatus_DEPLOYED, 5, 2, 1},
-		{"one failed check", "", 0, 1, 0, 0},
-		{"the same commit", "a", 0, 5, 0, 0},
-		{"an outage", "", 0, 5, 1, 0},
-		{"its end", "a", 0, 5, 1, 0},
-		{"a bad commit", "b", skepv1.GitStatus_FAILED, 5, 2, 1},
-		{"an outage of the registry", "c", skepv1.GitStatus_RETRYING, 3, 6, 3},
-		{"its end", "c", skepv1.GitStatus_DEPLOYED, 5, 2, 1},
-	} {
-		w.head, w.result, w.reports, w.deployments = step.head, step.result, 0, 0
-		for range step.checks {
-			j.attempted = time.Now().Add(-time.Hour)
-			if err := j.check(t.Context(), &skepv1.GitOrder{Record: w.record}); err != nil {
-				t.Fatal(err)
+	inWorld(t, func(w *world) {
+		for _, step := range []struct {
+			what, head                string
+			result                    deployments.Result
+			checks, reports, attempts int
+			state                     string
+		}{
+			{"one failed check", "", succeeds, 1, 0, 0, "a DEPLOYED"},
+			{"the same commit", "a", succeeds, 5, 0, 0, "a DEPLOYED"},
+			{"an outage", "", succeeds, 5, 1, 0, "a DEPLOYED"},
+			{"its end", "a", succeeds, 5, 1, 0, "a DEPLOYED"},
+			{"a bad commit", "b", deployments.Result{Changed: true, Error: "rolled back"}, 5, 2, 1, "b FAILED"},
+			{"an invalid commit", "c", deployments.Result{Error: "not YAML"}, 3, 6, 3, "c RETRYING"},
+			{"a lost connection", "d", deployments.Result{Changed: true, Error: "EOF", Transient: true}, 1, 2, 1, "d RETRYING"},
+			{"a good commit", "e", succeeds, 5, 2, 1, "e DEPLOYED"},
+		} {
+			w.after(time.Duration(step.checks)*time.Minute, func() { w.head, w.result = step.head, step.result }).want(step.state, step.attempts)
+			if len(w.reports) != step.reports {
+				w.t.Errorf("%s: %d reports, want %d", step.what, len(w.reports), step.reports)
 			}
 		}
-		if w.reports != step.reports || w.deployments != step.deployments {
-			t.Errorf("%s: %d reports and %d deployments, want %d and %d", step.what, w.reports, w.deployments, step.reports, step.deployments)
+	})
+}
+
+func TestAcceptanceCoversOneContent(t *testing.T) {
+	inWorld(t, func(w *world) {
+		accept := func() {
+			w.record.Sync++
+			if err := gitsource.Accept(w.record); err != nil {
+				w.t.Error(err)
+			}
 		}
+		w.after(time.Hour, func() { w.head, w.result = "b", hidesData }).want("b HELD", 1)
+		w.after(time.Second, func() { w.record.Sync, w.record.ForcedSync = 1, 1 }).want("b HELD", 1)
+		w.after(time.Second, func() { accept(); w.head = "c" }).want("c HELD", 1)
+		w.after(time.Minute, func() { w.head = "b" }).want("b HELD", 1)
+		w.after(time.Second, func() { accept(); w.record.Generation++ }).want("b HELD", 1)
+		if s := w.after(time.Second, accept).want("b DEPLOYED", 1); len(s.GetWarnings()) != 1 || w.record.GetAccepted() != "" {
+			w.t.Errorf("got %v", w.record)
+		}
+		w.after(time.Minute, func() { w.head = "d" }).want("d HELD", 1)
+		w.after(time.Minute, func() { w.record.Hold = false }).want("d DEPLOYED", 1)
+	})
+}
+
+func TestCommitWaitsForItsImage(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Minute, func() { w.head, w.result = "b", noImage }).want("b WAITING", 1)
+		w.after(time.Minute, func() {}).want("b WAITING", 4)
+		if slices.ContainsFunc(w.reports, func(s *skepv1.GitStatus) bool { return s.GetState() != skepv1.GitStatus_WAITING }) {
+			w.t.Error("a retry has restarted the time of the state")
+		}
+		w.after(15*time.Second, func() { w.result = succeeds }).want("b DEPLOYED", 1)
+	})
+}
+
+func TestNewerCommitReplacesWaitingDeployment(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Minute, func() { w.head, w.result, w.rollout, w.record.Hold = "b", hidesData, time.Hour, false }).want("b DEPLOYING", 1)
+		if s := w.after(time.Minute, func() { w.record.Sync++ }).want("b DEPLOYING", 0); s.GetSynced() != 0 {
+			w.t.Error("a request is complete before its deployment")
+		}
+		s := w.after(time.Minute, func() { w.head, w.result, w.rollout = "c", succeeds, 0 }).want("c DEPLOYED", 1)
+		if s.GetReplaced().GetId() != "b" || s.GetSynced() != 1 || len(s.GetWarnings()) != 1 {
+			w.t.Errorf("got %v", s)
+		}
+		if s := w.after(time.Minute, func() { w.head = "d" }).want("d DEPLOYED", 1); s.GetReplaced() != nil || len(s.GetWarnings()) > 0 {
+			w.t.Errorf("got %v", s)
+		}
+	})
+}
+
+func TestRevertWaitsForMigration(t *testing.T) {
+	for _, force := range []bool{false, true} {
+		inWorld(t, func(w *world) {
+			w.after(time.Minute, func() { w.head, w.rollout, w.result.Error = "b", 5*time.Minute, "timeout" }).want("b DEPLOYING", 1)
+			w.after(time.Second, func() { w.head, w.migration, w.result, w.rollout, w.record.Sync = "c", "migrate", succeeds, 0, 1 })
+			w.want("b DEPLOYING", 0)
+			// The migration outlasts its deployment.
+			if s := w.after(time.Hour, func() {}).want("b FAILED", 0); s.GetBlockedBy() != "migrate" || s.GetSynced() != 0 {
+				w.t.Errorf("got %v", s)
+			}
+			s := w.after(3*time.Second, func() {
+				if force {
+					w.record.Sync, w.record.ForcedSync = 2, 2
+				} else {
+					w.migration = ""
+				}
+			}).want("c DEPLOYED", 1)
+			if s.GetBlockedBy() != "" || s.GetSynced() != w.record.GetSync() || w.attempts[0].force != force {
+				w.t.Errorf("force %t: got %v", force, s)
+			}
+		})
 	}
 }
 
-func TestJudge(t *testing.T) {
-	for printed, want := range map[string]outcome{
-		``:                                    {skepv1.GitStatus_RETRYING, "no image\nadvice", "step 1"},
-		`{"error": "rolled back"}`:            {skepv1.GitStatus_FAILED, "rolled back", "step 1"},
-		`{"error": "EOF", "transient": true}`: {skepv1.GitStatus_RETRYING, "EOF", "step 1"},
-	} {
-		if got := judge(errors.New("exit status 1"), []byte(printed), &tail{[]byte("step 1\nskep: no image\nadvice\n")}); got != want {
-			t.Errorf("%s: got %+v, want %+v", printed, got, want)
+func TestPlanDeploysNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		s := w.after(time.Second, func() { w.head, w.record.PlanRequest = "b", 1 }).want("a DEPLOYED", 0)
+		if s.GetPlan().GetRequest() != 1 || s.GetPlan().GetCommit().GetId() != "b" {
+			w.t.Errorf("got %v", s)
 		}
-	}
+		s = w.after(time.Hour, func() { w.record.Paused, w.record.PlanRequest = true, 2 }).want("a DEPLOYED", 0)
+		if s.GetPlan().GetRequest() != 2 {
+			w.t.Errorf("got %v", s)
+		}
+		w.after(time.Second, func() { w.record.Paused = false }).want("b DEPLOYED", 1)
+	})
 }
 
-// TestJudgeKeepsWarningsAboutData: those have no prefix, and were dropped with the output of builds.
-func TestJudgeKeepsWarningsAboutData(t *testing.T) {
-	printed := `{"warnings": ["note: a", "service db no longer mounts volume data"]}`
-	got := judge(nil, []byte(printed), &tail{[]byte("step 1\nnote: a\nservice db no longer mounts volume data\n")})
-	if want := "warning: service db no longer mounts volume data\nnote: a\n"; got.output != want {
-		t.Errorf("got %q, want %q", got.output, want)
-	}
+// TestOlderLeader: it refuses a report with a field or a state that it does not know.
+func TestOlderLeader(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Minute, func() { w.level, w.record.Hold, w.head, w.result = feature.LevelStandby, false, "b", noImage })
+		w.want("b RETRYING", 1)
+		s := w.after(time.Minute, func() { w.result = hidesData }).want("b DEPLOYED", 1)
+		if s.GetOutput() != "warning: db loses its volume" {
+			w.t.Errorf("got %v", s)
+		}
+	})
 }

@@ -55,6 +55,22 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 	return lines, same
 }
 
+// Text returns the Lines of a plan for a terminal, without a final newline.
+func Text(plan *skepv1.StackPlan) string {
+	var texts []string
+	lines, same := Lines(plan)
+	for _, l := range lines {
+		texts = append(texts, l.Text)
+		for _, text := range l.More {
+			texts = append(texts, strings.Repeat(" ", 10)+text)
+		}
+	}
+	if same > 0 {
+		texts = append(texts, Plural(same, "object")+" unchanged")
+	}
+	return strings.Join(texts, "\n")
+}
+
 // Unplaced says why no node would run the service of a step; nothing if one would.
 func Unplaced(s *skepv1.PlannedStep) []string {
 	var lines []string

@@ -39,4 +39,16 @@ func TestPageOfGitStack(t *testing.T) {
 	if status != http.StatusOK || strings.Contains(page, "sesame") {
 		t.Errorf("%d %s", status, page)
 	}
+	for state, texts := range map[skepv1.GitStatus_State][]string{
+		skepv1.GitStatus_HELD:    {"Commit held", "77c01de is held", "skep git sync --accept shop", "db loses its volume"},
+		skepv1.GitStatus_WAITING: {"Commit waiting", "77c01de waits"},
+	} {
+		must[*store.Snapshot](t)(b.state.Update(t.Context(), func(tx *store.Tx) error {
+			r := gitsource.Records().Get(tx.Snapshot(), "shop")
+			r.Status.State, r.Status.Warnings = state, []*skepv1.Warning{{Code: "mount-replaced", Text: "db loses its volume"}}
+			return gitsource.Records().Put(tx, rand.Reader, "shop", r)
+		}))
+		_, page, _ = b.do("GET", "stack?name=shop", nil)
+		wantAll(t, page, texts...)
+	}
 }

@@ -70,7 +70,7 @@ func (a *API) startDeployment(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.DeploymentRequest,
 ) (*skepv1.StartDeploymentResponse, error) {
 	req := &skepv1.StartDeploymentRequest{
-		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From,
+		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From, ProtectJobs: body.ProtectJobs,
 		Options: &skepv1.DeploymentOptions{
 			Prune: body.Prune, Keep: body.Keep, Overwrite: body.Overwrite, Timeout: durationpb.New(body.Timeout), Message: body.Message,
 		},

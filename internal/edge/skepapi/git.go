@@ -45,10 +45,10 @@ func (a *API) gitEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/git/{name}/control", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "changed the git checks of stack",
-			Doc:     "Requests a check of a stack's branch, or pauses or resumes the checks.",
+			Doc:     "Requests a check or a plan of a stack's branch, accepts a held commit, or switches checks or holding on or off.",
 		}, skepv1.NewGitClient, skepv1.GitClient.ControlGit, func(r *http.Request, req *skepv1.ControlGitRequest) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, "action: "+req.GetAction().String())
+			authz.SetChange(r, describeControl(req))
 		}),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/git/{name}/order", Role: users.Operator, Scope: httpapi.Filtered,
@@ -59,7 +59,7 @@ func (a *API) gitEndpoints() []Endpoint {
 			},
 		}, a.awaitGitOrder),
 		forward(a, Endpoint{
-			Pattern: "POST /skep/v1/git/{name}/status", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: mediumBody,
+			Pattern: "POST /skep/v1/git/{name}/status", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: gitsource.MaxStatusBytes,
 			Summary: "reported the git status of stack",
 			Doc:     "Stores the status of a stack's git job. Only that job may call it.",
 		}, skepv1.NewGitClient, skepv1.GitClient.ReportGit, func(r *http.Request, req *skepv1.ReportGitRequest) {
@@ -67,6 +67,19 @@ func (a *API) gitEndpoints() []Endpoint {
 			authz.SetChange(r, "state: "+req.GetStatus().GetState().String()) // without the output
 		}),
 	}
+}
+
+// describeControl summarizes a request for the audit log.
+func describeControl(req *skepv1.ControlGitRequest) string {
+	switch {
+	case req.GetPlan():
+		return "action: PLAN"
+	case req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED:
+		return "action: " + req.GetHold().String()
+	case req.GetAccept():
+		return "action: " + req.GetAction().String() + ", accepting the held commit"
+	}
+	return "action: " + req.GetAction().String()
 }
 
 // awaitGitOrder reads this manager's replica. Tasks call the leader.

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
@@ -53,7 +54,7 @@ func (a *API) plan(
 	auditPlan(r, "", plan)
 	for _, step := range plan.GetSteps() {
 		if step.GetKind() == "service" {
-			step.Warnings = append(step.Warnings, warnings[step.GetName()]...)
+			warning.AddToStep(step, warning.List(warning.Image, warnings[step.GetName()]...))
 		}
 	}
 	return plan, nil

@@ -17,6 +17,11 @@ func (v *view) addGitFacts(head *summary, stack string) {
 	head.Facts.add("Branch", text(cmp.Or(info.GetSource().GetBranch(), "default")+" of "+info.GetSource().GetUrl()))
 	head.Facts.add("Commit", text(cmp.Or(info.GetRunning(), "none yet")))
 	head.Facts.add("Git", text(capitalized(info.GetSummary())))
+	for _, w := range gitsource.Warnings(info.GetStatus()) {
+		if w.Message() != info.GetStatus().GetError() { // which the summary has
+			head.Facts.add("Warning", text(w.Message()))
+		}
+	}
 }
 
 // gitBadges returns the state of a stack's newest commit, unless that runs.
@@ -24,6 +29,10 @@ func (v *view) gitBadges(stack string) []span {
 	switch status := gitsource.Records().Get(v.s, stack).GetStatus(); {
 	case status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return []span{badge(Changing, "Deploying")}
+	case status.GetState() == skepv1.GitStatus_WAITING, status.GetBlockedBy() != "":
+		return []span{badge(Changing, "Commit waiting")}
+	case status.GetState() == skepv1.GitStatus_HELD:
+		return []span{badge(Warning, "Commit held")}
 	case status.GetError() != "":
 		return []span{badge(Warning, "Commit failed")}
 	}

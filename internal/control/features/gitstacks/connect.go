@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// PutGit connects a stack to a branch, or changes that connection. It also requests a check.
+// PutGit connects a stack to a branch, or changes that connection. It also requests a plan and a check.
 func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1.GitInfo, error) {
 	source := new(skepv1.GitSource)
 	proto.Merge(source, req.GetSource())
@@ -30,17 +30,22 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 		return nil, wire.ToStatus(err)
 	}
 	stack := source.GetStack()
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelReleases)
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
 	jobID, err := o.ensureJob(ctx, stack)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	s, err := o.state.Commit(ctx, func(tx *store.Tx) error {
-		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), new(skepv1.GitRecord))
+		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), &skepv1.GitRecord{Hold: tx.Snapshot().Allows(feature.LevelSafeguards)})
 		if err := o.change(r, proto.CloneOf(source), req.GetToken()); err != nil {
 			return err
 		}
 		r.ServiceId = jobID
+		if err := requireSafeguards(tx.Snapshot(), r, "profiles in deployments from git"); err == nil {
+			r.PlanRequest, r.Paused = r.GetPlanRequest()+1, r.GetPaused() || req.GetPause()
+		} else if len(source.GetProfiles()) > 0 {
+			return err
+		}
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
-	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -41,6 +40,9 @@ func notFound(stack string) error {
 func describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	info := gitsource.Describe(s, r)
 	info.PublicKey = publicKey(r)
+	if status := info.GetStatus(); status != nil {
+		status.Output = gitsource.Details(status) // where clients of 1.0.0 expect the warnings
+	}
 	return info
 }
 
@@ -63,35 +65,6 @@ func (o *Server) ListGit(ctx context.Context, req *skepv1.ListGitRequest) (*skep
 	return resp, nil
 }
 
-// ControlGit requests a check, or pauses or resumes the checks, for a stack in the caller's scope.
-func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
-	stack, action := req.GetStack(), req.GetAction()
-	s, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
-		visible, err := scope.View(ctx, tx.Snapshot())
-		if err != nil {
-			return err
-		}
-		r := gitsource.Records().Get(visible, stack)
-		switch {
-		case r == nil:
-			return notFound(stack)
-		case action == skepv1.ControlGitRequest_PAUSE, action == skepv1.ControlGitRequest_RESUME:
-			r.Paused = action == skepv1.ControlGitRequest_PAUSE
-		case r.GetPaused():
-			return model.Errorf(model.Precondition, "stack %s is paused: run `skep git resume %[1]s` first", stack)
-		default:
-			if r.Sync++; action == skepv1.ControlGitRequest_FORCE {
-				r.ForcedSync = r.GetSync()
-			}
-		}
-		return gitsource.Records().Put(tx, o.random, stack, r)
-	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return describe(s, gitsource.Records().Get(s, stack)), nil
-}
-
 // ReportGit stores the status that the job of a stack reports.
 func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*skepv1.ReportGitResponse, error) {
 	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
@@ -110,6 +83,7 @@ func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*
 			}
 		}
 		r.Status = status
+		gitsource.ExpireAcceptance(r)
 		return gitsource.Records().Put(tx, o.random, req.GetStack(), r)
 	})
 	if err != nil {

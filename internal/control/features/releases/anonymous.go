@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // Measurer returns the anonymous volumes of tasks, as they are now.
@@ -36,7 +37,7 @@ func (t *stackTrial) warnOfAnonymous(measure Measurer) {
 	}
 	for _, step := range t.steps {
 		for _, v := range anonymous.Written(byStep[step]) {
-			step.Warnings = append(step.Warnings, anonymous.Describe(step.GetName(), v)+
+			warn(step, warning.AnonymousVolume, anonymous.Describe(step.GetName(), v)+
 				", which is discarded with each task that this change replaces or removes. "+anonymous.Advice)
 		}
 	}

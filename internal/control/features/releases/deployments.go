@@ -83,6 +83,11 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 			resp.Id = old.GetId()
 			return nil
 		}
+		if req.GetProtectJobs() {
+			if resp.RunningJob = deployments.RunningJob(s, stack); resp.GetRunningJob() != "" {
+				return nil
+			}
+		}
 		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
 			return err
 		}

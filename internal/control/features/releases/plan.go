@@ -43,6 +43,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -135,11 +136,7 @@ func (t *stackTrial) warnOfSharing() error {
 		if note := volumes.ReplicasNote(after, old, spec); note != "" {
 			step.Note = strings.TrimPrefix(step.GetNote()+"; "+note, "; ")
 		}
-		for _, text := range volumes.SharingWarnings(after, old, spec) {
-			if !slices.Contains(step.GetWarnings(), text) {
-				step.Warnings = append(step.Warnings, text)
-			}
-		}
+		warn(step, warning.Volume, volumes.SharingWarnings(after, old, spec)...)
 	}
 	return nil
 }
@@ -210,6 +207,11 @@ func (t *stackTrial) add(kind, name string, action string, err error) *skepv1.Pl
 	return step
 }
 
+// warn adds warnings to a step.
+func warn(step *skepv1.PlannedStep, code warning.Code, texts ...string) {
+	warning.AddToStep(step, warning.List(code, texts...))
+}
+
 // foreign returns an error if an existing object with a requested name does not belong to the stack.
 func (t *stackTrial) foreign(kind string, a *api.Annotations) error {
 	if stackname.FromLabel(a) == t.stack || t.stack == "" {
@@ -242,8 +244,9 @@ func (t *stackTrial) network(spec *api.NetworkSpec) {
 		return
 	}
 	_, err := t.CreateNetwork(t.ctx, &api.CreateNetworkRequest{Spec: spec})
-	t.add("network", name, specdiff.PlanCreate, err).Warnings = append(labels.NetworkWarnings(spec.GetAnnotations()),
-		alloc.HostWarnings(spec, t.before.Nodes())...)
+	step := t.add("network", name, specdiff.PlanCreate, err)
+	warn(step, warning.Label, labels.NetworkWarnings(spec.GetAnnotations())...)
+	warn(step, warning.Network, alloc.HostWarnings(spec, t.before.Nodes())...)
 	t.refused = t.refused || err != nil
 }
 
@@ -339,7 +342,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		made, err := t.CreateService(t.ctx, &api.CreateServiceRequest{Spec: spec})
 		step := t.add("service", name, specdiff.PlanCreate, err)
 		if err == nil {
-			step.Warnings = append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...)
+			warning.AddToStep(step, append(admission.Warnings(t.before, nil, made.GetService().GetSpec()), warnings...))
 			step.Images = newImages(nil, spec)
 			step.Added = model.Replicas(made.GetService().GetSpec())
 			t.place(step, made.GetService())
@@ -362,10 +365,11 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	if err != nil {
 		return
 	}
-	step.Warnings, step.Images = admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()), newImages(old.GetSpec(), spec)
-	step.Warnings = append(step.Warnings, t.warnOfNewMounts(old.GetSpec(), spec)...)
+	step.Images = newImages(old.GetSpec(), spec)
+	warning.AddToStep(step, admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()))
+	warn(step, warning.SecondWriter, t.warnOfNewMounts(old.GetSpec(), spec)...)
 	if model.Replicas(spec) != 1 && !t.rollback { // 1 is also what a file without replicas asks for
-		step.Warnings = append(step.Warnings, autoscale.Warnings(spec, made.GetService().GetSpec())...)
+		warn(step, warning.Label, autoscale.Warnings(spec, made.GetService().GetSpec())...)
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
@@ -431,7 +435,7 @@ func (t *stackTrial) compare(step *skepv1.PlannedStep, old, updated *api.Service
 		step.GetReplaced() > 0 && step.GetReplaced() >= min(now, want) {
 		step.Canaries = uint32(canary.Of(int(want)))
 		if most := limits.MaxTasks(t.before, updated); most != nil && *most < uint64(want+step.GetCanaries()) {
-			step.Warnings = append(step.Warnings, "service "+model.NameOf(updated)+
+			warn(step, warning.Rollout, "service "+model.NameOf(updated)+
 				": the stack's limit has no room for its canaries, so the update will wait: see `skep limit ls`")
 		}
 	}

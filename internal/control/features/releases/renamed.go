@@ -3,6 +3,7 @@ package releases
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
@@ -13,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // This file keeps a deployment from starting a second writer on the data of a service that it leaves running, as after a
@@ -21,7 +23,7 @@ import (
 // checkRenamed refuses a new service that would write to the data of one that the deployment leaves running, if that is
 // protected or runs the same program. Otherwise it warns. It also gives the warnings that the same change of the mounts
 // would get in an update.
-func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ error) {
+func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.Warning, _ error) {
 	if t.stack == "" || !volumespec.HasWritableMount(spec.GetTask()) {
 		return nil, nil
 	}
@@ -31,6 +33,8 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 			return volumespec.IsLocalVolume(m) && volumespec.MountTarget(spec.GetTask(), m.GetSource()) != ""
 		}) {
 			warnings = append(warnings, admission.DataWarnings(old, spec)...)
+		} else if !t.isInFiles(other) {
+			warnings = append(warnings, warning.List(warning.MountReplaced, t.abandonedVolumes(old, spec)...)...)
 		}
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
 		if mount == "" || t.hasRemoved(other) {
@@ -39,9 +43,28 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []string, _ e
 		if data := cmp.Or(t.protectedMount(other, spec), volumes.Duplicated(old, spec)); data != "" {
 			return nil, model.Errorf(model.Precondition, "%s", t.secondWriter(other, spec, data))
 		}
-		warnings = append(warnings, t.secondWriter(other, spec, mount))
+		warnings = append(warnings, warning.Warning{Code: warning.SecondWriter, Text: t.secondWriter(other, spec, mount)})
 	}
-	return append(warnings, t.warnOfOtherStacks(spec)...), nil
+	return append(warnings, warning.List(warning.SecondWriter, t.warnOfOtherStacks(spec)...)...), nil
+}
+
+// abandonedVolumes warns of a new service that appears to be an old one, renamed together with its volume: it has other
+// storage at the same path, and no service of the files mounts the old volume.
+func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []string) {
+	for _, was := range old.GetTask().GetContainer().GetMounts() {
+		isKept := slices.ContainsFunc(t.asked, func(s *api.ServiceSpec) bool {
+			return volumespec.MountTarget(s.GetTask(), was.GetSource()) != ""
+		})
+		isReplaced := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+			return volumespec.PersistsWrites(m) && path.Clean(m.GetTarget()) == path.Clean(was.GetTarget())
+		})
+		if volumespec.PersistsWrites(was) && was.GetType() != api.Mount_BIND && isReplaced && !isKept {
+			warnings = append(warnings, fmt.Sprintf("service %s starts without volume %s, which service %s has at %s: "+
+				"if it replaces that service, mount the same volume",
+				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget()))
+		}
+	}
+	return warnings
 }
 
 // warnOfNewMounts warns of an update that makes a service write to the data of a protected one that is no longer in the

@@ -33,6 +33,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
@@ -220,7 +221,7 @@ trust: [{images: "*", team: shop, warn: true, keys: [{name: ci.pub, pem: "`+stri
 	made, err := s.create(s.anna, "pay_a", replicas(2), func(s *api.ServiceSpec) { s.Task.Networks = []*api.NetworkAttachmentConfig{{Target: "w1"}} })
 	want(t, err, "")
 	view := s.state.View()
-	got := strings.Join(admission.Warnings(view, nil, made.GetSpec()), "\n")
+	got := strings.Join(warning.Texts(admission.Warnings(view, nil, made.GetSpec())), "\n")
 	for _, text := range []string{
 		"rule max-replicas of team shop warns", "limit of stack pay warns", "limit of team shop warns", "lack read-only", `egress rule "none"`,
 		"network shop_default is open", "rule * of team shop warns of image",

@@ -37,6 +37,11 @@ For an SSH URL, the swarm generates a deploy key, which you add to the repositor
 shows the server's host key for confirmation. For an HTTPS URL, give a token that can read the repository,
 unless it is public. No command shows the private key or the token again.
 
+The command prints the plan of the commit first. On a terminal, it asks before it grants the host paths,
+networks and volumes that the plan lists, and before the default of a variable replaces another value. If
+you decline, the stack stays paused. A commit that would hide data is held, also with --yes, until
+skep git sync --accept.
+
 Run the command again to change the settings. It replaces all of them, but keeps the deploy key, and for
 the same server also the token, the host key and the root certificates.
 
@@ -66,6 +71,7 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 	f.StringVar(&source.Path, "path", "", "directory of the project in the repository; only its changes are deployed")
 	f.StringArrayVar(&source.Files, "file", nil, "compose file, relative to --path (repeatable; default: compose.yaml)")
 	f.StringArrayVar(&source.Watch, "watch", nil, "with --path: another path of the repository whose changes are deployed (repeatable)")
+	f.StringArrayVar(&source.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	f.DurationVar(&every, "every", gitsource.DefaultEvery, "interval of the checks")
 	f.DurationVar(&timeout, "timeout", deploy.DefaultTimeout, "time limit of each wait of a deployment")
 	f.BoolVar(&source.Prune, "prune", false, "remove services of the stack that are not in the files")
@@ -73,7 +79,7 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 	f.StringVar(&tokenFile, "token-file", "", "file with the token for HTTPS, or - for standard input")
 	f.StringVar(&caFile, "ca-file", "", "file with the root certificates of a server that has a private CA")
 	f.StringArrayVar(&source.HostKeys, "host-key", nil, "SSH host key to accept, as ssh-keyscan prints it (repeatable)")
-	f.BoolVarP(&yes, "yes", "y", false, "accept the server's first host key without asking")
+	f.BoolVarP(&yes, "yes", "y", false, "accept the server's first host key and ask nothing; this never grants anything")
 	return c
 }
 
@@ -111,45 +117,6 @@ func readLimited(a *cmdutil.App, path string, limit int) (string, error) {
 	return string(data), err
 }
 
-// add connects a stack, and leads the user through its first check.
-func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, yes bool) error {
-	before, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetSource().GetStack())) // none for a new one
-	info, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, req))
-	if err != nil {
-		return err
-	}
-	followed := req.GetSource().GetUrl()
-	for _, was := range before.GetStacks() {
-		if url := was.GetSource().GetUrl(); url != followed {
-			followed += ", in place of " + url
-		}
-	}
-	a.Infof("stack %s follows %s", req.GetSource().GetStack(), followed)
-	if info.GetPaused() {
-		a.Infof("it is paused: `skep git resume %s` continues", req.GetSource().GetStack())
-		return a.PrintResponse(info, nil)
-	}
-	if info, err = await(ctx, a, info); err != nil {
-		return err
-	}
-	if info.GetStatus().GetOfferedHostKey() != "" && len(info.GetSource().GetHostKeys()) == 0 {
-		if info, err = trust(ctx, a, info, yes); err != nil {
-			return err
-		}
-	}
-	return concludeSetup(a, info)
-}
-
-// concludeSetup is conclude, but expects that the server does not know a new deploy key.
-func concludeSetup(a *cmdutil.App, info *skepv1.GitInfo) error {
-	if status := info.GetStatus(); info.GetPublicKey() == "" || !strings.Contains(status.GetFetchError(), "deploy key") {
-		return conclude(a, info)
-	}
-	a.Infof("\nAdd this deploy key to the repository, with read-only access:\n\n%s\n\nThe next check then deploys the branch, "+
-		"and `skep git sync %s` does so at once.", info.GetPublicKey(), info.GetSource().GetStack())
-	return a.PrintResponse(info, nil)
-}
-
 func trustCommand(a *cmdutil.App) *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
@@ -169,14 +136,15 @@ someone intercepts the connection. Only admins can do so.`,
 			if err != nil {
 				return err
 			}
-			return concludeSetup(a, info)
+			printPlan(a, info)
+			return concludeSetup(c.Context(), a, info)
 		},
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
 	return c
 }
 
-// trust accepts the host key that a stack's server has offered, once the user agrees, and waits for the next check.
+// trust accepts the host key that a stack's server has offered, once the user agrees, and calls awaitContact.
 func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) (*skepv1.GitInfo, error) {
 	source, offered := info.GetSource(), info.GetStatus().GetOfferedHostKey()
 	key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(offered))
@@ -197,5 +165,5 @@ func trust(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, yes bool) 
 	if info, err = cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, &skepv1.PutGitRequest{Source: source})); err != nil {
 		return nil, err
 	}
-	return await(ctx, a, info)
+	return awaitContact(ctx, a, info)
 }

@@ -10,6 +10,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 func lsCommand(a *cmdutil.App) *cobra.Command {
@@ -18,7 +19,7 @@ func lsCommand(a *cmdutil.App) *cobra.Command {
 		Aliases: []string{"list"},
 		Short:   "Show the commit that runs, and why a newer one does not",
 		Long: `List the stacks that follow a branch, with the commit that runs and the state of the newest one. For one
-stack, also show its settings, its deploy key and the notes or errors of its last deployment.`,
+stack, also show its settings, its deploy key and the warnings or errors of its last deployment.`,
 		Example: `  skep git ls
   skep git ls shop`,
 		Args: cmdutil.Args(0, 1),
@@ -42,10 +43,21 @@ stack, also show its settings, its deploy key and the notes or errors of its las
 func branchOf(info *skepv1.GitInfo) string { return cmp.Or(info.GetSource().GetBranch(), "(default)") }
 
 func stateOf(info *skepv1.GitInfo) string {
-	if info.GetSummary() == "deployed" {
-		return "deployed " + cmdutil.Ago(info.GetStatus().GetChangedAt().AsTime())
+	state, status := info.GetSummary(), info.GetStatus()
+	if state == "deployed" {
+		state += " " + cmdutil.Ago(status.GetChangedAt().AsTime())
 	}
-	return info.GetSummary()
+	if n := len(gitsource.Warnings(status)); n > 0 && status.GetState() == skepv1.GitStatus_DEPLOYED {
+		state += " (" + planfmt.Plural(n, "warning") + ")"
+	}
+	return state
+}
+
+func holdOf(info *skepv1.GitInfo) string {
+	if info.GetHold() {
+		return "commits that would hide data"
+	}
+	return "nothing: " + gitsource.HoldAdvice(info.GetSource().GetStack())
 }
 
 func printTable(a *cmdutil.App, list []*skepv1.GitInfo) error {
@@ -66,16 +78,23 @@ func printDetails(a *cmdutil.App, info *skepv1.GitInfo) {
 		{"Path", source.GetPath()},
 		{"Files", strings.Join(source.GetFiles(), ", ")},
 		{"Watched", strings.Join(source.GetWatch(), ", ")},
+		{"Profiles", strings.Join(source.GetProfiles(), ", ")},
+		{"Holds", holdOf(info)},
 		{"Deploy key", info.GetPublicKey()},
 		{"Running", cmdutil.OrDash(info.GetRunning())},
 		{"Newest", gitsource.Message(status.GetHead())},
+		{"Replaced", gitsource.Message(status.GetReplaced())},
 		{"State", stateOf(info)},
 	} {
 		if row[1] != "" {
 			a.Infof("%-11s %s", row[0]+":", row[1])
 		}
 	}
-	if output := strings.TrimSpace(status.GetOutput() + "\n" + status.GetError()); output != "" {
+	output := status.GetOutput()
+	if status.GetState() != skepv1.GitStatus_HELD { // whose cause is one of the warnings
+		output = strings.TrimSpace(output + "\n" + status.GetError())
+	}
+	if output != "" {
 		a.Infof("\n%s", output)
 	}
 }

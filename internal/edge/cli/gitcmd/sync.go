@@ -4,25 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
-)
-
-const (
-	pollEvery = 500 * time.Millisecond
-	// outageTimeout is how long a wait tolerates a swarm without a leader, or a job that does not run.
-	outageTimeout = 30 * time.Second
 )
 
 func syncCommand(a *cmdutil.App) *cobra.Command {
-	var force, detach bool
+	var force, detach, accept, plan bool
 	c := &cobra.Command{
 		Use:   "sync STACK",
 		Short: "Check the branch of a stack now",
@@ -30,17 +24,34 @@ func syncCommand(a *cmdutil.App) *cobra.Command {
 has failed is tried again. One that has been deployed is deployed again only if the stack's variables have
 changed, or with --force, which also ends a manual rollback.
 
+A newer commit replaces a deployment that only waits. It first waits for its images, and for the end of the
+stack's running jobs and migrations. --force skips these waits, and so may interrupt a migration.
+
+A commit that would hide data is held. Read its warnings, and then deploy it with --accept, which covers only
+the commit that is held at that moment.
+
+--plan shows what the newest commit would change, and which grants it needs. The regular checks continue, so
+pause the stack to review commits before they are deployed.
+
 Interrupting the command does not stop the deployment.`,
-		Example: `  skep git sync shop`,
-		Args:    cmdutil.Args(1, 1),
+		Example: `  skep git sync shop
+  skep git sync --plan shop
+  skep git sync --accept shop`,
+		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.ControlGitRequest{Stack: given[0]}
+			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, Plan: plan}
 			if force {
 				req.Action = skepv1.ControlGitRequest_FORCE
 			}
-			info, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ControlGit, req))
+			info, err := control(c.Context(), a, req)
 			if err != nil {
 				return err
+			}
+			if plan {
+				return showPlan(c.Context(), a, info)
+			}
+			if accept {
+				a.Infof("accepted commit %s", gitsource.Message(info.GetStatus().GetAttempted()))
 			}
 			if detach {
 				return a.PrintResponse(info, func() error {
@@ -54,58 +65,50 @@ Interrupting the command does not stop the deployment.`,
 			return conclude(a, info)
 		},
 	}
-	c.Flags().BoolVar(&force, "force", false, "deploy the newest commit even if it has been deployed")
+	c.Flags().BoolVar(&force, "force", false, "deploy the newest commit even if it has been deployed, or a migration is running")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the result")
+	c.Flags().BoolVar(&accept, "accept", false, "deploy the commit that is held because it would hide data")
+	c.Flags().BoolVar(&plan, "plan", false, "show what the newest commit would change, and request no deployment")
+	for _, other := range []string{"force", "detach", "accept"} {
+		c.MarkFlagsMutuallyExclusive("plan", other)
+	}
 	return c
 }
 
-// await returns the state of a stack once its job has completed the check that info has requested.
-func await(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.GitInfo, error) {
-	d, err := a.Connect()
-	if err != nil {
-		return nil, err
+func control(ctx context.Context, a *cmdutil.App, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
+	return cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ControlGit, req))
+}
+
+// printOutput prints the warnings and the output of the last attempt.
+func printOutput(a *cmdutil.App, info *skepv1.GitInfo) {
+	status := info.GetStatus()
+	if status.GetOutput() != "" {
+		a.Infof("%s", status.GetOutput())
 	}
-	stack, request, shown := info.GetSource().GetStack(), info.GetSync(), ""
-	for fine := time.Now(); info.GetStatus().GetSynced() < request; {
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-time.After(pollEvery):
-		}
-		list, err := skepclient.New(d).ListGit(ctx, stack)
-		if err == nil {
-			info = list.GetStacks()[0]
-		}
-		switch isLate := time.Since(fine) > outageTimeout; {
-		case err != nil && (isLate || !deploy.Transient(err)):
-			return nil, cmdutil.Unreachable(d, err)
-		case info.GetJobError() != "" && isLate:
-			return nil, fmt.Errorf("stack %s: %s", stack, info.GetJobError())
-		case info.GetPaused() && info.GetStatus().GetState() != skepv1.GitStatus_DEPLOYING:
-			return nil, fmt.Errorf("stack %s is paused: `skep git resume %[1]s` continues", stack)
-		case err == nil && info.GetJobError() == "":
-			fine = time.Now()
-		}
-		if info.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING && info.GetSummary() != shown {
-			shown = info.GetSummary()
-			a.Infof("%s", shown)
-		}
+	if !info.GetHold() && slices.ContainsFunc(gitsource.Warnings(status), warning.Warning.HidesData) {
+		a.Infof("note: %s", gitsource.HoldAdvice(info.GetSource().GetStack()))
 	}
-	return info, nil
+	if replaced := status.GetReplaced(); replaced != nil {
+		a.Infof("note: commit %s was replaced by a newer one before its deployment had ended", gitsource.ShortID(replaced))
+	}
 }
 
 // conclude prints the result of a check, and fails unless the newest commit has been deployed.
 func conclude(a *cmdutil.App, info *skepv1.GitInfo) error {
 	stack, status := info.GetSource().GetStack(), info.GetStatus()
-	if status.GetOutput() != "" && status.GetFetchError() == "" {
-		a.Infof("%s", status.GetOutput())
+	if status.GetFetchError() == "" {
+		printOutput(a, info)
 	}
 	var failure error
-	switch {
+	switch commit := gitsource.ShortID(status.GetAttempted()); {
 	case status.GetFetchError() != "":
 		failure = fmt.Errorf("stack %s cannot read its branch: %s", stack, status.GetFetchError())
+	case status.GetState() == skepv1.GitStatus_HELD:
+		failure = fmt.Errorf("commit %s of stack %s is held, because it would hide data. %s", commit, stack, gitsource.AcceptAdvice(stack))
+	case status.GetState() == skepv1.GitStatus_WAITING:
+		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, status.GetError())
 	case status.GetError() != "":
-		failure = fmt.Errorf("commit %s of stack %s failed: %s", gitsource.ShortID(status.GetAttempted()), stack, status.GetError())
+		failure = fmt.Errorf("commit %s of stack %s failed: %s", commit, stack, status.GetError())
 	case info.GetRunning() == "":
 		a.Infof("stack %s: %s", stack, stateOf(info))
 	default:

@@ -2,22 +2,14 @@ package servicecmd
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -78,6 +70,10 @@ and backups that stay. Without --prune, no other service may take over its prote
 The command first requests a plan from the swarm. If the swarm rejects any part, the command says why for
 each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
+
+If a copy of the project's files would hide what tasks have written to a volume, the command asks on a
+terminal, and otherwise fails unless you pass --accept. With --json, it prints a result even if it fails,
+with a code for each warning.
 
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
@@ -147,98 +143,12 @@ promotion is due at least a minute before the timeout.`,
 // addJobFlags adds the hidden flags that the job of `skep git` sets.
 func addJobFlags(c *cobra.Command, o *deploy.Options) {
 	c.Flags().BoolVar(&o.Unattended, "unattended", false, "stop before any change that needs a user's attention")
+	c.Flags().BoolVar(&o.Force, "unattended-force", false, "do not stop for an unavailable image or a running job")
 	c.Flags().StringVar(&o.Checkout, "checkout", "", "root directory of the checkout")
 	c.Flags().StringArrayVar(&o.Watched, "watched", nil, "path of the checkout whose changes are deployed (repeatable)")
-	for _, name := range []string{"unattended", "checkout", "watched"} {
+	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched"} {
 		c.Flags().Lookup(name).Hidden = true
 	}
-}
-
-func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
-	if !slices.Contains([]deploy.Resolve{deploy.ResolveAlways, deploy.ResolveChanged, deploy.ResolveNever, deploy.ResolveAuto}, o.Resolve) {
-		return fmt.Errorf("--resolve-image %q must be always, changed, never or auto", o.Resolve)
-	}
-	if err := deployments.CheckMessage(o.Message); err != nil {
-		return fmt.Errorf("--message: %w", err)
-	}
-	o.compose.Build = o.Build
-	stack, unreachable, err := loadStack(ctx, a, o.compose)
-	if err != nil {
-		return err
-	}
-	if a.Interactive() && !o.DryRun && o.planID == "" {
-		o.ConfirmCopy = func(conversions []string) error { return confirmCopy(a, conversions) }
-	}
-	if a.Interactive() {
-		o.AskConsent = func() (bool, error) { return a.Ask("Tasks will no longer see what they have written there. Deploy?") }
-	}
-	given := o.Message != ""
-	if !given && !o.DryRun {
-		o.Message = describeCommit(ctx, stack.Dir)
-	}
-	for _, text := range stack.Notes {
-		_, _ = fmt.Fprintln(a.Err, "note: "+text) // a write error cannot be reported
-	}
-	if unreachable != nil {
-		return unreachable
-	}
-	d, err := a.Manager(ctx)
-	if err != nil {
-		return err
-	}
-	o.Concurrency, o.Streams, o.SendChanges = a.Concurrency(), true, a.RemoteHost() != ""
-	if len(o.load) > 0 {
-		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, d, o.load) }
-	}
-	o.Err, o.NewProgress = a.Err, func() deploy.Progress { return a.Live().Show }
-	if !a.JSON {
-		o.Out = a.Out
-	}
-	dep := deploy.New(d, skepclient.New(d), stack, o.Options)
-	if err := dep.KeepFormerName(ctx); err != nil {
-		return err
-	}
-	if err := dep.Prepare(ctx); err != nil {
-		return err
-	}
-	if lines := dep.Conversions(); a.JSON && len(lines) > 0 {
-		_, _ = fmt.Fprintln(a.Err, strings.Join(lines, "\n")) // a write error cannot be reported
-	}
-	plan, err := dep.Plan(ctx)
-	switch {
-	case errors.Is(err, skepclient.ErrNotSupported) && !o.DryRun && o.planID == "":
-	// An older manager reports rejections during the deployment.
-	case err != nil:
-		return cmdutil.Unreachable(d, err)
-	case o.DryRun:
-		return printPlan(a, dep, plan)
-	default:
-		if err := dep.Check(plan, o.planID); err != nil {
-			return err
-		}
-	}
-	if given && !dep.RecordsMessage() {
-		_, _ = fmt.Fprintln(a.Err, "warning: the message is not recorded: a manager is older than Skep 0.22.0, or the stack is too large")
-	}
-	err = dep.Run(ctx, o.planID)
-	if err == nil && o.Waits {
-		err = dep.Wait(ctx)
-	}
-	err = dep.ExplainMixed(ctx, err)
-	var routes deployedRoutes
-	if err == nil {
-		if routes = routesOf(ctx, skepclient.New(d), stack); o.Waits {
-			err = errors.Join(routes.refusals...)
-		}
-	}
-	if a.JSON && (err == nil || o.Waits) {
-		return errors.Join(err, a.PrintJSON(resultOf(ctx, dep, o.Waits, err)))
-	}
-	if err != nil {
-		return err
-	}
-	routes.print(a)
-	return nil
 }
 
 // loadStack reads the files with the stack's stored variables, and meanwhile checks that the daemon is a manager. Without
@@ -271,57 +181,9 @@ func loadImages(ctx context.Context, a *cmdutil.App, d *client.Client, files []s
 	return nil
 }
 
-// deployResult is the output of a deployment with --json.
-type deployResult struct {
-	// Error is set if the deployment has failed.
-	Error string `json:"error,omitempty"`
-	// Transient is set if the cause was the connection to the swarm, and not a verdict.
-	Transient bool `json:"transient,omitempty"`
-	// Rollouts are those that --wait has followed, and Services the IDs of the services, by their keys in the files.
-	Rollouts map[string]json.RawMessage `json:"rollouts,omitempty"`
-	Services map[string]string          `json:"services"`
-	Stack    string                     `json:"stack"`
-	// Warnings are the warnings and notes of the deployment, which it has also written to standard error.
-	Warnings []string `json:"warnings,omitempty"`
-}
-
-func resultOf(ctx context.Context, dep *deploy.Deployment, waits bool, err error) deployResult {
-	result := deployResult{Stack: dep.Name(), Services: dep.ServiceIDs(), Rollouts: map[string]json.RawMessage{}}
-	result.Warnings = warning.Texts(dep.Warnings())
-	if waits {
-		for key, r := range dep.Rollouts(ctx) {
-			result.Rollouts[key], _ = protojson.Marshal(r) // it was decoded from JSON
-		}
-	}
-	if err != nil {
-		result.Error, result.Transient = cmdutil.ErrorText(err.Error()), deploy.Transient(err)
-	}
-	return result
-}
-
-// printPlan prints the changes of a plan and how to apply it. It fails if the swarm rejects a step.
-func printPlan(a *cmdutil.App, dep *deploy.Deployment, plan *skepv1.StackPlan) error {
-	printLines(a, plan)
-	switch {
-	case planfmt.Refused(plan):
-	case dep.BuildPending():
-		a.Infof("\nthe images are not built yet, so more tasks may restart: add --build for an exact plan")
-	default:
-		a.Infof("\nto deploy exactly this, add to the command, in place of --plan: --as-planned %s", plan.GetId())
-	}
-	return errors.Join(a.PrintResponse(plan, nil), deploy.Rejection("deployment", plan))
-}
-
 // printLines shows the steps of a plan.
 func printLines(a *cmdutil.App, plan *skepv1.StackPlan) {
-	lines, same := planfmt.Lines(plan)
-	for _, l := range lines {
-		a.Infof("%s", l.Text)
-		for _, text := range l.More {
-			a.Infof("%s%s", strings.Repeat(" ", 10), text)
-		}
-	}
-	if same > 0 {
-		a.Infof("%s unchanged", planfmt.Plural(same, "object"))
+	if text := planfmt.Text(plan); text != "" {
+		a.Infof("%s", text)
 	}
 }

@@ -1,0 +1,40 @@
+package gitsource
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// HasSafeguards reports whether the swarm that gave an order has reached feature.LevelSafeguards.
+func HasSafeguards(o *skepv1.GitOrder) bool {
+	return feature.Level(o.GetLevel()) >= feature.LevelSafeguards
+}
+
+// Downgrade returns a copy of a status for a swarm below that level, in which no commit is held or planned.
+func Downgrade(status *skepv1.GitStatus) *skepv1.GitStatus {
+	old := proto.CloneOf(status)
+	old.Warnings, old.Replaced, old.Output = nil, nil, cleanText(Details(status), MaxOutput)
+	if old.GetState() == skepv1.GitStatus_WAITING {
+		old.State = skepv1.GitStatus_RETRYING
+	}
+	return old
+}
+
+// CheckJobLevel fails if the job of a record still runs on a node below that level, and so would ignore a feature.
+func CheckJobLevel(s *store.Snapshot, r *skepv1.GitRecord, what string) error {
+	s = s.Whole()
+	for t := range s.TasksByService(r.GetServiceId()) {
+		n := s.Node(t.GetNodeId())
+		if n != nil && t.GetDesiredState() <= api.TaskState_RUNNING && feature.LevelOf(n.GetDescription()) < feature.LevelSafeguards {
+			stack := r.GetSource().GetStack()
+			return model.Errorf(model.Precondition, "the job of stack %s runs on node %s, which is too old for %s: "+
+				"upgrade that node, or have an admin move the job with `skep restart %s`", stack, model.NodeName(n), what, JobName(stack))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package gitcmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+)
+
+const (
+	pollEvery = 500 * time.Millisecond
+	// outageTimeout is how long a wait tolerates a swarm without a leader, or a job that does not run.
+	outageTimeout = 30 * time.Second
+)
+
+// await returns the state of a stack once its job has completed the check that requested names. If the next deployment
+// has begun by then, the result of that check is gone, and await returns the next one.
+func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, error) {
+	shown := ""
+	return poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+		status := info.GetStatus()
+		isDeploying := status.GetState() == skepv1.GitStatus_DEPLOYING
+		switch hasResult := !isDeploying || status.GetFetchError() != ""; {
+		case status.GetSynced() >= requested.GetSync() && hasResult:
+			return true, nil
+		case info.GetPaused() && !isDeploying:
+			return false, fmt.Errorf("stack %s is paused: `skep git resume %[1]s` continues", info.GetSource().GetStack())
+		case (isDeploying || status.GetBlockedBy() != "") && info.GetSummary() != shown:
+			shown = info.GetSummary()
+			a.Infof("%s", shown)
+		}
+		return false, nil
+	})
+}
+
+// awaitPlan returns the state of a stack once it has the plan that requested names.
+func awaitPlan(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, error) {
+	return poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+		return info.GetStatus().GetPlan().GetRequest() >= requested.GetPlanRequest(), nil
+	})
+}
+
+// poll reads the state of a stack until isDone accepts it or fails.
+func poll(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func(*skepv1.GitInfo) (bool, error)) (*skepv1.GitInfo, error) {
+	d, err := a.Connect()
+	if err != nil {
+		return nil, err
+	}
+	stack := info.GetSource().GetStack()
+	for fine := time.Now(); ; {
+		if done, err := isDone(info); done || err != nil {
+			return info, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(pollEvery):
+		}
+		list, err := skepclient.New(d).ListGit(ctx, stack)
+		if err == nil {
+			info = list.GetStacks()[0]
+		}
+		switch isLate := time.Since(fine) > outageTimeout; {
+		case err != nil && (isLate || !deploy.Transient(err)):
+			return nil, cmdutil.Unreachable(d, err)
+		case info.GetJobError() != "" && isLate:
+			return nil, fmt.Errorf("stack %s: %s", stack, info.GetJobError())
+		case err == nil && info.GetJobError() == "":
+			fine = time.Now()
+		}
+	}
+}

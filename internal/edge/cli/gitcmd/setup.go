@@ -1,0 +1,147 @@
+package gitcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/warning"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+// add connects a stack, and leads the user through its first plan and check. While a user can still decline, the stack
+// is paused.
+func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, yes bool) error {
+	stack, followed := req.GetSource().GetStack(), req.GetSource().GetUrl()
+	before, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, stack)) // none for a new one
+	for _, was := range before.GetStacks() {
+		if url := was.GetSource().GetUrl(); url != followed {
+			followed += ", in place of " + url
+		}
+	}
+	wasPaused := slices.ContainsFunc(before.GetStacks(), (*skepv1.GitInfo).GetPaused)
+	req.Pause = a.Interactive() && !yes && canPlan(ctx, a)
+	info, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, req))
+	if err != nil {
+		return err
+	}
+	a.Infof("stack %s follows %s", stack, followed)
+	reviews := req.GetPause() && info.GetPlanRequest() > 0
+	if wasPaused && !reviews {
+		a.Infof("it is paused: `skep git resume %s` continues", stack)
+		return a.PrintResponse(info, nil)
+	}
+	info, err = awaitContact(ctx, a, info)
+	if err == nil && info.GetStatus().GetOfferedHostKey() != "" && len(info.GetSource().GetHostKeys()) == 0 {
+		info, err = trust(ctx, a, info, yes)
+	}
+	if err == nil && reviews {
+		info, err = review(ctx, a, info, wasPaused)
+	} else if err == nil {
+		printPlan(a, info)
+	}
+	if err != nil && reviews {
+		return fmt.Errorf("%w\nstack %s is paused: repeat this command, or deploy its branch with `skep git resume %[2]s`", err, stack)
+	} else if err != nil {
+		return err
+	}
+	return concludeSetup(ctx, a, info)
+}
+
+// canPlan reports whether the managers know plans of commits. Older ones refuse a request with PutGitRequest.Pause.
+func canPlan(ctx context.Context, a *cmdutil.App) bool {
+	overview, _ := cmdutil.Call(ctx, a, (*skepclient.Client).Overview) // the next request reports an error
+	level := overview.GetLevel()
+	isAboutToRise := len(level.GetWaitsFor()) == 0 && feature.Level(level.GetNewest()) >= feature.LevelSafeguards
+	return isAboutToRise || feature.Level(level.GetLevel()) >= feature.LevelSafeguards
+}
+
+// awaitContact waits until the job has tried to read the branch with new settings: for a plan, unless it is too old.
+func awaitContact(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.GitInfo, error) {
+	if info.GetPlanRequest() == 0 {
+		return await(ctx, a, info)
+	}
+	return awaitPlan(ctx, a, info)
+}
+
+// review shows the plan of a paused stack on a terminal, and resumes the stack unless the user declines.
+func review(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, wasPaused bool) (*skepv1.GitInfo, error) {
+	info, err := awaitDeployKey(ctx, a, info)
+	if err != nil {
+		return nil, err
+	}
+	printPlan(a, info)
+	if question := reviewQuestion(info, wasPaused); question != "" {
+		if yes, err := a.Ask(question); err != nil {
+			return nil, err
+		} else if !yes {
+			return nil, errors.New("nothing was granted or deployed")
+		}
+	}
+	if missing := missingGrants(info); len(missing) > 0 {
+		req := &skepv1.ChangeStackGrantsRequest{Grants: missing}
+		if _, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ChangeStackGrants, req)); err != nil {
+			return nil, err
+		}
+	}
+	return control(ctx, a, &skepv1.ControlGitRequest{Stack: info.GetSource().GetStack(), Action: skepv1.ControlGitRequest_RESUME})
+}
+
+// reviewQuestion returns what the user must confirm about a plan, or "".
+func reviewQuestion(info *skepv1.GitInfo, wasPaused bool) string {
+	isDefault := func(w warning.Warning) bool { return w.Code == warning.VariableDefault }
+	switch {
+	case len(missingGrants(info)) > 0:
+		return "Grant these to everyone who can push, and deploy?"
+	case slices.ContainsFunc(warning.FromProto(info.GetStatus().GetPlan().GetWarnings()), isDefault):
+		return "Deploy with the defaults of these variables?"
+	case wasPaused:
+		return "The stack is paused. Resume it, and deploy?"
+	}
+	return ""
+}
+
+// awaitDeployKey plans again until the server accepts the deploy key, or the user wants to add it later.
+func awaitDeployKey(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.GitInfo, error) {
+	for needsDeployKey(info) {
+		printDeployKey(a, info)
+		yes, err := a.Ask("Have you added it? Answer no to do that later, without a review of the plan.")
+		if err != nil || !yes {
+			return info, err
+		}
+		if info, err = control(ctx, a, &skepv1.ControlGitRequest{Stack: info.GetSource().GetStack(), Plan: true}); err != nil {
+			return nil, err
+		}
+		if info, err = awaitPlan(ctx, a, info); err != nil {
+			return nil, err
+		}
+	}
+	return info, nil
+}
+
+func needsDeployKey(info *skepv1.GitInfo) bool {
+	return info.GetPublicKey() != "" && strings.Contains(info.GetStatus().GetFetchError(), "deploy key")
+}
+
+func printDeployKey(a *cmdutil.App, info *skepv1.GitInfo) {
+	a.Infof("\nAdd this deploy key to the repository, with read-only access:\n\n%s\n", info.GetPublicKey())
+}
+
+// concludeSetup waits for the check, and prints its result. It expects that the server does not know a new deploy key.
+func concludeSetup(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
+	info, err := await(ctx, a, info)
+	if err != nil {
+		return err
+	}
+	if !needsDeployKey(info) {
+		return conclude(a, info)
+	}
+	printDeployKey(a, info)
+	a.Infof("The next check then deploys the branch, and `skep git sync %s` does so at once.", info.GetSource().GetStack())
+	return a.PrintResponse(info, nil)
+}

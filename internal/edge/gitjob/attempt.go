@@ -1,0 +1,162 @@
+package gitjob
+
+import (
+	"context"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/warning"
+)
+
+// attempt is one deployment of a commit, whose child process runs beside the job's loop.
+type attempt struct {
+	// sync is the last request for a check that its end completes.
+	sync uint64
+	// inherited are the warnings about data that an unfinished attempt has hidden, and that no later plan repeats.
+	inherited []warning.Warning
+	cancel    context.CancelFunc
+	// ended is closed once outcome is set.
+	ended   chan struct{}
+	outcome outcome
+}
+
+func (a *attempt) hasEnded() bool {
+	select {
+	case <-a.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// stop ends the child process. The leader continues its deployment until it gets another one.
+func (a *attempt) stop() {
+	a.cancel()
+	<-a.ended
+}
+
+// begin deploys a commit in place of the active attempt, if any. It returns when the new attempt has ended or only
+// waits for the leader, and fails only when ctx ends.
+func (j *job) begin(ctx context.Context, f fetched) error {
+	r, status := j.order.GetRecord(), j.status
+	request := deployRequest{source: r.GetSource(), fetched: f, force: j.isForced()}
+	j.replace(f.Commit)
+	a := &attempt{sync: r.GetSync(), inherited: j.unfinishedWarnings(f), ended: make(chan struct{})}
+	j.noteAttempt(f, a.inherited)
+	request.accept = gitsource.MayHideData(r, status)
+	j.logf("deploying %s", gitsource.Message(f.Commit))
+	if status.GetState() == skepv1.GitStatus_DEPLOYING {
+		if err := j.report(ctx); err != nil {
+			return err
+		}
+	}
+	submitted := make(chan []warning.Warning, 1) // the child sends at most once
+	// An older leader would let the next commit interrupt a migration.
+	if gitsource.HasSafeguards(j.order) {
+		request.submitted = func(list []warning.Warning) { submitted <- list }
+	}
+	child, cancel := context.WithCancel(ctx)
+	j.active, a.cancel = a, cancel
+	go func() {
+		defer close(a.ended)
+		defer cancel()
+		a.outcome = j.deploy(child, request)
+	}()
+	select {
+	case list := <-submitted:
+		status.State, status.Error, status.Output = skepv1.GitStatus_DEPLOYING, "", ""
+		status.Warnings = warning.ToProto(warning.Union(list, a.inherited))
+	case <-a.ended:
+		if ctx.Err() == nil {
+			j.conclude()
+		}
+	}
+	return ctx.Err()
+}
+
+// replace ends the active attempt, if any, in favor of a commit.
+func (j *job) replace(next *skepv1.GitCommit) {
+	if j.active != nil && j.active.hasEnded() {
+		j.conclude()
+	}
+	if j.active != nil {
+		j.active.stop()
+		j.active = nil
+	}
+	switch last := j.status.GetAttempted(); {
+	case j.status.GetState() == skepv1.GitStatus_DEPLOYED:
+		j.status.Replaced = nil
+	case j.status.GetState() == skepv1.GitStatus_DEPLOYING && last.GetId() != next.GetId():
+		j.status.Replaced = last
+		j.logf("commit %s is replaced by %s", gitsource.ShortID(last), gitsource.ShortID(next))
+	}
+}
+
+// unfinishedWarnings returns the warnings about data of the last attempt, if the next one takes over from it.
+func (j *job) unfinishedWarnings(f fetched) []warning.Warning {
+	isRetry := j.status.GetState() == skepv1.GitStatus_RETRYING && f.Content == j.status.GetContent()
+	if !isRetry && j.status.GetState() != skepv1.GitStatus_DEPLOYING {
+		return nil
+	}
+	return warning.Filter(gitsource.Warnings(j.status), warning.Warning.HidesData)
+}
+
+// noteAttempt records the start of an attempt. A commit that waits or is held keeps that state until the leader has its
+// deployment, so that the time of the state and its notification last.
+func (j *job) noteAttempt(f fetched, inherited []warning.Warning) {
+	r, status := j.order.GetRecord(), j.status
+	isNew := f.Content != status.GetContent()
+	status.Attempted, status.Content, status.Generation, status.Variables = f.Commit, f.Content, r.GetGeneration(), j.order.GetVariables()
+	isHeld := status.GetState() == skepv1.GitStatus_HELD
+	isAccepted := isHeld && gitsource.MayHideData(r, status)
+	if isNew || isAccepted {
+		status.Attempts, status.Error, status.Output = 0, "", ""
+	}
+	if isPostponed := isHeld || status.GetState() == skepv1.GitStatus_WAITING; isNew || isAccepted || !isPostponed {
+		status.State, status.Warnings = skepv1.GitStatus_DEPLOYING, warning.ToProto(inherited)
+	}
+	status.Attempts++
+}
+
+// conclude records the outcome of the active attempt, which must have ended.
+func (j *job) conclude() {
+	a, status := j.active, j.status
+	j.active, j.attempted = nil, time.Now()
+	status.State, status.Error, status.Output, status.Synced = judge(a.outcome), a.outcome.Error, "", a.sync
+	status.Warnings = warning.ToProto(warning.Union(a.outcome.WarningDetails, a.inherited))
+	switch status.GetState() {
+	case skepv1.GitStatus_DEPLOYED:
+		status.Attempts, status.Deployed = 0, status.GetAttempted()
+		j.logf("deployed %s", gitsource.ShortID(status.GetAttempted()))
+		return
+	case skepv1.GitStatus_HELD:
+		status.Attempts = 0
+		if causes := warning.Filter(a.outcome.WarningDetails, warning.Warning.HidesData); len(causes) > 0 {
+			status.Error = causes[0].Message()
+		}
+	case skepv1.GitStatus_FAILED:
+		status.Attempts, status.Output = 0, a.outcome.output
+	case skepv1.GitStatus_WAITING:
+	default:
+		status.Output = a.outcome.output
+	}
+	j.logf("%s: %s", gitsource.Verdict(status), status.GetError())
+}
+
+// judge returns the state of a commit after an attempt. A failure before any change has disturbed nothing, and its
+// cause may be outside the commit, so it is tried again.
+func judge(o outcome) skepv1.GitStatus_State {
+	switch {
+	case o.Error == "":
+		return skepv1.GitStatus_DEPLOYED
+	case o.Reason == deployments.NeedsConsent:
+		return skepv1.GitStatus_HELD
+	case o.Reason == deployments.ImageUnavailable, o.Reason == deployments.JobRunning:
+		return skepv1.GitStatus_WAITING
+	case o.isRefused, o.Changed && !o.Transient:
+		return skepv1.GitStatus_FAILED
+	}
+	return skepv1.GitStatus_RETRYING
+}

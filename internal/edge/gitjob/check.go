@@ -1,0 +1,84 @@
+package gitjob
+
+import (
+	"context"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+)
+
+// check reads the branch, and begins a deployment if necessary. It fails only when ctx ends.
+func (j *job) check(ctx context.Context) error {
+	defer j.cleanUp()
+	r, status := j.order.GetRecord(), j.status
+	blocker := j.order.GetRunningJob()
+	if j.isForced() {
+		blocker = ""
+	}
+	repeats, wasBlocked := j.repeats(), status.GetBlockedBy() != ""
+	staysBlocked, skip := wasBlocked && blocker != "", status.GetHead().GetId()
+	if (repeats || wasBlocked) && !staysBlocked {
+		skip = ""
+	}
+	f := j.fetch(ctx, r, skip)
+	j.noteReachability(f, gitsource.Requested(r))
+	isDue := staysBlocked && f.Unreachable == ""
+	if f.Commit != nil {
+		status.Head, status.BlockedBy, isDue = f.Commit, "", repeats || f.Content != status.GetContent()
+	}
+	switch {
+	case isDue && blocker != "":
+		status.BlockedBy = blocker
+	case isDue:
+		return j.begin(ctx, f)
+	case j.active != nil:
+		j.active.sync = r.GetSync()
+	default:
+		status.Synced = r.GetSync()
+	}
+	return ctx.Err()
+}
+
+// handledSync returns the last request for a check that is complete, or that the active attempt will complete.
+func (j *job) handledSync() uint64 {
+	if j.active != nil {
+		return j.active.sync
+	}
+	return j.status.GetSynced()
+}
+
+func (j *job) isForced() bool { return j.order.GetRecord().GetForcedSync() > j.handledSync() }
+
+// repeats reports whether the content of the last attempt is deployed again.
+func (j *job) repeats() bool {
+	if j.active == nil {
+		return gitsource.Repeats(j.order, time.Since(j.attempted))
+	}
+	r := j.order.GetRecord()
+	appliesVariables := r.GetSync() > j.handledSync() && j.order.GetVariables() != j.status.GetVariables()
+	return j.isForced() || appliesVariables || r.GetGeneration() != j.status.GetGeneration()
+}
+
+// interval returns the time from one check to the next.
+func (j *job) interval() time.Duration {
+	every := j.order.GetRecord().GetSource().GetEvery().AsDuration()
+	if j.status.GetState() == skepv1.GitStatus_WAITING {
+		return min(every, gitsource.WaitingDelay(j.status))
+	}
+	return every
+}
+
+// noteReachability records why the branch cannot be read. One failure in a row is not reported, and neither is a mere
+// change of the error's text, unless a user waits for the result.
+func (j *job) noteReachability(f fetched, isRequested bool) {
+	isNews := j.status.GetFetchError() == "" && j.unreachable || f.OfferedHostKey != j.status.GetOfferedHostKey()
+	j.unreachable = f.Unreachable != ""
+	if j.unreachable && !isNews && !isRequested {
+		return
+	}
+	if j.unreachable {
+		j.logf("cannot read the branch: %s", f.Unreachable)
+	}
+	j.status.FetchError, j.status.OfferedHostKey = f.Unreachable, f.OfferedHostKey
+}

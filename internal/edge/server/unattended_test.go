@@ -1,0 +1,73 @@
+package server_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/warning"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+)
+
+func TestUnattendedDeploymentDoesNotHideData(t *testing.T) {
+	const file = "{name: shop, services: {%s: {image: db, volumes: [%s]}}, volumes: {data: {}, other: {}}}"
+	s := newTeams(t)
+	lead(t, s.d, s.handler)
+	s.wantResult(s.run(fmt.Sprintf(file, "db", "'data:/data'"), deploy.Options{}), "")
+	for _, c := range []struct {
+		service, mounts string
+		want            warning.Code
+	}{
+		{"db", "'data:/data', 'other:/more'", ""},
+		{"pg", "'data:/data'", ""},
+		{"db", "'other:/data'", warning.MountReplaced},
+		{"pg", "'other:/data'", warning.MountReplaced},
+		{"db", "{type: volume, source: data, target: /data, volume: {subpath: v2}}", warning.MountReplaced},
+		{"db", "'data:/elsewhere'", warning.MountRemoved},
+	} {
+		for _, o := range []deploy.Options{{Unattended: true}, {Unattended: true, Accept: true}, {}} {
+			o.Prune = true
+			d := s.plannedWith(fmt.Sprintf(file, c.service, c.mounts), o)
+			err := d.Check(must[*skepv1.StackPlan](t)(d.Plan(s.as("anna"))), "")
+			if isHeld := deploy.ReasonOf(err) == deployments.NeedsConsent; isHeld != (c.want != "" && o.Unattended && !o.Accept) || !isHeld && err != nil {
+				t.Errorf("%+v, unattended %t, accepted %t: %v", c, o.Unattended, o.Accept, err)
+			}
+			if c.want != "" && !slices.ContainsFunc(d.Warnings(), func(w warning.Warning) bool { return w.Code == c.want }) {
+				t.Errorf("%+v: got %v", c, d.Warnings())
+			}
+		}
+	}
+}
+
+// TestLeaderProtectsMigration: one may begin while the next commit is being built, after the job has looked for it.
+func TestLeaderProtectsMigration(t *testing.T) {
+	const next = "{name: shop, services: {web: {image: next}}}"
+	s := newTeams(t)
+	lead(t, s.d, s.handler)
+	first := s.waiting()
+	err := s.run(next, deploy.Options{Unattended: true}).result()
+	if deploy.ReasonOf(err) != deployments.JobRunning || s.status() == nil || s.status().Error != "" {
+		t.Fatalf("got %v, and the record %+v", err, s.status())
+	}
+	s.wantResult(s.run(next, deploy.Options{Unattended: true, Force: true}), "")
+	s.wantResult(first, "started another one")
+}
+
+func TestPlanNamesVariablesThatFallBack(t *testing.T) {
+	s := newTeams(t)
+	lead(t, s.d, s.handler)
+	s.wantResult(s.run("{name: shop, services: {db: {image: 'db:2', environment: [PW=hunter2, A=1, B=1]}}}", deploy.Options{}), "")
+	d := s.plannedWith(`
+name: shop
+x-db: &db {image: "db:${TAG-1}"}
+services:
+  db: {<<: *db, environment: ["PW=${PW:-changeme}", "A=${SAME:-1}", "B=$${ESCAPED:-2}", "C=${NEW:-1}"]}
+`, deploy.Options{DryRun: true})
+	got := warning.Texts(warning.Filter(d.Warnings(), func(w warning.Warning) bool { return w.Code == warning.VariableDefault }))
+	if len(got) != 2 || !strings.Contains(got[0], "shop PW=VALUE") || !strings.Contains(got[1], "shop TAG=VALUE") || strings.Contains(got[0], "hunter2") {
+		t.Errorf("got %q", got)
+	}
+}
