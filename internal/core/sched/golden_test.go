@@ -260,6 +260,8 @@ func describeTask(t *testing.T, task *api.Task, options [][2]string) {
 		case "project-volume":
 			options := &api.Mount_VolumeOptions{Labels: map[string]string{volumespec.FilesLabel: volumespec.FilesCopy}}
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: value, VolumeOptions: options}}
+		case "secret-target":
+			spec.GetContainer().Secrets = []*api.SecretReference{{Target: &api.SecretReference_File{File: &api.FileTarget{Name: value}}}}
 		case "cluster-volume":
 			spec.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: value}}
 		default:

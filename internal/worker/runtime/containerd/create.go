@@ -22,12 +22,14 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/archive"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/images"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/netconfig"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/quota"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/seed"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
@@ -84,7 +86,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	if err != nil {
 		return "", nil, err
 	}
-	seeds, files := volumes.TakeSeeds(opts.Files)
+	seeds, files := seed.Take(opts.Files, volumespec.SeedDir)
 	c := newRecord(saved{
 		ID: id, Name: name, Created: time.Now().UTC(), ImageID: img.ID, Config: cfg, Host: host,
 		Status: container.StateCreated, HasFiles: len(files) > 0,
@@ -150,7 +152,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	}
 	warnings = append(warnings, e.mountWarnings(c.Mounts)...)
 	if c.HasFiles {
-		if err := e.writeSecrets(&c.saved, files); err != nil {
+		if err := e.writeFiles(c, files, lookupUser); err != nil {
 			return "", nil, err
 		}
 	}
@@ -167,19 +169,6 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	e.mu.Unlock()
 	e.emit(c, events.ActionCreate)
 	return id, warnings, nil
-}
-
-// writeSecrets stores a container's secrets and configs, with the host IDs of their owners.
-func (e *Engine) writeSecrets(s *saved, files []runtime.File) (err error) {
-	files = slices.Clone(files)
-	for i, f := range files {
-		if files[i].UID, files[i].GID, err = s.UserNS.ToHost(f.UID, f.GID); err != nil {
-			return fmt.Errorf("owner of %s: %w", f.Path, err)
-		}
-	}
-	store := e.secrets
-	store.MountLabel = s.MountLabel
-	return store.Write(s.ID, files)
 }
 
 // prepareRoot creates a container's root file system from an image, which it unpacks first if necessary.

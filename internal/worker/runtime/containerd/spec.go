@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
@@ -34,6 +36,13 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 			return nil, err
 		}
 		c.Mounts = append(c.Mounts, files...)
+		// A scratch directory can have other mounts below it.
+		slices.SortStableFunc(c.Mounts, func(a, b specs.Mount) int {
+			return strings.Count(a.Destination, "/") - strings.Count(b.Destination, "/")
+		})
+	}
+	if err := e.volumes.CreateMountPoints(s.Mounts, c.Mounts); err != nil {
+		return nil, err
 	}
 	for _, name := range []string{netconfig.ResolvFile, netconfig.HostnameFile, netconfig.HostsFile} {
 		c.Etc = append(c.Etc, filepath.Join(e.containerDir(s.ID), name))

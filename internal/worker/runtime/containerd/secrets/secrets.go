@@ -1,4 +1,4 @@
-// Package secrets keeps the secrets and configs of containers in memory for as long as a container may
+// Package secrets keeps the secrets, configs and scratch paths of containers in memory for as long as a container may
 // use them, and never on disk.
 //
 // Each container has a file system of its own below Store.Dir, which outlives the daemon. It is the only
@@ -151,7 +151,10 @@ func (s Store) Mounts(id string) ([]specs.Mount, error) {
 }
 
 func mounts(dir string) ([]specs.Mount, error) {
-	var out []specs.Mount
+	out, err := scratchMounts(dir)
+	if err != nil {
+		return nil, fmt.Errorf("read scratch paths of container: %w", err)
+	}
 	add := func(source, target string) {
 		out = append(out, specs.Mount{
 			Destination: target, Type: "bind", Source: source, Options: []string{"bind", "ro", "nosuid", "nodev", "rprivate"},

@@ -47,7 +47,7 @@ type Request struct {
 	Rootfs []ctdmount.Mount
 	// User looks up the container's user in it.
 	User func() (specs.User, error)
-	// Seeds holds the initial files of project volumes, as TakeSeeds returns them.
+	// Seeds holds the initial files of project volumes, by their names.
 	Seeds map[string][]byte
 	// Journal is a file that lists the anonymous volumes of the request from before they exist.
 	Journal string

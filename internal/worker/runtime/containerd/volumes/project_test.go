@@ -89,7 +89,12 @@ func TestProjectVolumeHidesTheImage(t *testing.T) {
 func TestBadSeedLeavesNoFiles(t *testing.T) {
 	n, good := newNode(t), tar.Header{Name: "file"}
 	for _, bad := range []tar.Header{
-		{Name: "../id"}, {Name: "link", Typeflag: tar.TypeSymlink, Linkname: "/"}, {Name: "disk", Typeflag: tar.TypeBlock}, {Name: "cut", Size: 9},
+		{Name: "../id"},
+		{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "/"},
+		{Name: "disk", Typeflag: tar.TypeBlock},
+		{Name: "cut", Size: 9},
+		{Name: "up", Typeflag: tar.TypeSymlink, Linkname: "../id"},
+		{Name: "hard", Typeflag: tar.TypeLink, Linkname: "file"},
 	} {
 		_, _, err := n.Mounts(t.Context(), projectRequest(t, 6, false, seedOf(t, good, bad)))
 		if empty, _ := isEmpty(n.data("data")); err == nil || !empty {
@@ -97,4 +102,19 @@ func TestBadSeedLeavesNoFiles(t *testing.T) {
 		}
 	}
 	n.wantOwner(t, projectRequest(t, 6, false, seedOf(t, good)), "file", 6)
+}
+
+func TestSeedKeepsModesLinksAndOwners(t *testing.T) {
+	n := newNode(t)
+	r := projectRequest(t, 6, false, seedOf(t,
+		tar.Header{Name: ".", Typeflag: tar.TypeDir, Mode: 0o1777}, tar.Header{Name: "theirs", Mode: 0o4666, Uid: 33, Uname: "33"},
+		tar.Header{Name: "roots", Uname: "0"}, tar.Header{Name: "link", Typeflag: tar.TypeSymlink, Linkname: "theirs"}))
+	for file, owner := range map[string]int{".": 6, "theirs": 33, "roots": 0, "link": 6} {
+		n.wantOwner(t, r, file, owner)
+	}
+	for file, want := range map[string]string{".": "dtrwxrwxrwx", "theirs": "-rw-rw-rw-", "link": "Lrwxrwxrwx"} {
+		if info, err := os.Lstat(filepath.Join(n.data("data"), file)); err != nil || info.Mode().String() != want {
+			t.Errorf("%s is %v, want the mode %s: %v", file, info, want, err)
+		}
+	}
 }
