@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
@@ -184,7 +185,8 @@ func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData
 	past.Store(tx.Snapshot(), next)
 	current := model.Clone(old)
 	current.Meta = updated.GetMeta() // with the version that the caller read
-	stored, err := v.Deploy(tx, current, next, func(id string) bool { return versions.InAnyUse(tx, id) })
+	stored, err := v.Deploy(tx, current, next,
+		func(id string) bool { return history.NeedsSecret(tx.Snapshot(), id) || versions.InAnyUse(tx, id) })
 	secret, _ := stored.(*api.Secret)
 	return secret, err
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -41,7 +40,7 @@ func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec, except ...str
 	}
 	spec = model.Clone(spec)
 	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
-		if s.Whole().Secret(r.GetSecretId()) == nil || RotatedAway(s, r) && !slices.Contains(except, r.GetSecretName()) {
+		if s.Whole().Secret(r.GetSecretId()) == nil || history.RotatedAway(s, r) && !slices.Contains(except, r.GetSecretName()) {
 			r.SecretId = cmp.Or(s.IDByName(model.Secrets, r.GetSecretName()), r.GetSecretId())
 		}
 	}
@@ -53,17 +52,13 @@ func withCurrentPayloads(s *store.Snapshot, spec *api.ServiceSpec, except ...str
 	return spec
 }
 
-// RotatedAway reports whether a reference has the name of a secret and the id of one of its former values.
-func RotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
-	of := secretspec.FormerValueOf(s.Secret(r.GetSecretId()))
-	return of != "" && of == r.GetSecretName()
-}
-
 // onlyRotated reports whether the templates of two specs differ at most in the values of their secrets.
-func onlyRotated(a, b *api.ServiceSpec) bool {
+func onlyRotated(s *store.Snapshot, a, b *api.ServiceSpec) bool {
 	a, b = model.Clone(a), model.Clone(b)
 	for _, r := range slices.Concat(a.GetTask().GetContainer().GetSecrets(), b.GetTask().GetContainer().GetSecrets()) {
-		r.SecretId = ""
+		if !history.FollowsRelease(s, r) {
+			r.SecretId = ""
+		}
 	}
 	return orch.SameTemplate(a, b)
 }
@@ -74,9 +69,9 @@ func failedRotation(s *store.Snapshot, service *api.Service) bool {
 	was, is := service.GetPreviousSpec(), service.GetSpec()
 	rotated := history.NewValues(was, is)
 	brought := slices.ContainsFunc(was.GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
-		return RotatedAway(s, r) && slices.Contains(rotated, r.GetSecretName())
+		return history.RotatedAway(s, r) && slices.Contains(rotated, r.GetSecretName())
 	})
-	return history.Incomplete(s, service) && (brought || onlyRotated(was, is))
+	return history.Incomplete(s, service) && (brought || onlyRotated(s, was, is))
 }
 
 // valuesOfFailedRotation returns the names of the secrets whose rotation has failed in a service, and whose new values
@@ -101,7 +96,9 @@ func Restored(s *store.Snapshot, revision *api.ServiceSpec) *api.ServiceSpec {
 	// A service that was rolled back to a former secret value keeps it: the current value may have caused the failure.
 	spec, has := withCurrentPayloads(s, revision), secretIDs(service.GetSpec().GetTask().GetContainer())
 	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
-		r.SecretId = cmp.Or(has[r.GetSecretName()], r.GetSecretId())
+		if !history.FollowsRelease(s, r) {
+			r.SecretId = cmp.Or(has[r.GetSecretName()], r.GetSecretId())
+		}
 	}
 	return spec
 }

@@ -55,7 +55,7 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 		start.Kind, start.SkipCanary, start.Stable = rollout.Restore, canaries, hasRun(tx.Snapshot(), s)
 	}
 	rollout.Supersede(record, start)
-	if keepsPrevious && !onlyRotated(s.GetPreviousSpec(), w.Spec) {
+	if keepsPrevious && !onlyRotated(tx.Snapshot(), s.GetPreviousSpec(), w.Spec) {
 		untried := failedValues
 		if rollout.Verdict(current) != rollout.VerdictFailed { // otherwise another failure says nothing about a new value
 			untried = append(untried, history.NewValues(old, w.Spec)...)
@@ -111,7 +111,7 @@ func displacesPrevious(record *rollout.Record, s *api.Service, keepsTemplate boo
 // secrets were.
 func hasRun(s *store.Snapshot, service *api.Service) bool {
 	for _, r := range history.WithVerdicts(s, s.Service(service.GetId())) {
-		if !r.Incomplete && onlyRotated(r.Spec, service.GetSpec()) {
+		if !r.Incomplete && onlyRotated(s, r.Spec, service.GetSpec()) {
 			return true
 		}
 	}

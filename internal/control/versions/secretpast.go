@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -23,7 +24,6 @@ type SecretHistory struct {
 
 const (
 	deployedIndex = "skep.deployed"
-	replacedIndex = "skep.replaced"
 	// maxReplaced bounds the values that are remembered, besides the deployed one.
 	maxReplaced = 256
 )
@@ -40,7 +40,7 @@ func HistoryOf(s *store.Snapshot, secret *api.Secret) (p SecretHistory) {
 		switch entry.GetKey() {
 		case deployedIndex:
 			p.Deployed = entry.GetVal()
-		case replacedIndex:
+		case secretspec.ReplacedIndex:
 			p.replaced = append(p.replaced, entry.GetVal())
 		}
 	}
@@ -83,7 +83,7 @@ func (p SecretHistory) Store(s *store.Snapshot, secret *api.Secret) {
 	own := ValueDigest(secret)
 	for _, digest := range p.replaced {
 		if digest != own {
-			a.Indices = append(a.Indices, &api.IndexEntry{Key: replacedIndex, Val: digest})
+			a.Indices = append(a.Indices, &api.IndexEntry{Key: secretspec.ReplacedIndex, Val: digest})
 		}
 	}
 }

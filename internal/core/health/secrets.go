@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
@@ -14,7 +15,7 @@ import (
 // formerSecret returns the name of a secret of which a spec uses a former value, "" if there is none.
 func (e *evaluation) formerSecret(spec *api.TaskSpec) string {
 	for _, r := range spec.GetContainer().GetSecrets() {
-		if secretspec.FormerValueOf(e.State.Secret(r.GetSecretId())) == r.GetSecretName() {
+		if history.RotatedAway(e.State, r) {
 			return r.GetSecretName()
 		}
 	}

@@ -1,8 +1,11 @@
 package history
 
 import (
+	"slices"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -46,4 +49,26 @@ func references(s *store.Snapshot) map[string]bool {
 		return false
 	})
 	return used
+}
+
+// FollowsRelease reports whether a reference is to a file of a project, which a rollback restores as it does a config.
+// Once a user has rotated that secret, its former values must not return.
+func FollowsRelease(s *store.Snapshot, r *api.SecretReference) bool {
+	current := s.Secret(s.IDByName(model.Secrets, r.GetSecretName())).GetSpec().GetAnnotations()
+	wasRotated := slices.ContainsFunc(current.GetIndices(), func(e *api.IndexEntry) bool { return e.GetKey() == secretspec.ReplacedIndex })
+	isCopy := current.GetLabels()[volumespec.FilesSourceLabel] != "" && !volumespec.IsSeedTarget(r.GetFile().GetName())
+	return isCopy && !wasRotated
+}
+
+// RotatedAway reports whether a reference has the name of a secret and the ID of a value that must no longer be used.
+func RotatedAway(s *store.Snapshot, r *api.SecretReference) bool {
+	of := secretspec.FormerValueOf(s.Secret(r.GetSecretId()))
+	return of != "" && of == r.GetSecretName() && !FollowsRelease(s, r)
+}
+
+// NeedsSecret reports whether a rollback could restore a value of a secret.
+func NeedsSecret(s *store.Snapshot, id string) bool {
+	s = s.Whole()
+	restores := func(r *api.SecretReference) bool { return r.GetSecretId() == id && FollowsRelease(s, r) }
+	return anyTemplate(s, func(spec *api.TaskSpec) bool { return slices.ContainsFunc(spec.GetContainer().GetSecrets(), restores) })
 }

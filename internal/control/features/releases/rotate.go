@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -134,7 +135,7 @@ func rotatable(s *store.Snapshot, id string) (*api.Secret, error) {
 func moveServices(tx *store.Tx, from string, to *api.Secret, skip []string) ([]*skepv1.RotatedService, error) {
 	name := to.GetSpec().GetAnnotations().GetName()
 	outdated := func(r *api.SecretReference) bool {
-		return r.GetSecretId() == from || r.GetSecretName() == name && versions.RotatedAway(tx.Snapshot(), r)
+		return r.GetSecretId() == from || r.GetSecretName() == name && history.RotatedAway(tx.Snapshot(), r)
 	}
 	var moved []*skepv1.RotatedService
 	for _, old := range slices.Collect(tx.Snapshot().Services()) {

@@ -72,3 +72,6 @@ func Spared(spec *api.ServiceSpec, t *api.Task, r *api.SecretReference) bool {
 func FormerValueOf(s *api.Secret) string {
 	return s.GetSpec().GetAnnotations().GetLabels()[FormerSecretLabel]
 }
+
+// ReplacedIndex is the key of the indices in a secret's annotations with the digests of the values that were rotated.
+const ReplacedIndex = "skep.replaced"
