@@ -472,8 +472,10 @@ func (x *SettingChange) GetTo() string {
 type Warning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Identifies its kind, such as "mount-replaced". Codes never change, but texts may.
-	Code          string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// For mount-removed and mount-replaced: the path in the container.
+	Target        string `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,6 +520,13 @@ func (x *Warning) GetCode() string {
 func (x *Warning) GetText() string {
 	if x != nil {
 		return x.Text
+	}
+	return ""
+}
+
+func (x *Warning) GetTarget() string {
+	if x != nil {
+		return x.Target
 	}
 	return ""
 }
@@ -568,10 +577,11 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to\"1\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\"I\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text2^\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\tR\x06target2^\n" +
 	"\x05Plans\x12U\n" +
 	"\tPlanStack\x12\x19.skep.v1.PlanStackRequest\x1a\x12.skep.v1.StackPlan\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

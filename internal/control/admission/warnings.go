@@ -145,11 +145,11 @@ func mountWarnings(old, spec *api.ServiceSpec) (list []warning.Warning) {
 		case !slices.ContainsFunc(mounts, atTarget):
 			text := fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
 				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was))
-			list = append(list, warning.Warning{Code: warning.MountRemoved, Text: text})
+			list = append(list, warning.Warning{Code: warning.MountRemoved, Text: text, Target: was.GetTarget()})
 		case !slices.ContainsFunc(mounts, isSame):
 			text := fmt.Sprintf("service %s no longer mounts %s at %s: its data is not copied to the mount that replaces it",
 				name, mountName(was), was.GetTarget())
-			list = append(list, warning.Warning{Code: warning.MountReplaced, Text: text})
+			list = append(list, warning.Warning{Code: warning.MountReplaced, Text: text, Target: was.GetTarget()})
 		}
 	}
 	return list

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
 	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/features/policies"
+	"github.com/skep-dev/skep/internal/control/features/projects"
 	"github.com/skep-dev/skep/internal/control/features/quotas"
 	"github.com/skep-dev/skep/internal/control/features/rebalancing"
 	"github.com/skep-dev/skep/internal/control/features/registries"
@@ -66,6 +67,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterPeopleServer(s, accounts.New(state, rand.Reader))
 	skepv1.RegisterPlansServer(s, history.Plans)
 	skepv1.RegisterPoliciesServer(s, policies.NewRules(state, rand.Reader))
+	skepv1.RegisterProjectVolumesServer(s, projects.New(state, rand.Reader))
 	skepv1.RegisterRegistriesServer(s, registries.New(state, rand.Reader))
 	skepv1.RegisterSecretsServer(s, releases.NewRotation(state, rand.Reader))
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))

@@ -64,6 +64,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 			o.GetKind() == model.RolloutKind && v.Scope.Holds(labels[rollout.ServiceLabel]) ||
 			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
 			(o.GetKind() == model.GitKind || o.GetKind() == model.VariablesKind) && v.HoldsServicesOf(path.Base(model.NameOf(o))) ||
+			o.GetKind() == model.ProjectVolumeKind && v.Scope.Holds(path.Base(model.NameOf(o))) ||
 			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
 			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o)) ||
 			slices.ContainsFunc(volumes.NamesIn(o), v.Scope.Holds)

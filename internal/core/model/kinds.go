@@ -18,6 +18,8 @@ const (
 	GitKind = "skep.git"
 	// VariablesKind is the kind of the resources that hold the variables of a stack. Each is named KIND/STACK.
 	VariablesKind = "skep.variables"
+	// ProjectVolumeKind is the kind of the resources that list the initial files of a volume. Each is named KIND/VOLUME.
+	ProjectVolumeKind = "skep.project-volume"
 	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.
 	DefaultsKind = "skep.defaults"
 	// JobKind is the kind of the resources that hold the schedule and the runs of a job.

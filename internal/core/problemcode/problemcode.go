@@ -167,6 +167,8 @@ const (
 	BackupWaiting       = "backup-waiting"
 	BackupLongPause     = "backup-long-pause"
 	BackupEnded         = "backup-ended"
+	FilesSkipped        = "files-skipped"
+	ReadOnlyCopy        = "read-only-copy"
 	PrivilegedInput     = "privileged-input"
 	StandbyKept         = "standby-kept"
 	GitPaused           = "git-paused"

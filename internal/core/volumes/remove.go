@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/projectvolumes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -133,6 +134,9 @@ func ConsumersOf(s *store.Snapshot, name string) (slots []*skepv1.Slot) {
 
 // Forget removes a volume that has been deleted from the records, so that its next task starts empty on any node.
 func Forget(tx *store.Tx, random io.Reader, name string) error {
+	if err := projectvolumes.Forget(tx, name); err != nil {
+		return err
+	}
 	rs := open(tx.Snapshot())
 	for _, named := range rs.copiesNamed(name) {
 		named.forget()

@@ -54,6 +54,8 @@ const (
 type Warning struct {
 	Code Code   `json:"code"`
 	Text string `json:"text"`
+	// Target is the path in the container, for MountRemoved and MountReplaced.
+	Target string `json:"target,omitempty"`
 }
 
 // List returns a warning for each text.

@@ -56,6 +56,7 @@ func (a *API) Sections() []Section {
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints(), a.volumeFileEndpoints())},
+		{"Project files", a.projectVolumeEndpoints()},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},

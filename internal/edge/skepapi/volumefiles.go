@@ -17,12 +17,16 @@ import (
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
-func (a *API) volumeFileEndpoints() []Endpoint {
-	query := []Param{
+func volumePathParams() []Param {
+	return []Param{
 		{"volume", String, "The name of a local volume. Required."},
 		{"path", String, "A path in the volume. The default is its root."},
 		{"node", String, "The node of the copy. The default is the volume's home."},
 	}
+}
+
+func (a *API) volumeFileEndpoints() []Endpoint {
+	query := volumePathParams()
 	return []Endpoint{
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/volumes/stat", Role: users.Admin, Scope: httpapi.OwnContainers, Query: query,
