@@ -64,12 +64,21 @@ services:
 // TestProjectFiles deploys projects with relative bind mounts from a client that shares no files with the nodes.
 func TestProjectFiles(t *testing.T) {
 	t.Parallel()
+	s, admin, operator := newProjectSwarm(t, 3)
+	t.Run("WithoutTheFlag", func(t *testing.T) { withoutTheFlag(t, admin) })
+	t.Run("Limits", func(t *testing.T) { projectAtItsLimits(t, admin) })
+	t.Run("RealPrograms", func(t *testing.T) { realPrograms(t, s, operator) })
+}
+
+// newProjectSwarm returns a swarm with the images of siteProject, an admin, and the operator of the stack site.
+func newProjectSwarm(t *testing.T, managers int) (s *backupSwarm, admin, operator laptop) {
+	t.Helper()
 	nginx, err := filepath.EvalSymlinks(filepath.Join(filepath.Dir(harness.SkepBinary(t)), "nginx/sbin/nginx"))
 	if err != nil {
 		t.Skip("needs nginx from conda-forge")
 	}
 	needPrograms(t, "redis-check-rdb")
-	s := newBackupSwarm(t, 3, 0)
+	s = newBackupSwarm(t, managers, 0)
 	dir, lan := t.TempDir(), s.NewExternalHost(t).NetNS
 	harness.Run(t, "sh", "-ec", packServers, dir, nginx)
 	s.Docker(t, "m1", "import", filepath.Join(dir, "servers.tar"), serversImage)
@@ -79,10 +88,7 @@ func TestProjectFiles(t *testing.T) {
 		s.must(t, "user add "+name+" "+flags+" -o "+file, "")
 		return laptop{netns: lan, user: file}
 	}
-	admin, operator := user("ada", "--role admin"), user("olga", "--role operator --stack site")
-	t.Run("WithoutTheFlag", func(t *testing.T) { withoutTheFlag(t, admin) })
-	t.Run("Limits", func(t *testing.T) { projectAtItsLimits(t, admin) })
-	t.Run("RealPrograms", func(t *testing.T) { realPrograms(t, s, operator) })
+	return s, user("ada", "--role admin"), user("olga", "--role operator --stack site")
 }
 
 func smallProject(name, mounts string) map[string]string {
@@ -189,9 +195,10 @@ func realPrograms(t *testing.T, s *backupSwarm, operator laptop) {
 	s.must(t, "volume restore site_db", "")
 	eventually(notes, "initial,written")
 
-	t.Log("the advised mount deploys one file of a volume's directory")
+	t.Log("a read-only mount deploys one file of a volume's directory")
 	l.write(t, "redis/redis.conf", "dir /data\nmaxclients 333\n")
 	l.write(t, "compose.override.yaml", "services: {cache: {volumes: [./redis/redis.conf:/data/redis.conf:ro]}}")
-	l.must(t, deployProject+"; "+redis+"config get maxclients", "333")
+	l.refused(t, deployProject, "hides what tasks have written (./redis/redis.conf)", "--accept")
+	l.must(t, deployProject+" --accept; "+redis+"config get maxclients", "333")
 	eventually("skep status", "Nothing is wrong")
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/compose-spec/compose-go/v2/template"
 	"github.com/compose-spec/compose-go/v2/tree"
 	"github.com/compose-spec/compose-go/v2/types"
-
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 // Bind is a bind mount, with the facts that its service's spec does not hold.
@@ -107,29 +105,19 @@ func (s spellings) pathOf(dir, source string) string {
 	return filepath.ToSlash(rel)
 }
 
-// copiesFiles reads the extension x-skep of a project.
-func copiesFiles(p *types.Project) (bool, error) {
-	settings, _ := p.Extensions["x-skep"].(map[string]any)
-	mode, given := settings["files"]
-	if given && mode != volumespec.FilesCopy {
-		return false, fmt.Errorf("x-skep.files: %v must be %s", mode, volumespec.FilesCopy)
-	}
-	return given, nil
-}
-
-// binds returns the bind mounts of a project.
-func (s spellings) binds(p *types.Project) (list []Bind) {
-	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
-		for _, v := range p.Services[key].Volumes {
+// binds returns the bind mounts of some services of a project in dir.
+func (s spellings) binds(dir string, services types.Services) (list []Bind) {
+	for _, key := range slices.Sorted(maps.Keys(services)) {
+		for _, v := range services[key].Volumes {
 			if v.Type != types.VolumeTypeBind {
 				continue
 			}
 			b := Bind{
-				Service: key, Source: v.Source, Target: v.Target, Relative: s.isRelative(p.WorkingDir, v.Source),
+				Service: key, Source: v.Source, Target: v.Target, Relative: s.isRelative(dir, v.Source),
 				Create: v.Bind != nil && bool(v.Bind.CreateHostPath), ReadOnly: v.ReadOnly, Writable: !v.ReadOnly && s.writable[v.Target],
 			}
 			if b.Relative {
-				b.Path = s.pathOf(p.WorkingDir, v.Source)
+				b.Path = s.pathOf(dir, v.Source)
 			}
 			list = append(list, b)
 		}

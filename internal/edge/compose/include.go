@@ -133,6 +133,10 @@ func (c *includes) composeFile(name, root string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if hasFileEntries(plain) { // the loader would drop them
+		return "", fmt.Errorf("%s: an included file cannot have entries of x-skep.files: move them to the first compose file, "+
+			"with paths relative to that", name)
+	}
 	rewritten, err := c.rewrite(keepHashes(plain), root)
 	if err != nil || bytes.Equal(rewritten, data) {
 		return name, err
@@ -200,4 +204,12 @@ func textsOf(n *yaml.Node) []string {
 func isFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && !info.IsDir()
+}
+
+// hasFileEntries reports whether a compose file has entries below x-skep.files.
+func hasFileEntries(data []byte) bool {
+	var file struct {
+		Extension struct{ Files map[string]any } `yaml:"x-skep"`
+	}
+	return yaml.Unmarshal(data, &file) == nil && len(file.Extension.Files) > 0
 }

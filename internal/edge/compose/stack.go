@@ -61,6 +61,8 @@ type Stack struct {
 	Binds []Bind `json:"-"`
 	// CopyFiles is set if the files ask for the conversion of their bind mounts.
 	CopyFiles bool `json:",omitempty"`
+	// Files has the entries of x-skep.files, by their paths in the form of Bind.Path.
+	Files map[string]FileEntry `json:"-"`
 	// Notes explain to the user which settings have no effect, and why.
 	Notes []string
 	// Defaults are the places where the default of an unset variable is used.
@@ -268,7 +270,7 @@ func driven(secrets any) {
 func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	s := &Stack{Name: p.Name, Dir: p.WorkingDir}
 	s.skipInactive(p)
-	s.Binds = written.binds(p)
+	s.Binds = written.binds(p.WorkingDir, p.Services)
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
 		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
@@ -283,9 +285,8 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 		s.Configs = append(s.Configs, one)
 		errs = append(errs, err)
 	}
+	errs = append(errs, s.readExtension(p, written))
 	var err error
-	s.CopyFiles, err = copiesFiles(p)
-	errs = append(errs, err)
 	s.Networks, err = s.networks(p)
 	errs = append(errs, err)
 	s.Volumes, err = s.clusterVolumes(p)

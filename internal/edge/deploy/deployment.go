@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
 
 // DefaultTimeout is the default for Options.Timeout.
@@ -123,6 +124,9 @@ type Deployment struct {
 	logins map[string]registry.AuthConfig
 	// conversions describe the converted bind mounts.
 	conversions []string
+	// project has converted them; it is nil if the stack does not copy its files. projectVolumes are its records to store.
+	project        *projectfiles.Plan
+	projectVolumes []*skepv1.ProjectVolume
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
 	unchangedFiles map[objectKey]string
 	// kept are the objects that were read before the plan, which leaves them as they are.
@@ -133,6 +137,8 @@ type Deployment struct {
 	newSecrets []string
 	// warned are the warnings that were reported. The plan and the update return many of the same.
 	warned []warning.Warning
+	// muted are the texts of the plan's warnings that do not apply, and that the update returns again.
+	muted []string
 }
 
 // New returns the deployment of a stack through two clients of the same manager.
@@ -227,6 +233,9 @@ func (p *Deployment) objects(ctx context.Context) error {
 		return err
 	}
 	if err := p.files(ctx); err != nil {
+		return err
+	}
+	if err := p.recordVolumes(ctx); err != nil {
 		return err
 	}
 	return p.volumes(ctx)

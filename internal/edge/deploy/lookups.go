@@ -36,7 +36,7 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 		func() { _, _ = p.managers(ctx) },
 	}
 	if len(p.stack.Binds) > 0 {
-		reads = append(reads, func() { _, _ = p.volumeRecords(ctx) },
+		reads = append(reads, func() { _, _ = p.volumeRecords(ctx) }, func() { _, _ = p.projectVolumeRecords(ctx) },
 			func() { _, _ = p.generatedConfigs(ctx) }, func() { _, _ = p.generatedSecrets(ctx) })
 	}
 	for _, n := range p.stack.Networks {
@@ -135,10 +135,18 @@ func (p *Deployment) managers(ctx context.Context) (client.NodeListResult, error
 	})
 }
 
+func (p *Deployment) volumeList(ctx context.Context) (*skepv1.SlotVolumesResponse, error) {
+	return lookup(p, objectKey{kind: "volumes"}, func() (*skepv1.SlotVolumesResponse, error) { return p.skep.ListVolumes(ctx, "") })
+}
+
 func (p *Deployment) volumeRecords(ctx context.Context) ([]*skepv1.SlotVolumes, error) {
-	return lookup(p, objectKey{kind: "volumes"}, func() ([]*skepv1.SlotVolumes, error) {
-		list, err := p.skep.ListVolumes(ctx, "")
-		return list.GetSlots(), err
+	list, err := p.volumeList(ctx)
+	return list.GetSlots(), err
+}
+
+func (p *Deployment) projectVolumeRecords(ctx context.Context) (*skepv1.ProjectVolumeList, error) {
+	return lookup(p, objectKey{kind: "project volumes"}, func() (*skepv1.ProjectVolumeList, error) {
+		return p.skep.ListProjectVolumes(ctx, p.stack.Name)
 	})
 }
 

@@ -61,6 +61,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	unchanged := map[string]bool{}
 	p.kept = map[objectKey]bool{}
 	for _, step := range plan.GetSteps() {
+		p.dropJudgedWarnings(step)
 		key := objectKey{step.GetKind(), step.GetName()}
 		if step.GetAction() == specdiff.PlanKeep {
 			_, p.kept[key] = p.lookups.Load(key)

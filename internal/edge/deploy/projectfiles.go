@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	state := projectfiles.State{Services: slices.Clone(deployed)}
+	state := p.newProjectState(ctx, deployed)
 	found, err := p.findSources(ctx, &state)
 	if err != nil {
 		return err
@@ -37,6 +38,11 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if chosen && p.o.NoCopyFiles {
 		return fmt.Errorf("stack %s copies its files, and --copy-files=false cannot undo that: to mount a path of a node, write it as an "+
 			"absolute path", p.stack.Name)
+	}
+	if !chosen {
+		if chosen, err = p.copiedBeforeRemoval(ctx, &state, found); err != nil {
+			return err
+		}
 	}
 	if chosen {
 		return p.copyFiles(ctx, state, found, nil)
@@ -52,20 +58,14 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 		return p.reportAbsent(state, found, nil)
 	}
 	state.KeepOnNode = true
-	if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
-		return err
-	}
-	// The volumes of a removed stack show that it copied its files.
-	hasVolume := func(b compose.Bind) bool { return b.Relative && state.HasVolume(p.stack, b.Path) }
-	switch {
-	case len(state.Services) == 0 && slices.ContainsFunc(helped, hasVolume):
-		state.KeepOnNode = false
-		return p.copyFiles(ctx, state, found, nil)
-	case p.o.ConfirmCopy != nil:
+	if p.o.ConfirmCopy != nil {
 		return p.copyFiles(ctx, state, found, p.o.ConfirmCopy)
 	}
+	if err := p.readVolumes(ctx, &state); err != nil {
+		return err
+	}
 	if _, err := projectfiles.New(p.stack, state); err != nil {
-		defer p.warn(warning.Note, "note: with --copy-files, these must be solved first:\n"+errors.Unwrap(err).Error())
+		defer p.warn(warning.Note, "note: with --copy-files, these must be solved first:\n"+cmp.Or(errors.Unwrap(err), err).Error())
 	}
 	return p.reportAbsent(state, found, nil)
 }
@@ -98,6 +98,12 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	} else if old != "" {
 		return fmt.Errorf("manager %s does not support --copy-files: upgrade it to Skep %s", old, feature.SinceVersion(feature.LevelProjects))
 	}
+	if state.OldManager, err = p.managerBelow(ctx, feature.LevelSafeguards); err != nil {
+		return err
+	} else if state.OldManager != "" && len(p.stack.Files) > 0 {
+		return fmt.Errorf("manager %s does not support the entries of x-skep.files: upgrade it to Skep %s",
+			state.OldManager, feature.SinceVersion(feature.LevelSafeguards))
+	}
 	if err := p.readProjectState(ctx, &state); err != nil {
 		return err
 	}
@@ -105,13 +111,11 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	if err != nil {
 		return err
 	}
-	warnings, err := plan.Warnings(func(secrets []swarm.SecretSpec) (bool, error) { return p.hasSecrets(ctx, secrets) })
-	if err != nil {
-		return err
-	}
 	conversions := plan.Conversions()
 	plan.Apply()
-	warnings = append(warnings, p.exposedFiles()...)
+	if p.project = plan; state.OldManager == "" {
+		p.projectVolumes = plan.Records()
+	}
 	created, err := p.planHostDirs(ctx, p.absoluteBinds(), state.Services, found)
 	if err != nil {
 		return err
@@ -131,8 +135,25 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 			p.report("%s", line)
 		}
 	}
-	p.warn(warning.FilesSkipped, warnings...)
+	for _, w := range plan.Warnings() {
+		p.warn(w.Code, w.Text)
+	}
+	p.warn(warning.FileExposed, p.exposedFiles()...)
 	return p.reportAbsent(state, found, created)
+}
+
+// dropJudgedWarnings removes the swarm's warnings about volumes that become copies. The conversion has looked at their
+// files, and has warned if that hides data.
+func (p *Deployment) dropJudgedWarnings(step *skepv1.PlannedStep) {
+	all := warning.OfStep(step)
+	isJudged := func(w warning.Warning) bool {
+		return p.project != nil && w.HidesData() && p.project.Replaces(step.GetName(), w.Target)
+	}
+	if judged := warning.Filter(all, isJudged); len(judged) > 0 {
+		p.muted = append(p.muted, warning.Texts(judged)...)
+		step.Warnings, step.WarningDetails = nil, nil
+		warning.AddToStep(step, slices.DeleteFunc(all, isJudged))
+	}
 }
 
 // exposedFiles warns of the files that are secrets now, and that the swarm still has as configs.

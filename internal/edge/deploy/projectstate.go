@@ -9,11 +9,51 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
 
-// This file reads what the swarm has of a project's files and directories.
+// This file reads and records what the swarm has of a project's files and directories.
+
+// newProjectState returns the part of the state that needs no further request.
+func (p *Deployment) newProjectState(ctx context.Context, deployed []swarm.Service) projectfiles.State {
+	state := projectfiles.State{
+		Services: slices.Clone(deployed), Checkout: projectfiles.Checkout{Root: p.o.Checkout, Watched: p.o.Watched},
+		HasSecrets: func(secrets []swarm.SecretSpec) (bool, error) { return p.hasSecrets(ctx, secrets) },
+		List: func(volume, path string, options skepclient.ListingOptions) *skepv1.VolumeListing {
+			return p.listVolume(ctx, skepclient.VolumePath{Volume: volume, Path: path}, options)
+		},
+	}
+	for _, s := range p.stack.Services {
+		if p.leavesOut(s) {
+			state.LeftOut = append(state.LeftOut, s.Key)
+		}
+	}
+	return state
+}
+
+// listVolume joins the listings of all copies of a volume but its standby. It returns nil if one cannot be read, and the
+// caller then assumes that tasks have written there.
+func (p *Deployment) listVolume(ctx context.Context, at skepclient.VolumePath, o skepclient.ListingOptions) (all *skepv1.VolumeListing) {
+	records, _ := p.volumeList(ctx) // readVolumes has reported an error
+	for _, c := range records.GetCopies() {
+		if c.GetVolume() != at.Volume || c.GetRole() == skepv1.ListedCopy_STANDBY {
+			continue
+		}
+		at.Node = c.GetNodeId()
+		switch one, err := p.skep.ListVolumeFiles(ctx, at, o); {
+		case err != nil:
+			return nil
+		case all == nil || all.GetMissing():
+			all = one
+		default:
+			all.Files, all.Truncated = append(all.Files, one.GetFiles()...), all.GetTruncated() || one.GetTruncated()
+		}
+	}
+	return all
+}
 
 // findSources asks the nodes for the sources of the stack's bind mounts, and adds the result to state.
 func (p *Deployment) findSources(ctx context.Context, state *projectfiles.State) (hostPaths, error) {
@@ -32,6 +72,9 @@ func (p *Deployment) findSources(ctx context.Context, state *projectfiles.State)
 	for _, source := range paths {
 		state.OnNode[source] = len(found.nodes[source]) > 0
 		state.Unusable[source] = found.certain() && !state.OnNode[source] && !slices.Contains(found.used, source)
+	}
+	if len(state.Services) == 0 && !p.o.CopyFiles {
+		state.FormerBinds = found.used
 	}
 	return found, nil
 }
@@ -61,12 +104,37 @@ func (p *Deployment) recordedVolumes(ctx context.Context) (map[string]bool, erro
 // objectKey identifies an object as the steps of a plan do.
 type objectKey struct{ kind, name string }
 
+// readVolumes adds the volumes and their records to state.
+func (p *Deployment) readVolumes(ctx context.Context, state *projectfiles.State) (err error) {
+	if state.Volumes, err = p.recordedVolumes(ctx); err != nil && !notSupported(err) {
+		return err
+	}
+	list, err := p.projectVolumeRecords(ctx)
+	if err != nil && !notSupported(err) {
+		return fmt.Errorf("list the project's volumes: %w", err)
+	}
+	state.Records = map[string]*skepv1.ProjectVolume{}
+	for _, r := range list.GetVolumes() {
+		state.Records[r.GetName()] = r
+	}
+	return nil
+}
+
+// recordVolumes stores the files with which new volumes will be filled, so that later deployments can compare theirs.
+func (p *Deployment) recordVolumes(ctx context.Context) error {
+	if len(p.projectVolumes) == 0 {
+		return nil
+	}
+	if _, err := p.skep.SetProjectVolumes(ctx, &skepv1.ProjectVolumeList{Stack: p.stack.Name, Volumes: p.projectVolumes}); err != nil {
+		return fmt.Errorf("record the project's volumes: %w", err)
+	}
+	return nil
+}
+
 // readProjectState adds the volumes and the generated configs and secrets to state.
-func (p *Deployment) readProjectState(ctx context.Context, state *projectfiles.State) (err error) {
-	if state.Volumes == nil {
-		if state.Volumes, err = p.recordedVolumes(ctx); err != nil {
-			return err
-		}
+func (p *Deployment) readProjectState(ctx context.Context, state *projectfiles.State) error {
+	if err := p.readVolumes(ctx, state); err != nil {
+		return err
 	}
 	configs, err := p.generatedConfigs(ctx)
 	if err != nil {
@@ -76,15 +144,15 @@ func (p *Deployment) readProjectState(ctx context.Context, state *projectfiles.S
 	if err != nil {
 		return fmt.Errorf("list secrets: %w", err)
 	}
-	state.Sources, p.unchangedFiles = map[string]string{}, map[objectKey]string{}
-	add := func(kind, id string, a swarm.Annotations) {
-		state.Sources[a.Name], p.unchangedFiles[objectKey{kind, a.Name}] = a.Labels[volumespec.FilesSourceLabel], id
-	}
+	state.Configs, state.Secrets, p.unchangedFiles = map[string]string{}, map[string]string{}, map[objectKey]string{}
+	state.FormerVersions = map[string]bool{}
 	for _, c := range configs.Items {
-		add("config", c.ID, c.Spec.Annotations)
+		state.FormerVersions[c.ID] = c.Spec.Labels[secretspec.FormerConfigLabel] != ""
+		state.Configs[c.Spec.Name], p.unchangedFiles[objectKey{"config", c.Spec.Name}] = c.Spec.Labels[volumespec.FilesSourceLabel], c.ID
 	}
 	for _, s := range secrets.Items {
-		add("secret", s.ID, s.Spec.Annotations)
+		state.FormerVersions[s.ID] = s.Spec.Labels[secretspec.FormerSecretLabel] != ""
+		state.Secrets[s.Spec.Name], p.unchangedFiles[objectKey{"secret", s.Spec.Name}] = s.Spec.Labels[volumespec.FilesSourceLabel], s.ID
 	}
 	return nil
 }

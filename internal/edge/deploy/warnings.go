@@ -19,7 +19,7 @@ func (p *Deployment) Warnings() []warning.Warning { return p.warned }
 func (p *Deployment) warn(code warning.Code, texts ...string) {
 	for _, text := range texts {
 		text = strings.TrimSpace(text)
-		if !slices.ContainsFunc(p.warned, func(w warning.Warning) bool { return w.Text == text }) {
+		if !slices.Contains(warning.Texts(p.warned), text) && !slices.Contains(p.muted, text) {
 			p.warned = append(p.warned, warning.Warning{Code: code, Text: text})
 			_, _ = fmt.Fprintln(p.o.Err, text) // a write error must not stop the deployment
 		}

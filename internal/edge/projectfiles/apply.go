@@ -1,6 +1,7 @@
 package projectfiles
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -18,7 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// Apply rewrites the stack of the plan. Its Binds are then those that remain. Call it once, after the other methods.
+// Apply rewrites the stack of the plan. Its Binds are then those that remain. Call it once, after Conversions.
 func (p *Plan) Apply() {
 	for _, key := range slices.Sorted(maps.Keys(p.objects)) {
 		p.declare(p.objects[key])
@@ -27,11 +28,10 @@ func (p *Plan) Apply() {
 	for _, service := range p.stack.Services {
 		service.Spec.Labels[volumespec.FilesLabel] = volumespec.FilesCopy
 		c := service.Spec.TaskTemplate.ContainerSpec
-		targets := targetsOf(c)
 		for _, s := range p.sources {
 			for _, b := range s.binds {
 				if b.Service == service.Key {
-					p.replace(c, s, b, targets, sharesDirectories(service.Spec))
+					p.replace(c, s, b, sharesDirectories(service.Spec))
 				}
 			}
 		}
@@ -51,16 +51,17 @@ func sharesDirectories(spec swarm.ServiceSpec) bool {
 }
 
 func (p *Plan) declare(o object) {
+	data, templating := o.data, (*swarm.Driver)(nil)
+	if len(data) == 0 && !o.stored { // an object cannot be empty, but the result of a template can
+		data, templating = []byte(`{{""}}`), &swarm.Driver{Name: "golang"}
+	}
 	if o.secret {
-		p.stack.Secrets = append(p.stack.Secrets,
-			compose.Secret{Spec: swarm.SecretSpec{Annotations: p.annotations(o), Data: o.data}, External: o.stored})
-		return
+		spec := swarm.SecretSpec{Annotations: p.annotations(o), Data: data, Templating: templating}
+		p.stack.Secrets = append(p.stack.Secrets, compose.Secret{Spec: spec, External: o.stored})
+	} else {
+		spec := swarm.ConfigSpec{Annotations: p.annotations(o), Data: data, Templating: templating}
+		p.stack.Configs = append(p.stack.Configs, compose.Config{Spec: spec, External: o.stored})
 	}
-	spec := swarm.ConfigSpec{Annotations: p.annotations(o), Data: o.data}
-	if len(o.data) == 0 { // a config cannot be empty, but the result of a template can
-		spec.Data, spec.Templating = []byte(`{{""}}`), &swarm.Driver{Name: "golang"}
-	}
-	p.stack.Configs = append(p.stack.Configs, compose.Config{Spec: spec})
 }
 
 // targetsOf returns the paths at which a container has a mount, a config or a secret.
@@ -69,7 +70,9 @@ func targetsOf(c *swarm.ContainerSpec) (list []string) {
 		list = append(list, m.Target)
 	}
 	for _, r := range c.Configs {
-		list = append(list, path.Join("/", r.File.Name))
+		if r.File != nil { // a credential spec has none
+			list = append(list, path.Join("/", r.File.Name))
+		}
 	}
 	for _, r := range c.Secrets {
 		if path.IsAbs(r.File.Name) {
@@ -81,55 +84,60 @@ func targetsOf(c *swarm.ContainerSpec) (list []string) {
 	return list
 }
 
-// replace converts one bind mount. targets are those that the compose files give the container. A resulting volume is
-// labeled as shared if shared is set.
-func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, targets []string, shared bool) {
+// replace converts one bind mount. A resulting volume is labeled as shared if shared is set.
+func (p *Plan) replace(c *swarm.ContainerSpec, s *source, b compose.Bind, shared bool) {
 	i := slices.IndexFunc(c.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind && m.Target == b.Target })
+	if i < 0 { // nest has added it
+		i, c.Mounts = len(c.Mounts), append(c.Mounts, mount.Mount{Type: mount.TypeBind, Target: b.Target, ReadOnly: b.ReadOnly})
+	}
 	switch s.kind {
 	case asBind:
 		c.Mounts[i].Source, b.Source = s.hostPath, s.hostPath
 		p.stack.Binds = append(p.stack.Binds, b)
 	case asVolume, asSubpath:
-		name := Name(p.stack.Name, s.top)
+		name := p.volumeOf(s.top)
 		options := &mount.VolumeOptions{
-			Subpath: below(s.top, s.path), Labels: map[string]string{stackname.Label: p.stack.Name, volumespec.FilesLabel: volumespec.FilesCopy},
+			Subpath: p.inVolume(s.top, s.path),
+			Labels:  map[string]string{stackname.Label: p.stack.Name, volumespec.FilesLabel: volumespec.FilesCopy},
 		}
 		if shared {
 			options.Labels[volumespec.CopiesLabel] = volumespec.CopiesShared
 		}
 		c.Mounts[i] = mount.Mount{Type: mount.TypeVolume, Source: name, Target: b.Target, ReadOnly: b.ReadOnly, VolumeOptions: options}
-		for n, part := range p.seeds[name] {
-			target := fmt.Sprintf("%s/%s/%02d", volumespec.SeedDir, name, n+1)
-			if p.state.spareSeed(name) {
-				target += spareSuffix
+		for n, part := range p.seeds[s.top].parts {
+			if !slices.ContainsFunc(c.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == part.name }) {
+				refer(c, part, p.seeds[s.top].targets[n], attributes{mode: 0o400})
 			}
-			if !slices.ContainsFunc(c.Secrets, func(r *swarm.SecretReference) bool { return r.SecretName == part }) {
-				refer(c, object{name: part, secret: true}, target, 0o400)
-			}
+		}
+	case asScratch:
+		c.Mounts = slices.Delete(c.Mounts, i, i+1)
+		for n, part := range s.parts {
+			refer(c, part, scratchTarget(b.Target, n), attributes{mode: 0o400})
 		}
 	case asCopies:
 		c.Mounts = slices.Delete(c.Mounts, i, i+1)
-		p.mountCopies(c, s, b.Target, targets)
+		p.mountCopies(c, s, b)
 	}
 }
 
-// mountCopies mounts the files of a source at dir, except where another mount of the container covers them.
-func (p *Plan) mountCopies(c *swarm.ContainerSpec, s *source, dir string, targets []string) {
+// scratchTarget returns the target of a part of the scratch path at dir.
+func scratchTarget(dir string, n int) string {
+	return path.Join(volumespec.ScratchDir, dir, fmt.Sprintf("%02d", n+1))
+}
+
+// mountCopies mounts the files of a source, except where another mount of the container covers them.
+func (p *Plan) mountCopies(c *swarm.ContainerSpec, s *source, b compose.Bind) {
 	if !s.local.isFile() {
-		c.Mounts = append(c.Mounts, emptyDirectory(dir)) // it hides the image's files, as a bind mount does
+		c.Mounts = append(c.Mounts, emptyDirectory(b.Target)) // it hides the image's files, as a bind mount does
 	}
 	for i, e := range s.local {
-		target := path.Join(dir, below(s.path, e.path))
-		covered := slices.ContainsFunc(targets, func(other string) bool { return !hostpath.Within(other, dir) && hostpath.Within(other, target) })
-		hasEntries := i+1 < len(s.local) && hostpath.Within(e.path, s.local[i+1].path)
-		switch {
-		case covered, e.dir && (i == 0 || hasEntries):
+		hasEntries := i+1 < len(s.local) && hostpath.Within(e.path, s.local[i+1].path) || slices.ContainsFunc(p.within(e.path), p.isNested)
+		switch target := targetOf(b, e.path); {
+		case !p.shows(b, e.path), e.dir && (i == 0 || hasEntries):
 		case e.dir:
 			c.Mounts = append(c.Mounts, emptyDirectory(target))
-		case e.executable:
-			refer(c, p.copyOf(e), target, 0o555)
 		default:
-			refer(c, p.copyOf(e), target, 0o444)
+			refer(c, p.copyOf(e), target, p.withStated(e, attributes{mode: e.plain().mode & 0o555}))
 		}
 	}
 }
@@ -139,8 +147,9 @@ func emptyDirectory(target string) mount.Mount {
 }
 
 // refer gives a container a config or secret.
-func refer(c *swarm.ContainerSpec, o object, target string, mode os.FileMode) {
-	file := swarm.SecretReferenceFileTarget{Name: target, UID: "0", GID: "0", Mode: mode}
+func refer(c *swarm.ContainerSpec, o object, target string, a attributes) {
+	orRoot := func(id *uint32) string { return fmt.Sprint(*cmp.Or(id, new(uint32))) }
+	file := swarm.SecretReferenceFileTarget{Name: target, UID: orRoot(a.uid), GID: orRoot(a.gid), Mode: os.FileMode(a.mode)}
 	if o.secret {
 		c.Secrets = append(c.Secrets, &swarm.SecretReference{SecretName: o.name, File: &file})
 	} else {

@@ -1,6 +1,7 @@
-// Package projectfiles converts the relative bind mounts of a compose project into what a swarm can deliver to any node:
-// files into configs and secrets, and data directories into volumes.
+// Package projectfiles converts the relative bind mounts of a compose project into what a swarm can deliver to any node.
+// A path becomes read-only configs and secrets that follow the release, a volume that is filled once, or a scratch path.
 //
-// [New] reads the project and decides, and [Plan.Apply] rewrites the stack. The package does not contact the swarm, reads
-// no file outside the project's directory, and keeps no state.
+// [New] reads the project, decides, and fails if a change would not reach the services. [Plan.Apply] rewrites the stack.
+// The package reaches the swarm only through [State], reads no file outside the project's directory or its git
+// repository, and keeps no state.
 package projectfiles

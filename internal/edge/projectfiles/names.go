@@ -3,8 +3,12 @@ package projectfiles
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
+
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 )
 
 const (
@@ -15,9 +19,10 @@ const (
 )
 
 var (
-	plainPath  = regexp.MustCompile(`^[a-zA-Z0-9]+([-_./][a-zA-Z0-9]+)*$`)
-	versioned  = regexp.MustCompile(`\.[0-9]+$`)
-	notInNames = regexp.MustCompile(`[^-_.a-zA-Z0-9]+`)
+	plainPath     = regexp.MustCompile(`^[a-zA-Z0-9]+([-_./][a-zA-Z0-9]+)*$`)
+	versioned     = regexp.MustCompile(`\.[0-9]+$`)
+	needsNoQuotes = regexp.MustCompile(`^[-_.~/+@\pL\pN]+$`)
+	notInNames    = regexp.MustCompile(`[^-_.a-zA-Z0-9]+`)
 )
 
 // Name returns the name of the volume, config or secret for a path of a project. A name that does not spell the whole
@@ -35,16 +40,29 @@ func Name(stack, path string) string {
 	return name[:min(len(name), max(len(stack)+1, maxName-len(suffix)))] + suffix
 }
 
-// outside reports whether a path leads out of the project.
-func outside(path string) bool {
-	first, _, _ := strings.Cut(path, "/")
-	return first == ".." || first == "~"
-}
+// outside reports whether a path leads out of the directory of the compose file.
+func outside(path string) bool { return volumespec.OutsideProject(path) }
 
 // Shown returns a path as a compose file writes it.
-func Shown(path string) string {
-	if path == "." || outside(path) {
+func Shown(path string) string { return quoted(volumespec.ShownPath(path)) }
+
+// quoted adds quotes if YAML, a shell or a terminal would interpret a part of a path.
+func quoted(path string) string {
+	if needsNoQuotes.MatchString(path) {
 		return path
 	}
-	return "./" + path
+	return strconv.Quote(path)
+}
+
+// few lists the first of some paths.
+func few(paths []string) string {
+	const limit = 10
+	var shown []string
+	for _, path := range paths[:min(len(paths), limit)] {
+		shown = append(shown, Shown(path))
+	}
+	if len(paths) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(shown, ", "), len(paths)-limit)
+	}
+	return strings.Join(shown, ", ")
 }

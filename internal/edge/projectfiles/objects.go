@@ -1,7 +1,6 @@
 package projectfiles
 
 import (
-	"archive/tar"
 	"bytes"
 	"fmt"
 	"slices"
@@ -20,8 +19,10 @@ type object struct {
 	name, path string
 	data       []byte
 	secret     bool
-	// stored is set for a secret that stays as the swarm has it.
+	// stored is set if it stays as the swarm has it.
 	stored bool
+	// id is that of the version that a deployed service has.
+	id string
 }
 
 func (p *Plan) annotations(o object) swarm.Annotations {
@@ -31,10 +32,11 @@ func (p *Plan) annotations(o object) swarm.Annotations {
 // generate adds the configs and secrets of a source.
 func (p *Plan) generate(s *source) (err error) {
 	var list []object
-	if s.top != "" {
-		list, err = p.seed(s)
-	} else if s.kind == asCopies {
-		list = p.copies(s.local)
+	if _, done := p.seeds[s.top]; s.top != "" && !done {
+		p.seeds[s.top], err = p.seedOf(s)
+		list = p.seeds[s.top].parts
+	} else if s.followsRelease() && len(s.binds) > 0 {
+		list, err = p.releasedFiles(s)
 	}
 	for i := 0; err == nil && i < len(list); i++ {
 		err = p.add(list[i])
@@ -42,17 +44,80 @@ func (p *Plan) generate(s *source) (err error) {
 	return err
 }
 
+// releasedFiles reads a source as its kind needs, and returns the objects that hold its files.
+func (p *Plan) releasedFiles(s *source) (_ []object, err error) {
+	if !slices.ContainsFunc(s.local, func(e entry) bool { return e.deployed != nil }) {
+		hasOwnMount := func(name string) bool { return p.isNested(p.at(name)) && !s.provides(p.at(name)) }
+		if s.local, err = p.read(s, readOptions{keepLinks: s.kind == asScratch, skip: hasOwnMount}); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case s.kind == asCopies && s.local.files() > maxCopies:
+		return nil, fmt.Errorf("it has %d files, and a read-only directory may have %d: copy it into an image with `build`",
+			s.local.files(), maxCopies)
+	case s.kind == asCopies:
+		return p.copies(s.local), nil
+	case len(s.binds) > 1:
+		return nil, fmt.Errorf("service %s mounts it at %s and service %s at %s, but a scratch path is not shared: declare it as copy or volume",
+			s.binds[0].Service, s.binds[0].Target, s.binds[1].Service, s.binds[1].Target)
+	case s.readOnly():
+		return nil, fmt.Errorf("service %s mounts it with :ro, but a scratch path is writable: remove :ro, or declare it as copy",
+			s.binds[0].Service)
+	}
+	s.parts, err = p.packScratch(s)
+	return s.parts, err
+}
+
 // copies returns an object for each file of a tree.
 func (p *Plan) copies(t tree) (list []object) {
 	for _, e := range t {
-		if e.dir {
-			continue
+		if e.deployed != nil {
+			list = append(list, *e.deployed)
+		} else if !e.dir {
+			secret := p.needsSecret(e)
+			list = append(list, object{name: p.objectName(e.path, secret), path: e.path, data: e.data, secret: secret})
 		}
-		declared := slices.ContainsFunc(p.stack.Secrets, func(s compose.Secret) bool { return bytes.Equal(s.Spec.Data, e.data) })
-		secret := len(e.data) > 0 && (declared || e.confidential())
-		list = append(list, object{name: Name(p.stack.Name, e.path), path: e.path, data: e.data, secret: secret})
 	}
 	return list
+}
+
+// needsSecret reports whether the copy of a file must be a secret. One that was a secret stays one, because git does not
+// store that a file is private.
+func (p *Plan) needsSecret(e entry) bool {
+	declared := slices.ContainsFunc(p.stack.Secrets, func(s compose.Secret) bool { return bytes.Equal(s.Spec.Data, e.data) })
+	statedPrivate := p.withStated(e, e.plain()).mode&0o004 == 0
+	if len(e.data) > 0 && (declared || statedPrivate || e.confidential()) {
+		return true
+	}
+	if now := p.state.copiesAt(e.path).find(e.path); now != nil {
+		return now.deployed.secret
+	}
+	wasInArchive := slices.ContainsFunc(append(parents(e.path), e.path), func(top string) bool { return p.mayHaveBeenPrivate(top, e) })
+	return wasInArchive || p.state.Secrets[p.objectName(e.path, true)] != ""
+}
+
+// mayHaveBeenPrivate reports whether a file was private when the seed or the scratch path for top was packed. If nothing
+// records that, a checkout cannot tell.
+func (p *Plan) mayHaveBeenPrivate(top string, e entry) bool {
+	has := func(role string) bool { return p.state.Secrets[p.part(top, role, 0, nil).name] != "" }
+	isUnknown := has("scratch") || has("seed") && p.state.isLegacy(p.volumeOf(top))
+	return p.filledWith(top, e.path).GetConfidential() || isUnknown && p.project.inGit && len(e.data) <= secretspec.MaxSecret
+}
+
+// objectName returns the name of the secret or config for a path. The swarm ignores the case of names, so a file keeps
+// its object if a rename changes only that.
+func (p *Plan) objectName(path string, secret bool) string {
+	name, existing := Name(p.stack.Name, path), p.state.Configs
+	if secret {
+		existing = p.state.Secrets
+	}
+	for other := range existing {
+		if strings.EqualFold(other, name) {
+			return other
+		}
+	}
+	return name
 }
 
 // copyOf returns the object that holds a file.
@@ -87,66 +152,4 @@ func (p *Plan) checkTotal() error {
 	}
 	return fmt.Errorf("the mounted files have %d KiB together, and a stack may have %d KiB: copy the largest into an image with `build`",
 		total>>10, maxTotal>>10)
-}
-
-// seed returns the secrets with the initial files of a source's volume. Once the stack has used the volume, they stay
-// as they are, so that its services do not restart.
-func (p *Plan) seed(s *source) (list []object, err error) {
-	volume := Name(p.stack.Name, s.top)
-	if _, done := p.seeds[volume]; done {
-		return nil, nil
-	}
-	switch inUse := p.state.exists(volume) && len(p.state.users(volume)) > 0; {
-	case inUse:
-		for i := range p.state.seedParts(volume) {
-			part := p.seedPart(s.top, i, nil)
-			part.stored = true
-			list = append(list, part)
-		}
-	case s.kind == asVolume: // a node ignores the seed if it still has the volume
-		list, err = p.pack(s)
-	}
-	p.seeds[volume] = nil
-	for _, o := range list {
-		p.seeds[volume] = append(p.seeds[volume], o.name)
-	}
-	return list, err
-}
-
-func (p *Plan) seedPart(dir string, i int, data []byte) object {
-	return object{name: Name(p.stack.Name, fmt.Sprintf("%s.seed%d", dir, i+1)), path: dir, data: data, secret: true}
-}
-
-// pack returns the local files of a directory as the parts of a tar archive, which is the same for every checkout.
-func (p *Plan) pack(s *source) (parts []object, _ error) {
-	if len(s.local) <= 1 {
-		return nil, nil
-	}
-	var archive bytes.Buffer
-	w := tar.NewWriter(&archive)
-	for _, e := range s.local[1:] {
-		h := &tar.Header{Typeflag: tar.TypeReg, Name: below(s.path, e.path), Size: int64(len(e.data)), Mode: 0o644}
-		if e.dir {
-			h.Typeflag = tar.TypeDir
-		}
-		if e.dir || e.executable {
-			h.Mode = 0o755
-		}
-		if e.private {
-			h.Mode &= 0o700
-		}
-		if err := w.WriteHeader(h); err != nil {
-			return nil, err
-		}
-		if _, err := w.Write(e.data); err != nil {
-			return nil, err
-		}
-	}
-	if err := w.Close(); err != nil {
-		return nil, err
-	}
-	for data := range slices.Chunk(archive.Bytes(), secretspec.MaxSecret) {
-		parts = append(parts, p.seedPart(s.path, len(parts), data))
-	}
-	return parts, nil
 }

@@ -14,8 +14,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
 )
@@ -63,8 +66,16 @@ func load(t *testing.T, mounts string, f files) *compose.Stack {
 			check(t, os.WriteFile(name, []byte(text), 0o644))
 		}
 	}
-	check(t, os.WriteFile("compose.yaml", []byte("services: {web: {image: a, volumes: ["+mounts+"]}}\nvolumes: {named: {}}"), 0o644))
-	stack, err := compose.Load(t.Context(), compose.Options{Name: "s", Env: []string{"HOME=" + home}})
+	return reload(t, mounts)
+}
+
+// reload is load for the current checkout. The entries of x-skep.files follow the mounts after a bar.
+func reload(t *testing.T, mounts string) *compose.Stack {
+	t.Helper()
+	mounts, entries, _ := strings.Cut(mounts, "|")
+	text := "services: {web: {image: a, volumes: [" + mounts + "]}}\nvolumes: {named: {}}\nx-skep: {files: {" + entries + "}}"
+	check(t, os.WriteFile("compose.yaml", []byte(text), 0o644))
+	stack, err := compose.Load(t.Context(), compose.Options{Name: "s", Env: []string{"HOME=" + os.Getenv("HOME")}})
 	check(t, err)
 	return stack
 }
@@ -97,18 +108,18 @@ func mounted(stack *compose.Stack) string {
 	return strings.Join(list, "; ")
 }
 
-// deployed returns the state after a stack has run.
+// deployed returns the state after a stack has run, as Skep 1.0 left it: without records of its volumes.
 func deployed(stack *compose.Stack) projectfiles.State {
 	spec := stack.Services[0].Spec
-	state := projectfiles.State{Services: []swarm.Service{{Spec: spec}}, Volumes: map[string]bool{}, Sources: map[string]string{}}
+	state := projectfiles.State{Services: []swarm.Service{{Spec: spec}}, Volumes: map[string]bool{}, Configs: map[string]string{}, Secrets: map[string]string{}}
 	for _, m := range spec.TaskTemplate.ContainerSpec.Mounts {
 		state.Volumes[m.Source] = true
 	}
 	for _, c := range stack.Configs {
-		state.Sources[c.Spec.Name] = c.Spec.Labels[volumespec.FilesSourceLabel]
+		state.Configs[c.Spec.Name] = c.Spec.Labels[volumespec.FilesSourceLabel]
 	}
 	for _, s := range stack.Secrets {
-		state.Sources[s.Spec.Name] = s.Spec.Labels[volumespec.FilesSourceLabel]
+		state.Secrets[s.Spec.Name] = s.Spec.Labels[volumespec.FilesSourceLabel]
 	}
 	return state
 }
@@ -116,16 +127,16 @@ func deployed(stack *compose.Stack) projectfiles.State {
 // convert converts a stack, and returns its mounts and the warnings, or the error. stored are the swarm's secrets.
 func convert(t *testing.T, stack *compose.Stack, state projectfiles.State, stored ...compose.Secret) (result, warnings string) {
 	t.Helper()
+	state.HasSecrets = func(specs []swarm.SecretSpec) (bool, error) {
+		return slices.EqualFunc(specs, stored, func(a swarm.SecretSpec, b compose.Secret) bool { return bytes.Equal(a.Data, b.Spec.Data) }), nil
+	}
+	state.List = func(string, string, client.ListingOptions) *skepv1.VolumeListing { return nil }
 	plan, err := projectfiles.New(stack, state)
 	if err != nil {
 		return err.Error(), ""
 	}
-	list, err := plan.Warnings(func(specs []swarm.SecretSpec) (bool, error) {
-		return slices.EqualFunc(specs, stored, func(a swarm.SecretSpec, b compose.Secret) bool { return bytes.Equal(a.Data, b.Spec.Data) }), nil
-	})
-	check(t, err)
 	plan.Apply()
-	return mounted(stack), strings.Join(list, "\n")
+	return mounted(stack), strings.Join(warning.Texts(plan.Warnings()), "\n")
 }
 
 // expect compares mounts exactly, and an error by a part.
@@ -163,9 +174,21 @@ func TestFirstDeployment(t *testing.T) {
 		"covered":             {"./c:/a:ro, named:/a/d", files{"c/d/f": "x"}, "/a tmpfs ro; /a/d volume s_named"},
 		"link inside":         {"./l:/a", files{"l": "->f", "f": "x"}, "/a config s_l 444"},
 
+		"declared copy":    {"./c:/a:rw | ./c: copy", files{"c/f": "x"}, "/a tmpfs ro; /a/f config s_c--f 444"},
+		"declared volume":  {"./c:/a.d | c/: volume", files{"c/f": "x"}, "/a.d volume s_c; s_c.seed1"},
+		"file as volume":   {"./acme.json:/a | ./acme.json: volume", files{"acme.json": ""}, "/a volume s_acme.json acme.json; s_acme.json.seed1"},
+		"scratch":          {"./c:/a | ./c: scratch", nil, "/run/skep/scratch/a/01 secret s_c.scratch1"},
+		"volume in copy":   {"./c:/a, ./c:/b:ro | ./c: copy, ./c/d/up: volume", nil, "/a tmpfs ro; /a/d/up volume s_c--d--up; /b tmpfs ro; /b/d/up volume s_c--d--up ro"},
+		"mount in copy":    {"./c:/a, ./c/up:/b | ./c: copy", nil, "/a tmpfs ro; /a/up volume s_c--up; /b volume s_c--up"},
+		"copy in volume":   {"./c:/a | ./c/f: copy", files{"c/f": "x"}, "/a volume s_c; /a/f config s_c--f 444; s_c.seed1"},
+		"volume in volume": {"./c:/a | ./c/f: volume", files{"c/f": "x"}, "/a volume s_c; s_c.seed1"},
+		"stated mode":      {`./c:/a:ro | ./c/f: {as: copy, mode: "0600"}`, files{"c/f": "x"}, "/a tmpfs ro; /a/f secret s_c--f"},
+		"shared scratch":   {"./c:/a, ./c:/b | ./c: scratch", nil, "a scratch path is not shared"},
+		"missing entry":    {"./c:/a | ./c/f.yml: copy", nil, "x-skep.files: ./c/f.yml: it is missing"},
+
 		"link outside":    {"./c:/a", files{"c/l": "->../../f", "../f": "x"}, "./c/l is a symbolic link"},
 		"behind a link":   {"./l/passwd:/a", files{"l": "->/etc"}, "leads out of the project"},
-		"loop":            {"./c:/a", files{"c/l": "->."}, "is a symbolic link"},
+		"loop":            {"./c:/a:ro", files{"c/l": "->."}, "is a symbolic link"},
 		"outside":         {"../f:/a", files{"../f": "x"}, "../f: files outside"},
 		"home with files": {"~/d:/a", files{"../d/f": "x"}, "~/d: files outside"},
 		"whole project":   {".:/a", nil, "the whole project"},
@@ -200,12 +223,13 @@ func TestLaterDeployment(t *testing.T) {
 		want, warning string
 	}{
 		"same files":          {"./c:/a", one, "./c:/a", one, seeded, ""},
-		"changed files":       {"./c:/a", one, "./c:/a", other, seeded, "differ from those.* ./c/f:/a/f:ro"},
+		"changed files":       {"./c:/a", one, "./c:/a", other, seeded, "differ from those.*`./c: volume`"},
 		"without the files":   {"./c:/a", one, "./c:/a", nil, seeded, ""},
 		"local database":      {"./c:/a", nil, "./c:/a", files{"c/ibdata1": "x"}, "/a volume s_c", "are not copied"},
-		"advised ro":          {"./c:/a", one, "./c:/a:ro", other, copied, "s_c keeps what tasks have written"},
-		"advised file":        {"./c:/a", one, "./c:/a, ./c/f:/a/f:ro", one, "/a volume s_c; /a/f config s_c--f 444; s_c.seed1", ""},
-		"reader of data":      {"./c:/a", nil, "./c:/a:ro", one, "/a volume s_c ro", "are not copied"},
+		"advised ro":          {"./c:/a", one, "./c:/a:ro", other, copied, "hides whatever tasks have written.*s_c is not changed"},
+		"advised file":        {"./c:/a", one, "./c:/a, ./c/f:/a/f:ro", one, "/a volume s_c; /a/f config s_c--f 444; s_c.seed1", "could not be checked"},
+		"reader of data":      {"./c:/a", nil, "./c:/a:ro", nil, "/a volume s_c ro", ""},
+		"began empty":         {"./c:/a", nil, "./c:/a:ro", one, copied, "hides whatever"},
 		"becomes writable":    {"./c:/a:ro", one, "./c:/a", one, seeded, ""},
 		"files are missing":   {"./c:/a.d", one, "./c:/a.d", nil, "the stack has its files", ""},
 		"last file deleted":   {"./c:/a.d", one, "./c:/a.d", files{"c/": ""}, "/a.d tmpfs ro", ""},

@@ -8,17 +8,17 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
-	"runtime"
+	"path/filepath"
 	"slices"
-	"strings"
+
+	"github.com/skep-dev/skep/internal/core/projectvolumes"
 )
 
 // The limits keep a deployment within one request, and the swarm's state small.
 const (
 	// maxEntries and maxBytes limit one source.
 	maxEntries = 500
-	maxBytes   = 2 << 20
+	maxBytes   = projectvolumes.MaxFileBytes
 	// maxCopies limits the files of a read-only directory, each of which is a mount.
 	maxCopies = 100
 	// maxTotal limits all sources together.
@@ -28,50 +28,42 @@ const (
 var errTooLarge = fmt.Errorf("it has more than %d files and directories, or more than %d MiB: copy it into an image with `build`, "+
 	"or to a node, and write its absolute path there", maxEntries, maxBytes>>20)
 
-// entry is a file or directory of the project.
-type entry struct {
-	path            string // in the project
-	data            []byte
-	dir, executable bool
-	// private is set if other users may not read it, and enclosed if they may not enter a directory above it.
-	private, enclosed bool
-}
-
-// tree is what the client has at a source: nothing, a file, or a directory followed by its contents.
-type tree []entry
-
-func (t tree) missing() bool { return len(t) == 0 }
-func (t tree) isFile() bool  { return len(t) == 1 && !t[0].dir }
-
-// files counts the regular files.
-func (t tree) files() (n int) {
-	for _, e := range t {
-		if !e.dir {
-			n++
-		}
-	}
-	return n
+// readOptions select what a tree has.
+type readOptions struct {
+	// keepLinks keeps the relative symbolic links that stay within the tree. All others are followed.
+	keepLinks bool
+	// skip, if not nil, omits a path below the top, and all below that.
+	skip func(name string) bool
 }
 
 // reader collects one tree.
 type reader struct {
-	root *os.Root
-	tree tree
-	size int64
+	readOptions
+
+	project *project
+	tree    tree
+	size    int64
 }
 
-// read returns the tree at a path of the project. It follows the symbolic links that stay inside.
-func read(root *os.Root, name string) (tree, error) {
-	if _, err := root.Lstat(name); errors.Is(err, fs.ErrNotExist) {
+// position is what an entry inherits from the directories above it.
+type position struct {
+	// top is the directory that a kept link must not leave: that of the tree, or the last link that was followed.
+	top      string
+	enclosed bool
+}
+
+// read returns the tree at a path of the project.
+func (p *project) read(name string, o readOptions) (tree, error) {
+	if _, err := p.root.Lstat(p.inRoot(name)); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	enclosed := false
-	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-		info, err := root.Stat(dir)
-		enclosed = enclosed || err == nil && isPrivate(info)
+	at := position{top: name}
+	for _, dir := range parents(name) {
+		info, err := p.root.Stat(p.inRoot(dir))
+		at.enclosed = at.enclosed || err == nil && isPrivate(info)
 	}
-	r := &reader{root: root}
-	if err := r.add(name, enclosed); err != nil {
+	r := &reader{project: p, readOptions: o}
+	if err := r.add(name, at); err != nil {
 		return nil, err
 	}
 	return r.tree, nil
@@ -79,8 +71,18 @@ func read(root *os.Root, name string) (tree, error) {
 
 func isPrivate(info fs.FileInfo) bool { return info.Mode()&0o004 == 0 }
 
-func (r *reader) add(name string, enclosed bool) error {
-	info, err := r.root.Stat(name)
+func (r *reader) add(name string, at position) error {
+	if len(r.tree) > maxEntries {
+		return errTooLarge
+	}
+	root, inRoot := r.project.root, r.project.inRoot(name)
+	target, err := root.Readlink(inRoot)
+	isLink := err == nil && name != at.top
+	if isLink && r.keepLinks && staysWithin(below(at.top, name), target) {
+		r.tree = append(r.tree, entry{path: name, link: filepath.ToSlash(target), attributes: attributes{mode: 0o777}})
+		return nil
+	}
+	info, err := root.Stat(inRoot)
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return unreadable(err)
@@ -89,36 +91,63 @@ func (r *reader) add(name string, enclosed bool) error {
 			"replace the link with a copy (%w)", Shown(name), errors.Unwrap(err))
 	case !info.IsDir() && !info.Mode().IsRegular():
 		return fmt.Errorf("%s is a socket, a pipe or a device: remove it, or share it through a named volume", Shown(name))
-	case len(r.tree) > maxEntries:
-		return errTooLarge
 	}
-	f, err := r.root.Open(name)
+	resolved, err := r.project.resolve(name)
+	if err != nil {
+		return unreadable(err)
+	}
+	f, err := root.Open(inRoot)
 	if err != nil {
 		return unreadable(err)
 	}
 	defer f.Close() //nolint:errcheck // only read from
-	e := entry{path: name, dir: info.IsDir(), private: isPrivate(info), enclosed: enclosed}
-	if e.dir {
-		return r.addDirectory(f, e)
+	e := entry{path: name, dir: info.IsDir(), private: isPrivate(info), enclosed: at.enclosed}
+	if isLink {
+		e.resolved, at.top = resolved, name
 	}
+	if e.dir {
+		e.attributes = attributesOf(e, info)
+		return r.addDirectory(f, e, position{top: at.top, enclosed: e.enclosed || e.private})
+	}
+	if err := r.project.checkWatched(resolved); err != nil {
+		return err
+	}
+	return r.addFile(f, e, info)
+}
+
+// staysWithin reports whether a symbolic link, with its path in a tree, leads to another path of that tree.
+func staysWithin(link, target string) bool {
+	isRelative := !filepath.IsAbs(target) && !path.IsAbs(filepath.ToSlash(target))
+	return isRelative && filepath.IsLocal(filepath.Join(path.Dir(link), target))
+}
+
+func (r *reader) addFile(f *os.File, e entry, info fs.FileInfo) (err error) {
 	if e.data, err = io.ReadAll(io.LimitReader(f, maxBytes+1)); err != nil {
 		return unreadable(err)
 	}
 	if bytes.HasPrefix(e.data, []byte("SQLite format 3\x00")) {
-		return database(name)
+		return database(e.path)
 	}
 	if r.size += int64(len(e.data)); r.size > maxBytes {
 		return errTooLarge
 	}
-	e.executable = info.Mode()&0o100 != 0 || runtime.GOOS == "windows" && bytes.HasPrefix(e.data, []byte("#!"))
+	e.executable = info.Mode()&0o100 != 0 || !hasModes && bytes.HasPrefix(e.data, []byte("#!"))
+	e.attributes = attributesOf(e, info)
 	r.tree = append(r.tree, e)
 	return nil
 }
 
-func (r *reader) addDirectory(f *os.File, e entry) error {
-	names, err := f.Readdirnames(2 * maxEntries) // enough to exceed the limit, also if some are ignored
-	if err != nil && !errors.Is(err, io.EOF) {
-		return unreadable(err)
+func (r *reader) addDirectory(f *os.File, e entry, inside position) error {
+	omitted := func(name string) bool { return ignored(name) || r.skip != nil && r.skip(path.Join(e.path, name)) }
+	var names []string
+	for len(names) <= maxEntries { // which is enough to exceed the limit
+		more, err := f.Readdirnames(2 * maxEntries)
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return unreadable(err)
+		}
+		names = append(names, slices.DeleteFunc(more, omitted)...)
 	}
 	for _, name := range []string{"PG_VERSION", "ibdata1", "WiredTiger", "dump.rdb", "appendonlydir"} {
 		if slices.Contains(names, name) {
@@ -127,8 +156,8 @@ func (r *reader) addDirectory(f *os.File, e entry) error {
 	}
 	slices.Sort(names)
 	r.tree = append(r.tree, e)
-	for _, name := range slices.DeleteFunc(names, ignored) {
-		if err := r.add(path.Join(e.path, name), e.enclosed || e.private); err != nil {
+	for _, name := range names {
+		if err := r.add(path.Join(e.path, name), inside); err != nil {
 			return err
 		}
 	}
@@ -156,20 +185,8 @@ func peek(local, name string) (tree, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !ignored(e.Name()) }):
-		return tree{{path: name, dir: true}}, nil
+		return tree{emptyDirectoryAt(name)}, nil
 	}
-	return nil, errors.New("files outside the directory of the compose file are not copied: move it into that directory, " +
+	return nil, errors.New("files outside the directory of the compose file and its git repository are not copied: move it there, " +
 		"or copy it to a node, and write its absolute path there")
-}
-
-var (
-	privateKey = regexp.MustCompile(`PRIVATE KEY( BLOCK)?-----|AGE-SECRET-KEY-|PuTTY-User-Key-File|` +
-		`(?i:private_?key"?\s*[=:]\s*"?[a-z0-9+/]{40})`)
-	secretName = regexp.MustCompile(`\.(key|p8|p12|pfx|jks|keystore|keytab|der|env|pgpass|netrc)$|(^|/)(\.env\.[^/]*$|secrets?[/.])|passwd$`)
-)
-
-// confidential reports whether a file must be a secret, because every viewer can read a config.
-func (e entry) confidential() bool {
-	withoutUTF16 := bytes.ReplaceAll(e.data, []byte{0}, nil)
-	return e.private || e.enclosed || secretName.MatchString(strings.ToLower(e.path)) || privateKey.Match(withoutUTF16)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -29,7 +30,10 @@ type symptom struct {
 
 func symptoms() []symptom {
 	return []symptom{
-		{"read-only file system", "it writes where its container is read-only: mount a volume or a tmpfs there"},
+		{
+			"read-only file system", "it writes where its container is read-only: mount a volume or a tmpfs there. For a file of the project, " +
+				volumespec.WritableAdvice,
+		},
 		{
 			"operation not permitted", "its container may lack a capability: see the service's cap_drop and `skep defaults ls`, " +
 				"and add the capability with cap_add",

@@ -44,7 +44,8 @@ A bind mount is a path of a node. With --copy-files, relative sources come from 
 become read-only configs or secrets, and directories that a program may write to become volumes, which get
 their local files only once. An absolute directory that no node has is created on one node. If a source is
 missing and the flag is not given, the command prompts on a terminal, --wait fails, and any other deployment
-warns.
+warns. A deployment fails if a change that git tracks would not reach a volume. Entries below x-skep.files in
+the compose file declare a path as copy, volume or scratch.
 
 A service that has build and no image is built on the node first, as STACK-SERVICE, and the swarm copies
 the image to the nodes that need it. Building needs the role admin, or skep allow builds --stack STACK.

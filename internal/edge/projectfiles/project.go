@@ -1,0 +1,181 @@
+package projectfiles
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/go-git/go-git/v5/plumbing/format/gitignore"
+	"github.com/go-git/go-git/v5/plumbing/format/index"
+
+	"github.com/skep-dev/skep/internal/core/hostpath"
+)
+
+// Checkout describes the files of a commit that a git job has written. The zero value stands for a user's directory.
+type Checkout struct {
+	// Root is the top directory. Git tracks every file in it.
+	Root string
+	// Watched are the paths below Root whose changes are deployed; empty if all are.
+	Watched []string
+}
+
+// project gives access to the files around a compose file. Its methods take paths relative to that file's directory.
+type project struct {
+	// root is the top of the git repository, or outside git the directory of the compose file. dir leads from it to that
+	// directory.
+	root    *os.Root
+	dir     string
+	watched []string
+	inGit   bool
+	// index has the tracked paths below root, with false for directories. If it is nil, all that exists counts as tracked.
+	index map[string]bool
+}
+
+func openProject(dir string, checkout Checkout) (*project, error) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return nil, err
+	}
+	p, top := &project{watched: checkout.Watched}, checkout.Root
+	if top == "" {
+		top, p.index = findRepository(dir)
+	} else if top, err = filepath.EvalSymlinks(top); err != nil {
+		return nil, err
+	}
+	rel, err := filepath.Rel(top, dir)
+	p.dir = filepath.ToSlash(rel)
+	_, hasTrackedFiles := p.index[p.dir] // otherwise the repository is another project's, as in a home directory
+	if p.inGit = top != "" && err == nil && filepath.IsLocal(rel) && (p.index == nil || hasTrackedFiles); !p.inGit {
+		top, p.dir = dir, "."
+	}
+	p.root, err = os.OpenRoot(top)
+	return p, err
+}
+
+// findRepository returns the top of the work tree that contains a directory, or "", and its index. It does not run git,
+// which many images for CI lack, and which refuses the repositories of other users.
+func findRepository(dir string) (top string, tracked map[string]bool) {
+	gitDir := filepath.Join(dir, ".git")
+	if _, err := os.Stat(gitDir); err != nil {
+		if dir == filepath.Dir(dir) {
+			return "", nil
+		}
+		return findRepository(filepath.Dir(dir))
+	}
+	if link, err := os.ReadFile(gitDir); err == nil { // in a submodule or an additional work tree
+		if gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")); !filepath.IsAbs(gitDir) {
+			gitDir = filepath.Join(dir, gitDir)
+		}
+	}
+	return dir, readIndex(filepath.Join(gitDir, "index"))
+}
+
+// readIndex returns nil for an index that it cannot decode, such as a split one, so that no change is overlooked.
+func readIndex(file string) map[string]bool {
+	tracked := map[string]bool{}
+	f, err := os.Open(file)
+	if os.IsNotExist(err) { // nothing was added yet
+		return tracked
+	} else if err != nil {
+		return nil
+	}
+	defer f.Close() //nolint:errcheck // only read from
+	var decoded index.Index
+	if index.NewDecoder(f).Decode(&decoded) != nil {
+		return nil
+	}
+	for _, e := range decoded.Entries {
+		tracked[e.Name], tracked["."] = true, false
+		for _, dir := range parents(e.Name) {
+			tracked[dir] = false
+		}
+	}
+	return tracked
+}
+
+// parents returns the directories that a relative path names above itself, the nearest first.
+func parents(name string) (list []string) {
+	for dir := path.Dir(name); !containsProject(dir) && dir != "/"; dir = path.Dir(dir) {
+		list = append(list, dir)
+	}
+	return list
+}
+
+// containsProject reports whether a path is the directory of the compose file, or one above it.
+func containsProject(name string) bool { return name == "." || path.Base(name) == ".." }
+
+func (p *project) inRoot(name string) string { return path.Join(p.dir, name) }
+
+// has reports whether a source is within the files that may be read. local is its path as the compose file resolves it,
+// which differs if the project was reached through a symbolic link.
+func (p *project) has(name, local string) bool {
+	if !outside(name) {
+		return true
+	}
+	if strings.HasPrefix(name, "~") || !fs.ValidPath(p.inRoot(name)) {
+		return false
+	}
+	want, _ := os.Lstat(local)
+	got, _ := p.root.Lstat(p.inRoot(name))
+	return want == nil && got == nil || os.SameFile(want, got)
+}
+
+// tracks reports whether git tracks a path or something below it. What lies in a submodule or behind a link counts too.
+func (p *project) tracks(name string) bool {
+	if !p.inGit || strings.HasPrefix(name, "~") {
+		return false
+	}
+	name = p.inRoot(name)
+	if p.index == nil {
+		_, err := p.root.Lstat(name)
+		return err == nil
+	}
+	_, listed := p.index[name]
+	return listed || slices.ContainsFunc(parents(name), func(dir string) bool { return p.index[dir] })
+}
+
+// ignores reports whether a file is untracked, and a .gitignore of the repository matches it.
+func (p *project) ignores(name string) bool {
+	if !p.inGit || p.tracks(name) {
+		return false
+	}
+	parts := strings.Split(p.inRoot(name), "/")
+	var patterns []gitignore.Pattern
+	for i := range parts {
+		text, _ := p.root.ReadFile(path.Join(path.Join(parts[:i]...), ".gitignore")) // most directories have none
+		for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+			if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) != "" && line[0] != '#' {
+				patterns = append(patterns, gitignore.ParsePattern(line, parts[:i]))
+			}
+		}
+	}
+	return gitignore.NewMatcher(patterns).Match(parts, false)
+}
+
+// resolve returns a path without symbolic links.
+func (p *project) resolve(name string) (string, error) {
+	dir := filepath.Join(p.root.Name(), p.dir)
+	resolved, err := filepath.EvalSymlinks(filepath.Join(dir, name))
+	if err == nil {
+		resolved, err = filepath.Rel(dir, resolved)
+	}
+	return filepath.ToSlash(resolved), err
+}
+
+// checkWatched fails for a file outside the compose file's directory whose changes would not be deployed.
+func (p *project) checkWatched(name string) error {
+	covers := func(watched string) bool { return watched == "." || hostpath.Within(watched, p.inRoot(name)) }
+	if !outside(name) || len(p.watched) == 0 || slices.ContainsFunc(p.watched, covers) {
+		return nil
+	}
+	watch := p.inRoot(name)
+	if dir := path.Dir(name); !containsProject(dir) {
+		watch = p.inRoot(dir)
+	}
+	return fmt.Errorf("a commit that changes only %s would not be deployed: run `skep git add` again with --watch %s",
+		Shown(name), quoted(watch))
+}
