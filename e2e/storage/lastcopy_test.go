@@ -46,7 +46,12 @@ type ledger struct {
 
 func newLedger(t *testing.T) *ledger {
 	t.Helper()
-	l := &ledger{Swarm: harness.NewSwarm(t, 1, 2)}
+	return newLedgerOn(t, harness.NewSwarm(t, 1, 2))
+}
+
+func newLedgerOn(t *testing.T, s *harness.Swarm) *ledger {
+	t.Helper()
+	l := &ledger{Swarm: s}
 	l.LoadImages(t)
 	l.laptop = l.NewExternalHost(t)
 	l.project, l.owner = l.NewProject(t, "shop", ledgerStack), l.NewOperator(t, l.laptop, "shop")
@@ -157,6 +162,25 @@ func TestLastCopyIsRecovered(t *testing.T) {
 	l.wantOrders(t, "paid")
 	l.run(t, "volume revert shop_db")
 	l.wantOrders(t, "later")
+}
+
+// TestLastCopyIsRecoveredThroughFaults loses the leader and the standby's network while a recovery waits for that node.
+func TestLastCopyIsRecoveredThroughFaults(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	l := newLedgerOn(t, harness.NewSwarm(t, 3, 2))
+	restore, _ := l.giveUp(t)
+	leader, err := l.Leader(t, "m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.run(t, restore+" --detach")
+	l.Dev(t, "cut", l.other)
+	l.Dev(t, "kill", leader)
+	time.Sleep(10 * time.Second)
+	l.Dev(t, "heal", l.other)
+	l.Dev(t, "start", leader)
+	l.WantManagers(t, 3, l.ByRole("manager"))
+	l.wantOrders(t, "paid")
 }
 
 func TestLastCopyIsDeletedOnRequest(t *testing.T) {
