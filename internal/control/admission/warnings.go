@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
@@ -133,15 +134,13 @@ func DataWarnings(old, spec *api.ServiceSpec) []warning.Warning {
 // mountWarnings warns of the paths at which a service no longer finds what it has written.
 func mountWarnings(old, spec *api.ServiceSpec) (list []warning.Warning) {
 	name, mounts := spec.GetAnnotations().GetName(), spec.GetTask().GetContainer().GetMounts()
-	stays := volumespec.Stays(spec.GetAnnotations())
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
-		hasData := volumespec.IsLocalVolume(was) || volumespec.PersistsWrites(was) && (stays || was.GetType() != api.Mount_BIND)
 		atTarget := func(m *api.Mount) bool { return path.Clean(m.GetTarget()) == path.Clean(was.GetTarget()) }
 		isSame := func(m *api.Mount) bool {
 			return atTarget(m) && m.GetSource() == was.GetSource() && subpathOf(m) == subpathOf(was)
 		}
 		switch {
-		case !hasData:
+		case !HoldsData(was):
 		case !slices.ContainsFunc(mounts, atTarget):
 			text := fmt.Sprintf("service %s now mounts nothing at %s, where %s was: a program that still uses that path "+
 				"does not find its data, and what it writes there is lost", name, was.GetTarget(), mountName(was))
@@ -153,6 +152,11 @@ func mountWarnings(old, spec *api.ServiceSpec) (list []warning.Warning) {
 		}
 	}
 	return list
+}
+
+// HoldsData reports whether a mount may have data that tasks have written, and that their successors expect.
+func HoldsData(m *api.Mount) bool {
+	return volumespec.PersistsWrites(m) && (m.GetType() != api.Mount_BIND || hostpath.MayHoldData(m.GetSource()))
 }
 
 func subpathOf(m *api.Mount) string { return path.Clean(m.GetVolumeOptions().GetSubpath()) }

@@ -53,3 +53,17 @@ func TestBindWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedHostDirectoryHidesData(t *testing.T) {
+	mounting := func(kind api.Mount_Type, source string) *api.ServiceSpec {
+		return fixture.Spec("db", fixture.WithContainer(func(c *api.ContainerSpec) {
+			c.Mounts = []*api.Mount{{Type: kind, Source: source, Target: "/data"}}
+		}))
+	}
+	for source, want := range map[string]int{"/srv/pg": 1, "/var/run/docker.sock": 0, "/etc/localtime": 0} {
+		got := admission.DataWarnings(mounting(api.Mount_BIND, source), mounting(api.Mount_VOLUME, "data"))
+		if len(warning.Filter(got, warning.Warning.HidesData)) != want {
+			t.Errorf("%s: got %v", source, got)
+		}
+	}
+}

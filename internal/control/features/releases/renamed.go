@@ -58,9 +58,9 @@ func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []st
 		isReplaced := slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 			return volumespec.PersistsWrites(m) && path.Clean(m.GetTarget()) == path.Clean(was.GetTarget())
 		})
-		if volumespec.PersistsWrites(was) && was.GetType() != api.Mount_BIND && isReplaced && !isKept {
-			warnings = append(warnings, fmt.Sprintf("service %s starts without volume %s, which service %s has at %s: "+
-				"if it replaces that service, mount the same volume",
+		if admission.HoldsData(was) && isReplaced && !isKept {
+			warnings = append(warnings, fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: "+
+				"if it replaces that service, mount the same source",
 				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget()))
 		}
 	}
