@@ -179,6 +179,9 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := p.checkImagesBeforeBuilds(ctx); err != nil {
+		return err
+	}
 	if err := p.build(ctx); err != nil {
 		return err
 	}

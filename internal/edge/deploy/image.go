@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/containerd/errdefs"
 	"github.com/distribution/reference"
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/google/go-containerregistry/pkg/name"
@@ -16,8 +15,6 @@ import (
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -65,59 +62,6 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 		setPlatforms(&s.spec, platforms)
 	}
 	return nil
-}
-
-// withoutDigest handles an image that the registry did not resolve. It fails for an image that is new to the service
-// and that this node lacks, if the registry reports that it does not exist, or if no user would see the pull fail.
-func (p *Deployment) withoutDigest(ctx context.Context, s *readyService, image string, cause error) error {
-	if s.before != nil && isPinned(&s.before.Spec) && keepImage(&s.spec, s.before.Spec) {
-		s.unresolved = true
-		p.warn(warning.Image, fmt.Sprintf("service %s keeps its current image: the registry did not resolve %s: %v", s.spec.Name, image, cause))
-		return nil
-	}
-	_, invalid := reference.ParseNormalizedNamed(image) // which the plan refuses
-	isUnknown, waits := errdefs.IsNotFound(cause), p.isCautious() && invalid == nil
-	// A revert must not wait for the end of an outage.
-	if waits && !isUnknown && s.before != nil && isPinned(s.before.PreviousSpec) && keepImage(&s.spec, *s.before.PreviousSpec) {
-		p.warn(warning.Image, fmt.Sprintf("service %s gets its previous image: the registry did not resolve %s: %v", s.spec.Name, image, cause))
-		return nil
-	}
-	switch {
-	case !isUnknown && !waits, !p.lacksImage(ctx, s, image):
-		p.warn(warning.Image, fmt.Sprintf("image %s could not be accessed on a registry to record its digest. "+
-			"Each node will access %[1]s independently, possibly leading to different nodes running different versions of the image: %v",
-			image, cause))
-		return nil
-	case waits && p.o.DryRun:
-		p.warn(warning.Image, fmt.Sprintf("service %s: the deployment would wait for image %s: %v", s.spec.Name, image, cause))
-		return nil
-	case isUnknown:
-		return postponedError{deployments.ImageUnavailable, fmt.Errorf("service %s: image %s does not exist: %w", s.spec.Name, image, cause)}
-	}
-	return postponedError{deployments.ImageUnavailable, fmt.Errorf("service %s: image %s is not available: %w", s.spec.Name, image, cause)}
-}
-
-// lacksImage reports whether the files name another image for a service than before, and this node does not have it.
-func (p *Deployment) lacksImage(ctx context.Context, s *readyService, image string) bool {
-	if s.before != nil && s.before.Spec.Labels[compose.LabelImage] == s.spec.Labels[compose.LabelImage] {
-		return false
-	}
-	_, err := p.localImage(ctx, image)
-	return err != nil
-}
-
-// imageAdvice says what to do about the errors of pin.
-func (p *Deployment) imageAdvice() string {
-	if p.o.Unattended {
-		return "correct the name, push the image, or check the registry and its login. " +
-			"If only the nodes can reach the registry, run `skep git sync --force " + p.stack.Name + "`"
-	}
-	return "correct the name or push the image. If the nodes have it, use --resolve-image never"
-}
-
-// isPinned reports whether a spec, which may be nil, has the digest of its image.
-func isPinned(spec *swarm.ServiceSpec) bool {
-	return spec != nil && spec.TaskTemplate.ContainerSpec != nil && strings.Contains(spec.TaskTemplate.ContainerSpec.Image, "@")
 }
 
 func pinnedWithoutPlatforms(have swarm.TaskSpec, image string) bool {

@@ -3,7 +3,6 @@ package deploy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -83,10 +82,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		}
 		unknown = append(unknown, p.pin(ctx, one))
 	}
-	if err := errors.Join(unknown...); err != nil {
-		return fmt.Errorf("%w\nnothing was changed: %s", err, p.imageAdvice())
-	}
-	return nil
+	return p.explainImages(unknown)
 }
 
 // checkBoundPorts refuses ports that are bound to an address if a manager is too old to refuse them itself: it would

@@ -24,6 +24,8 @@ func TestDeploymentAlwaysPrintsAResult(t *testing.T) {
 		"an outage":             {file: valid, registry: http.StatusServiceUnavailable, want: `"code": "image"`},
 		"an outage, from git":   {file: valid, flags: "--unattended", registry: http.StatusServiceUnavailable, fails: true, want: `"image-unavailable"`},
 		"an outage, with force": {file: valid, flags: "--unattended --unattended-force", registry: http.StatusServiceUnavailable, want: `"changed": true`},
+		"not found, with force": {file: valid, flags: "--unattended --unattended-force", registry: http.StatusNotFound, want: `"changed": true`},
+		"before any build":      {file: "{name: s, services: {a: {image: x}, b: {build: absent}}}", flags: "--unattended", registry: http.StatusNotFound, fails: true, want: `"image-unavailable"`},
 		"no active service":     {file: "{name: s, services: {a: {image: x, profiles: [p]}}}", flags: "--unattended", fails: true, want: "--profile"},
 		"hidden data":           {file: valid, plan: becomesCopy, fails: true, want: `"reason": "needs-consent"`},
 		"hidden data, accepted": {file: valid, flags: "--accept", plan: becomesCopy, want: `"code": "volume-becomes-copy"`},
@@ -40,4 +42,11 @@ func TestDeploymentAlwaysPrintsAResult(t *testing.T) {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}
+}
+
+func TestCommitDoesNotWaitForARegistryThatOnlyNodesReach(t *testing.T) {
+	f, host := fakeswarm.Start(t)
+	f.RegistryStatus = http.StatusServiceUnavailable
+	clitest.Must(t, host, "deploy", clitest.WriteCompose(t, "{name: s, services: {a: {image: 'example.test/web:1'}}}"))
+	clitest.Must(t, host, "deploy", "--unattended", clitest.WriteCompose(t, "{name: s, services: {a: {image: 'example.test/web:2'}}}"))
 }
