@@ -34,7 +34,7 @@ func TestHeldCommits(t *testing.T) {
 	f.Sh(t, "DATA=data PW=hunter2 skep deploy --name shop --wait; skep exec shop_db touch /data/orders")
 
 	out := f.WantFailure(t, "skep git add shop --yes --every 24h "+url+credentials, "plan for "+first, "update  service shop_db",
-		"`skep env set shop DATA=VALUE`", "`skep env set shop PW=VALUE`", "no longer mounts volume shop_data", "`skep git sync --accept shop`")
+		"`skep env set shop DATA=VALUE`", "`skep env set shop PW=VALUE`", "no longer mounts volume shop_data", "`skep git sync --accept shop --commit "+first)
 	if strings.Contains(out, "hunter2") {
 		t.Error("the plan shows a password")
 	}
@@ -53,7 +53,8 @@ func TestHeldCommits(t *testing.T) {
 	f.Want(t, "skep env rm shop DATA; skep git sync --plan shop; "+hasOrders, "it is held until")
 	f.WantFailure(t, "skep git sync shop", "is held")
 	second := f.Push(t, "Second", "compose.yaml", fmt.Sprintf(withDefaults, "second", ""))
-	f.WantFailure(t, "skep git sync --accept shop", "commit "+second+" of stack shop is held")
+	f.WantFailure(t, "skep git sync --accept shop --commit "+first, "commit "+second+" of stack shop is held")
+	f.WantFailure(t, "skep git sync --accept shop --commit "+first, "nothing was accepted")
 	f.Want(t, f.asUser(t, "olga", "--role operator --stack shop")+f.Commands(t, "docs/use/git.md", "Held commits"), "runs "+second)
 	f.WantFailure(t, hasOrders)
 	f.Want(t, "skep git ls; skep --json git ls; skep status", " warning", `"code": "mount-replaced"`, second+" was deployed with")
@@ -62,6 +63,8 @@ func TestHeldCommits(t *testing.T) {
 	f.Want(t, "skep git hold --off shop; skep git sync shop; "+hasOrders, "warning: service shop_db no longer mounts", "`skep git hold shop`")
 	f.Push(t, "Again", "compose.yaml", fmt.Sprintf(withDefaults, "second", ""))
 	f.WantFailure(t, "skep git hold shop; skep git sync shop", "is held")
+	f.Sh(t, "skep git hold --off shop")
+	f.await(t, "m1", "shop", "Again (Test Author): deployed")
 }
 
 // TestPromptForGrants grants what the plan lists only if an admin agrees on a terminal.
@@ -78,6 +81,7 @@ func TestPromptForGrants(t *testing.T) {
 		"skep git ls shop | grep -o 'ssh-ed25519 .*' >" + f.ServerDir + "/keys"
 	f.WantFailure(t, answering(addKey+"; echo y; echo n", add), "Have you added it?", grant, "nothing was granted", "`skep git resume shop`")
 	f.WantFailure(t, "skep git sync --plan shop", "the stack needs:\n  "+grant, "create  service shop_db")
+	f.WantFailure(t, answering("true", add+" --file absent.yaml"), "cannot be deployed", "is paused")
 	f.Sh(t, "skep git resume shop")
 	f.WantFailure(t, answering("echo y", add+" --yes"), grant, "nothing was changed")
 	f.WantFailure(t, "echo y | "+add, grant, "nothing was changed")

@@ -69,6 +69,12 @@ func TestRevertDuringMigration(t *testing.T) {
 	f.pushLongMigration(t, "3")
 	revert = f.Push(t, "Revert", "compose.yaml", fmt.Sprintf(migrating, "true", "1"))
 	f.Want(t, "skep git sync --force shop; skep exec shop_web env", "runs "+revert, "RELEASE=1")
+
+	// The pipeline of a reverted commit must not get the success of the revert.
+	f.Push(t, "Bad", "compose.yaml", fmt.Sprintf(migrating, "true", "bad"))
+	f.Want(t, `skep git sync shop & pipeline=$!
+		timeout 60 sh -c 'until skep git ls | grep -q incomplete; do sleep 1; done'; sleep 2
+		git revert --no-edit HEAD; git push -q; ! wait $pipeline`, "of stack shop was replaced by")
 }
 
 func TestLeaderChangeDuringReplacement(t *testing.T) {

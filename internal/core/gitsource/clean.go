@@ -58,7 +58,7 @@ func rank(w warning.Warning) int {
 	switch {
 	case w.HidesData():
 		return 0
-	case w.Code == warning.FilesSkipped, w.Code == warning.SecondWriter:
+	case w.Code == warning.FilesSkipped, w.Code == warning.SecondWriter, w.Code == warning.VariableDefault:
 		return 1
 	case !w.IsNote():
 		return 2

@@ -35,8 +35,8 @@ func MayHideData(r *skepv1.GitRecord, attempt *skepv1.GitStatus) bool {
 }
 
 // AcceptAdvice says what to do about a held commit.
-func AcceptAdvice(stack string) string {
-	return "Push a fix, or deploy it with `skep git sync --accept " + stack + "`"
+func AcceptAdvice(stack string, status *skepv1.GitStatus) string {
+	return "Push a fix, or deploy it with `skep git sync --accept " + stack + " --commit " + ShortID(status.GetAttempted()) + "`"
 }
 
 // HoldAdvice says how to opt in to holding.

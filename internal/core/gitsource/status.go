@@ -206,7 +206,7 @@ func summary(info *skepv1.GitInfo, deployed string) string {
 	case status.GetFetchError() != "":
 		return "cannot read the branch: " + status.GetFetchError()
 	case status.GetState() == skepv1.GitStatus_HELD:
-		return Failure(status) + ". " + AcceptAdvice(info.GetSource().GetStack())
+		return Failure(status) + ". " + AcceptAdvice(info.GetSource().GetStack(), status)
 	case status.GetError() != "":
 		return Failure(status)
 	case status.GetState() == skepv1.GitStatus_NONE:

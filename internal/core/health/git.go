@@ -25,7 +25,7 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 		case status.GetFetchError() != "":
 			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
 		case status.GetState() == skepv1.GitStatus_HELD:
-			p.Code, p.Text = problemcode.GitCommitHeld, e.commitText(r)+". "+gitsource.AcceptAdvice(stack)
+			p.Code, p.Text = problemcode.GitCommitHeld, e.commitText(r)+". "+gitsource.AcceptAdvice(stack, status)
 		case e.isCommitWithinGrace(status):
 			continue
 		case status.GetState() == skepv1.GitStatus_WAITING:

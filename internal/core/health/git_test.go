@@ -24,7 +24,7 @@ func TestStatesOfCommits(t *testing.T) {
 		second           int
 		beginning, words string
 	}{
-		{skepv1.GitStatus_HELD, "db loses its volume", 1, "problem git-commit-held", "`skep git sync --accept shop`"},
+		{skepv1.GitStatus_HELD, "db loses its volume", 1, "problem git-commit-held", "`skep git sync --accept shop --commit"},
 		{skepv1.GitStatus_WAITING, "no image", 599, "note git-commit-waiting", "no image"},
 		{skepv1.GitStatus_WAITING, "no image", 600, "problem git-commit-overdue", "no image"},
 		{skepv1.GitStatus_RETRYING, "not YAML", 1, "problem git-commit-failed", "not YAML"},

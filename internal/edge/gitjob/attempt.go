@@ -66,7 +66,8 @@ func (j *job) begin(ctx context.Context, f fetched) error {
 	}()
 	select {
 	case list := <-submitted:
-		status.State, status.Error, status.Output = skepv1.GitStatus_DEPLOYING, "", ""
+		j.setState(skepv1.GitStatus_DEPLOYING)
+		status.Error, status.Output = "", ""
 		status.Warnings = warning.ToProto(warning.Union(list, a.inherited))
 	case <-a.ended:
 		if ctx.Err() == nil {
@@ -83,6 +84,9 @@ func (j *job) replace(next *skepv1.GitCommit) {
 	}
 	if j.active != nil {
 		j.active.stop()
+		if j.status.GetAttempted().GetId() != next.GetId() { // the success of another commit must not answer its requests
+			j.status.Synced = j.active.sync
+		}
 		j.active = nil
 	}
 	switch last := j.status.GetAttempted(); {
@@ -96,8 +100,10 @@ func (j *job) replace(next *skepv1.GitCommit) {
 
 // unfinishedWarnings returns the warnings about data of the last attempt, if the next one takes over from it.
 func (j *job) unfinishedWarnings(f fetched) []warning.Warning {
-	isRetry := j.status.GetState() == skepv1.GitStatus_RETRYING && f.Content == j.status.GetContent()
-	if !isRetry && j.status.GetState() != skepv1.GitStatus_DEPLOYING {
+	state := j.status.GetState()
+	isRetry := state == skepv1.GitStatus_RETRYING && f.Content == j.status.GetContent()
+	hasInherited := j.status.GetReplaced() != nil && (state == skepv1.GitStatus_RETRYING || state == skepv1.GitStatus_WAITING)
+	if !isRetry && !hasInherited && state != skepv1.GitStatus_DEPLOYING {
 		return nil
 	}
 	return warning.Filter(gitsource.Warnings(j.status), warning.Warning.HidesData)
@@ -120,11 +126,20 @@ func (j *job) noteAttempt(f fetched, inherited []warning.Warning) {
 	status.Attempts++
 }
 
+// setState changes the state of an attempt. The frequent attempts of a wait do not count for the backoff after it.
+func (j *job) setState(state skepv1.GitStatus_State) {
+	if j.status.GetState() == skepv1.GitStatus_WAITING && state != skepv1.GitStatus_WAITING {
+		j.status.Attempts = 1
+	}
+	j.status.State = state
+}
+
 // conclude records the outcome of the active attempt, which must have ended.
 func (j *job) conclude() {
 	a, status := j.active, j.status
 	j.active, j.attempted = nil, time.Now()
-	status.State, status.Error, status.Output, status.Synced = judge(a.outcome), a.outcome.Error, "", a.sync
+	j.setState(judge(a.outcome))
+	status.Error, status.Output, status.Synced = a.outcome.Error, "", a.sync
 	status.Warnings = warning.ToProto(warning.Union(a.outcome.WarningDetails, a.inherited))
 	switch status.GetState() {
 	case skepv1.GitStatus_DEPLOYED:

@@ -32,6 +32,8 @@ func (j *job) check(ctx context.Context) error {
 		status.BlockedBy = blocker
 	case isDue:
 		return j.begin(ctx, f)
+	case j.active != nil && f.Unreachable != "" && r.GetSync() > j.active.sync: // the request has failed
+		j.active.sync, status.Synced = r.GetSync(), r.GetSync()
 	case j.active != nil:
 		j.active.sync = r.GetSync()
 	default:
@@ -48,12 +50,14 @@ func (j *job) handledSync() uint64 {
 	return j.status.GetSynced()
 }
 
-func (j *job) isForced() bool { return j.order.GetRecord().GetForcedSync() > j.handledSync() }
+func (j *job) isForced() bool {
+	return j.order.GetRecord().GetForcedSync() > max(j.handledSync(), j.usedForce)
+}
 
 // repeats reports whether the content of the last attempt is deployed again.
 func (j *job) repeats() bool {
 	if j.active == nil {
-		return gitsource.Repeats(j.order, time.Since(j.attempted))
+		return j.isForced() || gitsource.Repeats(j.order, time.Since(j.attempted))
 	}
 	r := j.order.GetRecord()
 	appliesVariables := r.GetSync() > j.handledSync() && j.order.GetVariables() != j.status.GetVariables()

@@ -52,6 +52,8 @@ type job struct {
 	active *attempt
 	// attempted is the end of the last attempt, or the start of the job. due is the time of the next check.
 	attempted, due time.Time
+	// usedForce is the forced request that an earlier task of the job may have served. It does not force a later commit.
+	usedForce uint64
 	// unreachable is set if the last check could not read the branch.
 	unreachable bool
 }
@@ -125,6 +127,9 @@ func (j *job) receive(ctx context.Context) error {
 // adopt takes a new order, and brings the next check forward if that asks for one. A request for a plan does not.
 func (j *job) adopt(order *skepv1.GitOrder) {
 	was, r := j.order.GetRecord(), order.GetRecord()
+	if was == nil && r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
+		j.usedForce = r.GetForcedSync()
+	}
 	isUnblocked := j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" && order.GetRunningJob() == ""
 	if isUnblocked || r.GetSync() != was.GetSync() || r.GetPaused() != was.GetPaused() {
 		j.due = time.Now()

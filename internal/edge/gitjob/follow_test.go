@@ -24,6 +24,7 @@ import (
 type world struct {
 	t       *testing.T
 	changed chan struct{}
+	stopJob context.CancelFunc
 
 	mu     sync.Mutex
 	record *skepv1.GitRecord
@@ -51,11 +52,16 @@ func inWorld(t *testing.T, test func(w *world)) {
 			t: t, changed: make(chan struct{}, 1), level: feature.LevelNewest, head: "a", result: succeeds,
 			record: &skepv1.GitRecord{Source: &skepv1.GitSource{Every: durationpb.New(time.Minute)}, Hold: true},
 		}
-		j := &job{log: io.Discard, cleanUp: func() {}, awaitOrder: w.awaitOrder, store: w.store, fetch: w.fetch, deploy: w.deploy}
-		go j.run(t.Context())
-		w.after(time.Second, func() {})
+		w.after(time.Second, w.startJob)
 		test(w)
 	})
+}
+
+func (w *world) startJob() {
+	j := &job{log: io.Discard, cleanUp: func() {}, awaitOrder: w.awaitOrder, store: w.store, fetch: w.fetch, deploy: w.deploy}
+	ctx, cancel := context.WithCancel(w.t.Context())
+	w.stopJob = cancel
+	go j.run(ctx)
 }
 
 func (w *world) order() *skepv1.GitOrder {
@@ -204,7 +210,8 @@ func TestCommitWaitsForItsImage(t *testing.T) {
 		if slices.ContainsFunc(w.reports, func(s *skepv1.GitStatus) bool { return s.GetState() != skepv1.GitStatus_WAITING }) {
 			w.t.Error("a retry has restarted the time of the state")
 		}
-		w.after(15*time.Second, func() { w.result = succeeds }).want("b DEPLOYED", 1)
+		w.after(15*time.Second, func() { w.result = deployments.Result{Error: "EOF"} }).want("b RETRYING", 1)
+		w.after(time.Minute, func() { w.result = succeeds }).want("b DEPLOYED", 1)
 	})
 }
 
@@ -214,7 +221,11 @@ func TestNewerCommitReplacesWaitingDeployment(t *testing.T) {
 		if s := w.after(time.Minute, func() { w.record.Sync++ }).want("b DEPLOYING", 0); s.GetSynced() != 0 {
 			w.t.Error("a request is complete before its deployment")
 		}
-		s := w.after(time.Minute, func() { w.head, w.result, w.rollout = "c", succeeds, 0 }).want("c DEPLOYED", 1)
+		w.after(time.Minute, func() { w.head, w.result = "c", noImage }).want("c WAITING", 4)
+		if w.reports[0].GetSynced() != 1 {
+			w.t.Error("the request of the replaced commit gets the result of the next one")
+		}
+		s := w.after(time.Minute, func() { w.result, w.rollout = succeeds, 0 }).want("c DEPLOYED", 1)
 		if s.GetReplaced().GetId() != "b" || s.GetSynced() != 1 || len(s.GetWarnings()) != 1 {
 			w.t.Errorf("got %v", s)
 		}
@@ -246,6 +257,23 @@ func TestRevertWaitsForMigration(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestForceDoesNotOutliveItsCommit(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Second, func() { w.head, w.rollout, w.record.Sync, w.record.ForcedSync = "b", time.Hour, 1, 1 }).want("b DEPLOYING", 1)
+		w.after(time.Second, func() { w.head, w.migration = "c", "migrate"; w.stopJob() })
+		w.after(time.Minute, w.startJob).want("b DEPLOYING", 0)
+	})
+}
+
+func TestFailedFetchAnswersRequestDuringDeployment(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Minute, func() { w.head, w.rollout = "b", time.Hour })
+		if s := w.after(time.Second, func() { w.head, w.record.Sync = "", 1 }).want("b DEPLOYING", 0); s.GetSynced() != 1 || s.GetFetchError() == "" {
+			w.t.Errorf("got %v", s)
+		}
+	})
 }
 
 func TestPlanDeploysNothing(t *testing.T) {

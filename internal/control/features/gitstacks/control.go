@@ -48,6 +48,9 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 		return requireSafeguards(s, r, "plans of commits")
 	case req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED:
 		r.Hold = req.GetHold() == skepv1.ControlGitRequest_HOLD_ON
+		if !r.GetHold() && r.GetStatus().GetState() == skepv1.GitStatus_HELD {
+			r.Sync++
+		}
 		return requireSafeguards(s, r, "held commits")
 	case action == skepv1.ControlGitRequest_PAUSE, action == skepv1.ControlGitRequest_RESUME:
 		r.Paused = action == skepv1.ControlGitRequest_PAUSE

@@ -2,11 +2,13 @@ package gitcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -17,8 +19,8 @@ const (
 	outageTimeout = 30 * time.Second
 )
 
-// await returns the state of a stack once its job has completed the check that requested names. If the next deployment
-// has begun by then, the result of that check is gone, and await returns the next one.
+// await returns the state of a stack once its job has completed the check that requested names. It fails if the
+// deployment of that check was replaced. If it has ended and the next one has begun, await returns the later result.
 func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, error) {
 	shown := ""
 	return poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
@@ -27,6 +29,10 @@ func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*ske
 		switch hasResult := !isDeploying || status.GetFetchError() != ""; {
 		case status.GetSynced() >= requested.GetSync() && hasResult:
 			return true, nil
+		case status.GetSynced() >= requested.GetSync() && status.GetReplaced() != nil:
+			return false, errors.Join(a.PrintResponse(info, nil),
+				fmt.Errorf("commit %s of stack %s was replaced by %s before its deployment had ended: see `skep git ls %[2]s`",
+					gitsource.ShortID(status.GetReplaced()), info.GetSource().GetStack(), gitsource.ShortID(status.GetAttempted())))
 		case info.GetPaused() && !isDeploying:
 			return false, fmt.Errorf("stack %s is paused: `skep git resume %[1]s` continues", info.GetSource().GetStack())
 		case (isDeploying || status.GetBlockedBy() != "") && info.GetSummary() != shown:

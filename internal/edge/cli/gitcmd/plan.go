@@ -21,13 +21,18 @@ func showPlan(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
 		return err
 	}
 	printPlan(a, info)
+	return errors.Join(a.PrintResponse(info, nil), planError(info))
+}
+
+// planError says why the last plan of a stack has failed, or is nil.
+func planError(info *skepv1.GitInfo) error {
 	switch stack, plan := info.GetSource().GetStack(), info.GetStatus().GetPlan(); {
 	case plan.GetCommit() == nil:
-		err = fmt.Errorf("stack %s cannot read its branch: %s", stack, plan.GetError())
+		return fmt.Errorf("stack %s cannot read its branch: %s", stack, plan.GetError())
 	case plan.GetError() != "":
-		err = fmt.Errorf("commit %s of stack %s cannot be deployed: %s", gitsource.ShortID(plan.GetCommit()), stack, plan.GetError())
+		return fmt.Errorf("commit %s of stack %s cannot be deployed: %s", gitsource.ShortID(plan.GetCommit()), stack, plan.GetError())
 	}
-	return errors.Join(a.PrintResponse(info, nil), err)
+	return nil
 }
 
 // printPlan prints the last plan of a stack, without its error.

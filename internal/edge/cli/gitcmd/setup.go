@@ -69,13 +69,16 @@ func awaitContact(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*s
 	return awaitPlan(ctx, a, info)
 }
 
-// review shows the plan of a paused stack on a terminal, and resumes the stack unless the user declines.
+// review shows the plan of a paused stack on a terminal, and resumes it unless the plan fails or the user declines.
 func review(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, wasPaused bool) (*skepv1.GitInfo, error) {
 	info, err := awaitDeployKey(ctx, a, info)
 	if err != nil {
 		return nil, err
 	}
 	printPlan(a, info)
+	if err := planError(info); err != nil && len(missingGrants(info)) == 0 && !needsDeployKey(info) {
+		return nil, err // a retry of the job would deploy without a review
+	}
 	if question := reviewQuestion(info, wasPaused); question != "" {
 		if yes, err := a.Ask(question); err != nil {
 			return nil, err

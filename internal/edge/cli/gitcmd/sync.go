@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,7 @@ import (
 
 func syncCommand(a *cmdutil.App) *cobra.Command {
 	var force, detach, accept, plan bool
+	var commit string
 	c := &cobra.Command{
 		Use:   "sync STACK",
 		Short: "Check the branch of a stack now",
@@ -28,7 +30,7 @@ A newer commit replaces a deployment that only waits. It first waits for its ima
 stack's running jobs and migrations. --force skips these waits, and so may interrupt a migration.
 
 A commit that would hide data is held. Read its warnings, and then deploy it with --accept, which covers only
-the commit that is held at that moment.
+the commit that is held at that moment. With --commit, the command fails if that is another one.
 
 --plan shows what the newest commit would change, and which grants it needs. The regular checks continue, so
 pause the stack to review commits before they are deployed.
@@ -42,6 +44,9 @@ Interrupting the command does not stop the deployment.`,
 			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, Plan: plan}
 			if force {
 				req.Action = skepv1.ControlGitRequest_FORCE
+			}
+			if err := checkHeld(c.Context(), a, req, commit); err != nil {
+				return err
 			}
 			info, err := control(c.Context(), a, req)
 			if err != nil {
@@ -68,11 +73,30 @@ Interrupting the command does not stop the deployment.`,
 	c.Flags().BoolVar(&force, "force", false, "deploy the newest commit even if it has been deployed, or a migration is running")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the result")
 	c.Flags().BoolVar(&accept, "accept", false, "deploy the commit that is held because it would hide data")
+	c.Flags().StringVar(&commit, "commit", "", "with --accept: the ID of the commit whose warnings you have read")
 	c.Flags().BoolVar(&plan, "plan", false, "show what the newest commit would change, and request no deployment")
 	for _, other := range []string{"force", "detach", "accept"} {
 		c.MarkFlagsMutuallyExclusive("plan", other)
 	}
 	return c
+}
+
+// checkHeld fails if a request would accept another commit than the one whose ID begins with id, which may be "".
+func checkHeld(ctx context.Context, a *cmdutil.App, req *skepv1.ControlGitRequest, id string) error {
+	if id == "" {
+		return nil
+	}
+	if !req.GetAccept() {
+		return errors.New("--commit names the commit to accept: add --accept, or leave it out")
+	}
+	list, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack()))
+	if err != nil {
+		return err
+	}
+	if last := list.GetStacks()[0].GetStatus().GetAttempted(); !strings.HasPrefix(last.GetId(), id) {
+		return fmt.Errorf("commit %s of stack %s is not held, so nothing was accepted: see `skep git ls %[2]s`", id, req.GetStack())
+	}
+	return nil
 }
 
 func control(ctx context.Context, a *cmdutil.App, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
@@ -104,7 +128,8 @@ func conclude(a *cmdutil.App, info *skepv1.GitInfo) error {
 	case status.GetFetchError() != "":
 		failure = fmt.Errorf("stack %s cannot read its branch: %s", stack, status.GetFetchError())
 	case status.GetState() == skepv1.GitStatus_HELD:
-		failure = fmt.Errorf("commit %s of stack %s is held, because it would hide data. %s", commit, stack, gitsource.AcceptAdvice(stack))
+		failure = fmt.Errorf("commit %s of stack %s is held, because it would hide data. %s",
+			commit, stack, gitsource.AcceptAdvice(stack, status))
 	case status.GetState() == skepv1.GitStatus_WAITING:
 		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, status.GetError())
 	case status.GetError() != "":
