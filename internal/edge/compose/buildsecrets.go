@@ -2,11 +2,13 @@ package compose
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
+	"maps"
+	"os"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/moby/moby/api/types/volume"
 )
 
 // buildSecrets reads the secrets of a build, or says why one has no value.
@@ -14,14 +16,19 @@ func buildSecrets(p *types.Project, b *types.BuildConfig) (values map[string][]b
 	values = map[string][]byte{}
 	for _, ref := range b.Secrets {
 		at, declared := "secrets."+ref.Source, types.FileObjectConfig(p.Secrets[ref.Source])
-		value, err := data(at, declared)
+		variable, isSet := p.Environment[declared.Environment]
+		value := []byte(cmp.Or(declared.Content, variable)) // unlike a swarm, a build accepts an empty value
 		switch {
 		case bool(declared.External) || declared.Driver != "":
 			return nil, at + ": a build cannot read a secret of the swarm: give it the key file or environment"
-		case errors.Is(err, errUnset):
-			return nil, fmt.Sprintf("%v: set it, or store it with `skep env set %s %s=VALUE`", err, p.Name, declared.Environment)
-		case err != nil:
-			return nil, fmt.Sprintf("%v: add the file, or use the key environment with a variable of `skep env`", err)
+		case declared.File != "":
+			var err error
+			if value, err = os.ReadFile(declared.File); err != nil {
+				return nil, fmt.Sprintf("%s.file: %v: add the file, or use the key environment with a variable of `skep env`", at, err)
+			}
+		case len(value) == 0 && !isSet:
+			return nil, fmt.Sprintf("%s.environment: variable %s is not set: set it, or store it with `skep env set %s %[2]s=VALUE`",
+				at, declared.Environment, p.Name)
 		}
 		values[cmp.Or(ref.Target, ref.Source)] = value
 	}
@@ -35,8 +42,8 @@ func buildSecretRefs(c types.ServiceConfig) []types.ServiceSecretConfig {
 	return c.Build.Secrets
 }
 
-// dropBuildSecrets keeps the secrets that only builds use from being stored in the swarm.
-func (s *Stack) dropBuildSecrets(p *types.Project) {
+// swarmSecrets returns the sorted keys of the secrets that the swarm stores: all but those that only builds use.
+func (s *Stack) swarmSecrets(p *types.Project) []string {
 	inBuilds, inSwarm := map[string]bool{}, map[string]bool{}
 	for _, c := range p.Services {
 		for _, ref := range buildSecretRefs(c) {
@@ -47,9 +54,11 @@ func (s *Stack) dropBuildSecrets(p *types.Project) {
 		}
 	}
 	for _, v := range s.Volumes {
-		for _, ref := range v.ClusterVolumeSpec.Secrets {
+		for _, ref := range cmp.Or(v.ClusterVolumeSpec, new(volume.ClusterVolumeSpec)).Secrets { // nil after an error
 			inSwarm[ref.Secret] = true
 		}
 	}
-	s.Secrets = slices.DeleteFunc(s.Secrets, func(one Secret) bool { return inBuilds[one.Spec.Name] && !inSwarm[one.Spec.Name] })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(p.Secrets)), func(key string) bool {
+		return inBuilds[p.Secrets[key].Name] && !inSwarm[p.Secrets[key].Name]
+	})
 }

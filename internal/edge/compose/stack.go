@@ -271,8 +271,10 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	s := &Stack{Name: p.Name, Dir: p.WorkingDir}
 	s.skipInactive(p)
 	s.Binds = written.binds(p.WorkingDir, p.Services)
-	var errs []error
-	for _, key := range slices.Sorted(maps.Keys(p.Secrets)) {
+	var err error
+	s.Volumes, err = s.clusterVolumes(p)
+	errs := []error{err}
+	for _, key := range s.swarmSecrets(p) {
 		one, err := s.secret(key, types.FileObjectConfig(p.Secrets[key]))
 		if isAbsent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, errUnset); isAbsent && o.Stored != nil {
 			one, err = Secret{External: true, Absent: err.Error(), Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: one.Spec.Name}}}, nil
@@ -286,10 +288,7 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 		errs = append(errs, err)
 	}
 	errs = append(errs, s.readExtension(p, written))
-	var err error
 	s.Networks, err = s.networks(p)
-	errs = append(errs, err)
-	s.Volumes, err = s.clusterVolumes(p)
 	errs = append(errs, err)
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		one, err := s.service(p, p.Services[key])
@@ -300,7 +299,6 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	s.dropBuildSecrets(p)
 	if len(s.Services) == 0 {
 		return nil, errors.New("the compose files have no service to deploy; services with profiles need --profile")
 	}
