@@ -58,6 +58,10 @@ volumes: {uploads: {name: uploads}}
 	f.followGrantAdvice(t, f.WantFailure(t, "skep git sync shop", "skep allow mount"))
 	f.Want(t, "skep git sync shop; skep exec shop_web cat /site.conf", "two")
 
+	f.Push(t, "Mount a missing file", "compose.yaml", strings.ReplaceAll(file, "my media", "list.txt"))
+	f.Sh(t, "skep allow mount "+host+"/list.txt:ro --stack shop")
+	f.WantFailure(t, "skep git sync shop", "no node has "+host+"/list.txt", "nothing was changed")
+
 	f.Push(t, "Another proxy", "compose.yaml", strings.ReplaceAll(file, "proxy", "edge"))
 	f.WantFailure(t, "skep git sync shop", "network edge does not exist, or is not granted", "skep.shared=true")
 	f.Sh(t, "docker network create --driver overlay --label skep.shared=true edge; skep git sync shop")
@@ -73,7 +77,7 @@ func TestAdminServices(t *testing.T) {
 	f := emptyForge(t, 1)
 	url, credentials := f.ServeHTTPS(t)
 	registry := harness.NodeRegistry(t, f.Swarm, "m1")
-	const privileges = `cap_add: [NET_ADMIN], volumes: ["/etc/passwd:/users:ro"], ` + sleeper
+	const privileges = `cap_add: [NET_ADMIN], volumes: ["/etc/apt:/apt:ro"], ` + sleeper
 	file := `
 services:
   loaded: {image: IMAGE, ` + privileges + `}

@@ -51,7 +51,7 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 	var remedies []string
 	sources, fails := map[string][]string{}, false
 	for _, b := range p.absentBinds(found) {
-		if slices.Contains(created, b.Source) || found.denied && !convertible(b, state, found) {
+		if slices.Contains(created, b.Source) || found.isDenied(b.Source) && !convertible(b, state, found) {
 			continue
 		}
 		remedy, shown := p.remedy(b, state, found), b.Source
@@ -65,11 +65,12 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 			sources[remedy] = append(sources[remedy], shown)
 		}
 		onWindows := b.Relative && !path.IsAbs(b.Source)
-		fails = fails || onWindows || p.o.Waits && found.certain() && p.mustFail(b, found)
+		isCertain := !found.isDenied(b.Source) && len(found.unanswered) == 0
+		fails = fails || onWindows || p.o.Waits && isCertain && p.mustFail(b, found)
 	}
 	var lines []string
 	for _, remedy := range remedies {
-		lines = append(lines, absence(strings.Join(sources[remedy], ", "), found)+": "+remedy)
+		lines = append(lines, absence(sources[remedy], found)+": "+remedy)
 	}
 	if fails {
 		return errors.New("the sources of bind mounts are missing, and nothing was changed\n" + strings.Join(lines, "\n"))
@@ -81,9 +82,10 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 }
 
 // absence says what is known of some sources.
-func absence(sources string, found hostPaths) string {
+func absence(list []string, found hostPaths) string {
+	sources := strings.Join(list, ", ")
 	switch {
-	case found.denied:
+	case slices.ContainsFunc(list, found.isDenied):
 		return sources + " would be mounted from a node, not from your project"
 	case len(found.unanswered) > 0:
 		return fmt.Sprintf("no node is known to have %s (no answer from %s)", sources, strings.Join(found.unanswered, ", "))

@@ -25,18 +25,6 @@ import (
 func (p *Deployment) planHostDirs(
 	ctx context.Context, binds []compose.Bind, deployed []swarm.Service, found hostPaths,
 ) (create []string, err error) {
-	// The user may be denied only the relative sources, which are not mounted now, or the system paths of an admin's service.
-	if found.denied {
-		var sources []string
-		for _, b := range binds {
-			if hostpath.MayHoldData(b.Source) {
-				sources = append(sources, b.Source)
-			}
-		}
-		if found, err = p.findHostPaths(ctx, sources); err != nil {
-			return nil, err
-		}
-	}
 	plan, err := p.newHostDirPlan(ctx, binds, found)
 	if err != nil {
 		return nil, err
@@ -119,7 +107,7 @@ func (h *hostDirPlan) choose(deployed []swarm.Service) (create, warnings []strin
 // isNew reports whether Compose would create the source of a mount, and it is not known to have existed.
 func (h *hostDirPlan) isNew(b compose.Bind) bool {
 	known := len(h.found.nodes[b.Source]) > 0 || slices.Contains(h.found.used, b.Source)
-	return b.Create && !known && !h.found.denied && hostpath.Listable(path.Clean(b.Source))
+	return b.Create && !known && !h.found.isDenied(b.Source) && hostpath.Listable(path.Clean(b.Source))
 }
 
 // obstacle returns why a new directory must not be created, and what to do; otherwise "".

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 // pathsPerRequest is the limit of the endpoint that finds paths.
@@ -23,8 +24,9 @@ type hostPaths struct {
 	nodes map[string][]string
 	// unanswered are the names of the nodes that could not answer.
 	unanswered []string
-	// denied is set if the user may not mount one of the paths. Nothing else is known then.
-	denied bool
+	// denied is set if the user may not mount one of the paths. Only those in permitted are known then.
+	denied    bool
+	permitted []string
 	// createdOn names the node on which the swarm has created each path.
 	createdOn map[string]string
 	// used are the paths that the swarm has created, or on which a task of the stack has run. They are never created.
@@ -36,16 +38,12 @@ type hostPaths struct {
 // findHostPaths asks the nodes which of some paths they have. None has a path that is not absolute on Linux.
 func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPaths, error) {
 	found := hostPaths{nodes: map[string][]string{}, createdOn: map[string]string{}}
-	var services []string
-	for _, s := range p.stack.Services {
-		services = append(services, s.Spec.Name)
-	}
 	paths = slices.DeleteFunc(slices.Sorted(slices.Values(paths)), func(source string) bool { return !path.IsAbs(source) })
 	for part := range slices.Chunk(slices.Compact(paths), pathsPerRequest) {
-		resp, err := p.skep.FindHostPaths(ctx, &skepv1.FindHostPathsRequest{Paths: part, Services: services})
+		resp, err := p.requestHostPaths(ctx, part...)
 		switch {
 		case hasStatus(err, http.StatusForbidden):
-			return hostPaths{denied: true}, nil
+			return p.findPermittedPaths(ctx)
 		case errors.Is(err, skepclient.ErrNotSupported), hasStatus(err, http.StatusNotImplemented):
 			return p.noHostPaths(ctx)
 		case err != nil:
@@ -54,6 +52,41 @@ func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPat
 		found.add(resp)
 	}
 	return found, nil
+}
+
+// findPermittedPaths looks up each absolute source by itself, since a grant or an admission rule may allow only some.
+func (p *Deployment) findPermittedPaths(ctx context.Context) (hostPaths, error) {
+	var sources []string
+	for _, b := range p.absoluteBinds() {
+		if path.IsAbs(b.Source) && !slices.Contains(sources, b.Source) {
+			sources = append(sources, b.Source)
+		}
+	}
+	responses, errs := make([]*skepv1.FindHostPathsResponse, len(sources)), make([]error, len(sources))
+	parallel.ForEach(p.o.Concurrency, sources, func(i int, source string) { responses[i], errs[i] = p.requestHostPaths(ctx, source) })
+	found := hostPaths{nodes: map[string][]string{}, createdOn: map[string]string{}, denied: true}
+	for i, err := range errs {
+		if err == nil {
+			found.permitted = append(found.permitted, sources[i])
+			found.add(responses[i])
+		} else if !hasStatus(err, http.StatusForbidden) {
+			return hostPaths{}, fmt.Errorf("find the sources of bind mounts: %w", err)
+		}
+	}
+	return found, nil
+}
+
+func (p *Deployment) requestHostPaths(ctx context.Context, paths ...string) (*skepv1.FindHostPathsResponse, error) {
+	req := &skepv1.FindHostPathsRequest{Paths: paths}
+	for _, s := range p.stack.Services {
+		req.Services = append(req.Services, s.Spec.Name)
+	}
+	return p.skep.FindHostPaths(ctx, req)
+}
+
+// isDenied reports whether the nodes were not asked for a path, because the user may not mount it.
+func (h *hostPaths) isDenied(source string) bool {
+	return h.denied && !slices.Contains(h.permitted, source)
 }
 
 func (h *hostPaths) add(resp *skepv1.FindHostPathsResponse) {
