@@ -401,7 +401,7 @@ func (x *StackGrant) GetReadOnly() bool {
 type StackGrantInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Grant *StackGrant            `protobuf:"bytes,1,opt,name=grant,proto3" json:"grant,omitempty"`
-	// Names of the stack's services that use it, sorted.
+	// Names of the services that use what it names, also those of other stacks, sorted.
 	Services      []string `protobuf:"bytes,2,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -47,14 +47,14 @@ volumes: {uploads: {name: uploads}}
 	f.WantFailure(t, "skep allow volume uploads", "--stack")
 
 	operator := f.asUser(t, "olga", "--role operator --stack shop")
-	f.Want(t, operator+"skep exec shop_web cat /media/list; skep exec shop_db touch /new/a /uploads/a; skep exec shop_web nslookup -type=a db.", "film")
+	f.Want(t, operator+"skep exec shop_web cat /media/list; skep exec shop_db touch /new/a /uploads/a; skep exec shop_web busybox nslookup -type=a db.", "film")
 	f.WantFailure(t, operator+"skep cp site.conf shop_web:/media/list", "read-only")
 	f.WantFailure(t, operator+"skep allow mount /srv --stack shop", "admin")
 
 	f.Sh(t, "skep disallow mount '"+host+"/my media' --stack shop; skep git sync shop --force")
 	f.WantFailure(t, operator+"skep exec shop_web true", "needs the role admin")
 	f.Push(t, "Change a file", "site.conf", "two")
-	f.Want(t, operator+"chmod 644 site.conf; skep --json deploy --name shop --plan || true", "missing_grants")
+	f.Want(t, operator+"chmod 644 site.conf; skep --json deploy --name shop --plan || true", `"kind": "mount"`)
 	f.followGrantAdvice(t, f.WantFailure(t, "skep git sync shop", "skep allow mount"))
 	f.Want(t, "skep git sync shop; skep exec shop_web cat /site.conf", "two")
 

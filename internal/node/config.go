@@ -29,6 +29,8 @@ import (
 type Config struct {
 	// DataRoot holds the state that must survive a reboot, ExecRoot the state that need not. Required.
 	DataRoot, ExecRoot string
+	// PrivatePaths are further files and directories of the daemon, which must not be granted to a stack. Some may be "".
+	PrivatePaths []string
 	// Hosts are where the API listens: unix://PATH or tcp://HOST:PORT.
 	Hosts []string
 	// Group is the name or number of the group that may use the API's unix sockets. Empty means the groups docker and

@@ -8,15 +8,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/grants"
 )
 
-// daemonPaths returns the directories and sockets that give control of this daemon.
+// daemonPaths returns the directories, files and sockets that give control of this daemon.
 func (c *Config) daemonPaths() []string {
-	paths := []string{c.DataRoot, c.ExecRoot}
+	paths := append([]string{c.DataRoot, c.ExecRoot, c.TLSKey, c.TLSCACert}, c.PrivatePaths...)
 	for _, host := range c.Hosts {
 		if socket, ok := strings.CutPrefix(host, "unix://"); ok {
 			paths = append(paths, socket)
 		}
 	}
-	return paths
+	return slices.DeleteFunc(paths, func(path string) bool { return !filepath.IsAbs(path) })
 }
 
 // announcePaths reports the paths that no grant may overlap, and where their links lead. Managers know the default ones.

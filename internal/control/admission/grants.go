@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -62,10 +63,12 @@ func UngrantedNetwork(g *skepv1.StackGrant) error {
 type hostNeeds struct {
 	// setting needs an admin. If no grant can allow one of the service's settings, it is that one.
 	setting string
-	// grants would allow the whole service. conflict is set instead if they cannot be granted together.
+	// grants would allow the whole service. obstacle is set instead if they are not the remedy, and says what is.
 	grants   grants.List
-	conflict error
+	obstacle error
 }
+
+var errFormerAccess = errors.New("it still has that, so have an admin deploy this change once")
 
 func hostNeedsOf(s *store.Snapshot, within users.Scope, old, spec *api.ServiceSpec) hostNeeds {
 	allowed := policy.AllowanceOf(s, within, spec.GetAnnotations().GetName())
@@ -74,13 +77,16 @@ func hostNeedsOf(s *store.Snapshot, within users.Scope, old, spec *api.ServiceSp
 		return hostNeeds{}
 	}
 	stack := granteeOf(s, within, spec)
-	missing := grantable(s, allowed.Missing(stack, spec).With(allowed.Missing(stack, old)...))
+	missing := grantable(s, allowed.Missing(stack, spec))
 	allowed.Grants = allowed.Grants.With(missing...)
 	if remaining := policy.NeedsAdmin(old, spec, allowed); remaining != "" {
+		if policy.NeedsAdmin(nil, spec, allowed) == "" {
+			return hostNeeds{setting: remaining, obstacle: errFormerAccess}
+		}
 		return hostNeeds{setting: remaining}
 	}
 	if err := allowed.Grants.CheckNesting(); err != nil {
-		return hostNeeds{setting: setting, conflict: err}
+		return hostNeeds{setting: setting, obstacle: err}
 	}
 	return hostNeeds{setting: setting, grants: missing}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/control/preview"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -82,7 +83,7 @@ func TestGrantedMounts(t *testing.T) {
 		"less than the grant":        {source: "/srv/data:ro"},
 		"the time zone":              {source: "/etc/localtime:ro"},
 		"the name of the time zone":  {source: "/etc/timezone:ro"},
-		"a writable time zone":       {source: "/etc/localtime", want: admin},
+		"a writable time zone":       {source: "/etc/localtime", want: "without :ro " + admin},
 		"a created time zone":        {"/etc/timezone:ro", options(&api.Mount_BindOptions{Createmountpoint: true}), admin},
 		"a missing :ro":              {source: "/srv/media", want: "`skep allow mount /srv/media --stack shop`"},
 		"a subpath":                  {source: "/srv/media/a:ro", want: "`skep allow mount /srv/media/a:ro --stack shop`"},
@@ -164,7 +165,13 @@ func TestGrantsAreCheckedAgainstTheSwarm(t *testing.T) {
 	n.Description.Engine.Labels[grants.DaemonPathsLabel] = "/data/shop/skep:/opt/skep"
 	s.store(func(tx *store.Tx) error { return tx.Create(n) })
 	s.want(s.create(anna, "shop_a", mounts("wiki_data")), "refuses the name")
-	s.want(s.create(anna, "shop_a", mounts("/data/shop")), "needs the role admin")
+	spec := fixture.Spec("shop_a", mounts("/data/shop"))
+	refusals := preview.Refusals(s.state.View())(&api.Task{Spec: spec.GetTask(), ServiceAnnotations: spec.GetAnnotations()})
+	if !slices.ContainsFunc(refusals, func(r *skepv1.Refusal) bool {
+		return r.GetFilter() == "Grant" && slices.Equal(r.GetNodeIds(), []string{"n3"})
+	}) {
+		t.Errorf("the scheduler refuses %v", refusals)
+	}
 	s.want(s.grant("shop", "mount", "/opt:ro"), "belongs to the daemon")
 	s.want(s.grant("shop", "mount", "/opt/shop"), "")
 }
@@ -178,6 +185,11 @@ func TestRevokedGrant(t *testing.T) {
 	s.want(s.revoke("shop", "mount", "/srv/data"), "has no grant")
 	s.want(s.update(anna, forward, mounts("/srv/data")), "")
 	s.want(s.update(anna, forward, mounts("/srv/data"), image("busybox:2")), "skep allow mount /srv/data --stack shop")
+
+	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "while service shop_web can write to /srv/data")
+	s.want(s.update(anna, forward), "have an admin deploy this change once")
+	s.want(s.update(t.Context(), forward), "")
+	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "")
 }
 
 func TestDefaultCapabilities(t *testing.T) {
@@ -224,6 +236,13 @@ func TestGrantedNetworks(t *testing.T) {
 			t.Errorf("got the aliases of %v", a)
 		}
 	}
+
+	s.store(func(tx *store.Tx) error {
+		p := store.PolicyRecord().Get(tx.Snapshot())
+		p.Teams = []*skepv1.Team{{Name: "blog", Stacks: []string{"blog"}}}
+		return tx.SetPolicy(rand.Reader, p)
+	})
+	s.want(s.revoke("shop", "network", "blog_default"), "") // while it is in use
 }
 
 // TestPlanListsAllMissingGrants adds what one plan lists, which must suffice for the next.
@@ -244,6 +263,11 @@ func TestPlanListsAllMissingGrants(t *testing.T) {
 		if step := plan(nil, service("shop_a", attached(name)))[0]; !strings.Contains(step.GetRefusal(), name+" does not exist, or is not granted") {
 			t.Errorf("got %v", step)
 		}
+	}
+
+	nested := plan(nil, service("shop_a", mounts("/srv/app")), service("shop_b", mounts("/srv/app/static:ro")))
+	if len(grants.Missing(nested)) != 1 || !strings.Contains(nested[1].GetRefusal(), "not nested") {
+		t.Errorf("got %v", nested)
 	}
 
 	unchanged := service("shop_agent", mounts("/var/log:ro", "cursor"))

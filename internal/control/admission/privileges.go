@@ -29,8 +29,8 @@ func CheckPrivileges(ctx context.Context, s *store.Snapshot, old, spec *api.Serv
 	}
 	refusal := users.NeedsAdmin(who.GetWho(), access.Role, "a service with "+needs.setting)
 	switch {
-	case needs.conflict != nil:
-		return model.Errorf(model.Denied, "%v: %v", refusal, needs.conflict)
+	case needs.obstacle != nil:
+		return model.Errorf(model.Denied, "%v: %v", refusal, needs.obstacle)
 	case len(needs.grants) > 0:
 		return model.Errorf(model.Denied, "%v, unless an admin runs %s", refusal, needs.grants.Commands())
 	}

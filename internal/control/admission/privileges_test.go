@@ -26,8 +26,8 @@ func TestOperatorsDoNotReachMachines(t *testing.T) {
 		})
 		return err
 	}
-	const refusal = "permission denied: anna has the role operator, but a service with the bind mount of /var/log needs the role admin, " +
-		"unless an admin runs `skep allow mount /var/log --stack shop`"
+	const needsAdmin = "permission denied: anna has the role operator, but a service with the bind mount of /var/log needs the role admin"
+	const refusal = needsAdmin + ", unless an admin runs `skep allow mount /var/log --stack shop`"
 	_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: fixture.Spec("shop_agent", bind)})
 	fixture.WantStatus(t, err, codes.PermissionDenied, refusal)
 	fixture.WantStatus(t, update(bind), codes.PermissionDenied, refusal)
@@ -48,7 +48,7 @@ func TestOperatorsDoNotReachMachines(t *testing.T) {
 	fixture.WantStatus(t, update(bind, key, func(s *api.ServiceSpec) { s.GetReplicated().Replicas = 3 }), codes.OK, "")
 	fixture.WantStatus(t, update(bind, key, fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "busybox:2" })),
 		codes.PermissionDenied, refusal)
-	fixture.WantStatus(t, update(key), codes.PermissionDenied, refusal)
+	fixture.WantStatus(t, update(key), codes.PermissionDenied, needsAdmin+": it still has that, so have an admin deploy this change once")
 	_, err = releases.NewRotation(state, new(fixture.Zeros)).Rotate(ctx,
 		&skepv1.RotateSecretRequest{SecretId: "x1", Data: []byte("new")})
 	fixture.WantStatus(t, err, codes.PermissionDenied, refusal)

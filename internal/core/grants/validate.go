@@ -115,14 +115,18 @@ func overlapping(dirs []string, p string) string {
 	return ""
 }
 
-// CheckNodes rejects the grant of a path that overlaps one in the DaemonPathsLabel of a node.
+// DaemonPath returns a path in the DaemonPathsLabel of a node that overlaps p, or "".
+func DaemonPath(d *api.NodeDescription, p string) string {
+	return overlapping(strings.Split(d.GetEngine().GetLabels()[DaemonPathsLabel], ":"), p)
+}
+
+// CheckNodes rejects the grant of a path for which a node has a DaemonPath.
 func CheckNodes(g *skepv1.StackGrant, nodes iter.Seq[*api.Node]) error {
 	if g.GetKind() != Mount {
 		return nil
 	}
 	for n := range nodes {
-		paths := strings.Split(n.GetDescription().GetEngine().GetLabels()[DaemonPathsLabel], ":")
-		if own := overlapping(paths, g.GetName()); own != "" {
+		if own := DaemonPath(n.GetDescription(), g.GetName()); own != "" {
 			return refusal(g, fmt.Errorf("%s belongs to the daemon of node %s: use another path", own, model.NodeName(n)))
 		}
 	}

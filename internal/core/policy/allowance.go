@@ -33,7 +33,7 @@ func AllowanceOf(s *store.Snapshot, scope users.Scope, service string) Allowance
 	plain := &api.TaskSpec{Runtime: &api.TaskSpec_Container{Container: new(api.ContainerSpec)}}
 	return Allowance{
 		HostNetwork: s.IDByName(model.Networks, hostNetwork),
-		Grants:      owners.GrantsFor(scope, service).Where(func(g *skepv1.StackGrant) bool { return grants.CheckNodes(g, s.Nodes()) == nil }),
+		Grants:      owners.GrantsFor(scope, service),
 		Dropped:     owners.Defaults(s.Defaults(), service).For(&api.Annotations{Name: service}, plain).CapDrop,
 	}
 }
@@ -61,6 +61,8 @@ func MountGrant(stack string, m *api.Mount) *skepv1.StackGrant {
 func (a Allowance) bindAccess(spec *api.ServiceSpec, m *api.Mount) string {
 	mount, o := "the bind mount of "+m.GetSource(), m.GetBindOptions()
 	switch {
+	case isTimeZone(m) && !m.GetReadonly():
+		return mount + " without :ro"
 	case !a.allowsSource(m):
 		return mount
 	case o.GetPropagation() != api.Mount_BindOptions_RPRIVATE && o.GetPropagation() != api.Mount_BindOptions_PRIVATE:
@@ -73,10 +75,13 @@ func (a Allowance) bindAccess(spec *api.ServiceSpec, m *api.Mount) string {
 	return ""
 }
 
+func isTimeZone(m *api.Mount) bool {
+	return m.GetSource() == "/etc/localtime" || m.GetSource() == "/etc/timezone"
+}
+
 func (a Allowance) allowsSource(m *api.Mount) bool {
-	isTimeZone := m.GetSource() == "/etc/localtime" || m.GetSource() == "/etc/timezone"
 	onlyReads := m.GetReadonly() && !m.GetBindOptions().GetCreatemountpoint()
-	return isTimeZone && onlyReads || a.Grants.Covers(MountGrant("", m))
+	return isTimeZone(m) && onlyReads || a.Grants.Covers(MountGrant("", m))
 }
 
 func (a Allowance) allowsCapability(name string) bool {

@@ -48,7 +48,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all = append(all, plugins(t)...)
 	all = append(all, kernels(t)...)
 	all = append(all, s.policies(t)...)
-	all = append(all, boundPorts(t))
+	all = append(all, boundPorts(t), s.grantedPaths(t))
 	all = append(all, s.affinities(t)...)
 	all = append(
 		all,

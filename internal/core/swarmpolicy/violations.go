@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/trust"
+	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // Warnings returns what the limits, defaults, signature rules and network rules that only warn have to say about a
@@ -102,7 +103,9 @@ func Violations(s *store.Snapshot, keep func(limits.Quota) bool) []*skepv1.Polic
 			}
 		}
 		for _, object := range rules.Teams.Foreign(s, spec, true) {
-			texts = append(texts, "it uses "+object+", which belongs to another team or stack")
+			if kind, used, _ := strings.Cut(object, " "); !rules.Teams.GrantsFor(users.Scope{}, name).Has(kind, used) {
+				texts = append(texts, "it uses "+object+", which belongs to another team or stack")
+			}
 		}
 		for _, text := range texts {
 			list = append(list, &skepv1.PolicyViolation{Service: name, Text: text})

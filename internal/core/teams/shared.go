@@ -5,14 +5,12 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
-	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 )
 
 // Foreign lists the volumes, secrets, configs and private networks of other tenants that a service uses. Only an
@@ -45,9 +43,8 @@ func (o Owners) Foreign(s *store.Snapshot, spec *api.ServiceSpec, teamsOnly bool
 	for _, r := range c.GetConfigs() {
 		check("config", s.Whole().Config(r.GetConfigId()).GetSpec().GetAnnotations().GetName())
 	}
-	granted := o.GrantsFor(users.Scope{}, service)
 	for _, a := range model.NetworksOf(spec) {
-		if n := s.Whole().Network(a.GetTarget()); n != nil && !netspec.Shared(n) && !granted.Has(grants.Network, model.NameOf(n)) {
+		if n := s.Whole().Network(a.GetTarget()); n != nil && !netspec.Shared(n) {
 			check("network", model.NameOf(n))
 		}
 	}

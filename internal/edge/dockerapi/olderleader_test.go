@@ -2,6 +2,7 @@ package dockerapi
 
 import (
 	"crypto/rand"
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/api"
@@ -35,7 +36,7 @@ func TestOlderLeadersDoNotAsk(t *testing.T) {
 	}
 	const want = "permission denied: olga has the role operator, but a service with the bind mount of / needs the role admin"
 	for _, change := range [][2]*api.ServiceSpec{{nil, onHost}, {plain, onHost}, {onHost, plain}} {
-		if err := as("operator", change[0], change[1]); err == nil || err.Error() != want {
+		if err := as("operator", change[0], change[1]); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("from %v to %v: %v", change[0], change[1], err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/grants"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -48,14 +49,14 @@ func changeGrant(p *skepv1.SwarmPolicy, g *skepv1.StackGrant, revoke bool) error
 	return nil
 }
 
-// grantList returns all grants, with the services in the snapshot's scope that use them.
+// grantList returns all grants, with the services in the snapshot's scope that use what they name. Those of other
+// stacks show an admin whose data a grant exposes.
 func grantList(s *store.Snapshot) (list []*skepv1.StackGrantInfo) {
 	for _, g := range s.Policy().GetGrants() {
 		info := &skepv1.StackGrantInfo{Grant: g}
-		for o := range s.WithNamePrefix(model.Services, g.GetStack()+"_") {
-			service, _ := o.(*api.Service)
-			if s.Sees(o) && teams.Of(s).Grants(g.GetStack(), model.NameOf(o)) && usesGrant(s, service.GetSpec(), g) {
-				info.Services = append(info.Services, model.NameOf(o))
+		for service := range s.Services() {
+			if usesGrant(s, service.GetSpec(), g) {
+				info.Services = append(info.Services, model.NameOf(service))
 			}
 		}
 		slices.Sort(info.GetServices())
@@ -69,7 +70,7 @@ func usesGrant(s *store.Snapshot, spec *api.ServiceSpec, g *skepv1.StackGrant) b
 	switch g.GetKind() {
 	case grants.Mount:
 		return slices.ContainsFunc(c.GetMounts(), func(m *api.Mount) bool {
-			return m.GetType() == api.Mount_BIND && grants.Same(g, policy.MountGrant(g.GetStack(), m))
+			return m.GetType() == api.Mount_BIND && hostpath.Within(g.GetName(), m.GetSource())
 		})
 	case grants.Volume:
 		return slices.ContainsFunc(c.GetMounts(), func(m *api.Mount) bool {
@@ -79,6 +80,7 @@ func usesGrant(s *store.Snapshot, spec *api.ServiceSpec, g *skepv1.StackGrant) b
 		id := s.IDByName(model.Networks, g.GetName())
 		return slices.ContainsFunc(model.NetworksOf(spec), func(a *api.NetworkAttachmentConfig) bool { return a.GetTarget() == id })
 	default:
-		return slices.ContainsFunc(c.GetCapabilityAdd(), policy.IsDefaultCapability)
+		isOwn := teams.Of(s).Grants(g.GetStack(), spec.GetAnnotations().GetName())
+		return isOwn && slices.ContainsFunc(c.GetCapabilityAdd(), policy.IsDefaultCapability)
 	}
 }

@@ -30,6 +30,9 @@ func (t *stackTrial) listMissingGrants() {
 				step.Refusal, step.Denied = admission.UngrantedNetwork(g).Error(), true
 			}
 		}
+		if err := grants.Missing(t.steps).CheckNesting(); err != nil { // with the paths of the services before it
+			step.Action, step.Refusal, step.Denied, step.MissingGrants = specdiff.PlanRefuse, err.Error(), true, nil
+		}
 	}
 }
 
