@@ -16,10 +16,10 @@ func (v *view) addGitFacts(head *summary, stack string) {
 	info := gitsource.Describe(v.s, r)
 	head.Facts.add("Branch", text(cmp.Or(info.GetSource().GetBranch(), "default")+" of "+info.GetSource().GetUrl()))
 	head.Facts.add("Commit", text(cmp.Or(info.GetRunning(), "none yet")))
-	head.Facts.add("Git", text(capitalized(info.GetSummary())))
+	head.Facts.add("Git", prose(capitalized(info.GetSummary()))...)
 	for _, w := range gitsource.Warnings(info.GetStatus()) {
 		if w.Message() != info.GetStatus().GetError() { // which the summary has
-			head.Facts.add("Warning", text(w.Message()))
+			head.Facts.add("Warning", prose(w.Message())...)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func (v *view) describe(p *skepv1.Problem) cell {
 // remedyLines returns a line for each remedy of a problem.
 func remedyLines(p *skepv1.Problem) (lines cell) {
 	for _, r := range p.GetRemedies() {
-		lines = append(lines, line(prose(r.GetText()+".")...))
+		lines = append(lines, line(prose("• "+r.GetText()+".")...))
 	}
 	return lines
 }

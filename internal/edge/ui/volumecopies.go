@@ -99,6 +99,8 @@ func (v *view) copyBadge(c *skepv1.ListedCopy) span {
 		return badge(severity, "Node removed")
 	case c.GetNodeDown():
 		return badge(severity, "Node down")
+	case c.GetRole() == skepv1.ListedCopy_STANDBY:
+		return badge(Idle, "Standby")
 	case anyConsumer(func(u *skepv1.CopyConsumer) bool {
 		return volumes.Find(v.s, u.GetService(), u.GetSlot()).GetHeld() != ""
 	}):
