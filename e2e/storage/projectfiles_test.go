@@ -18,7 +18,7 @@ const (
 	// packServers writes an archive with busybox, nginx, Redis and their libraries. redis-check-rdb is the server's binary.
 	packServers = `cd "$0"; mkdir -p root/bin root/etc/nginx/conf.d; mkdir -m 1777 root/tmp; cd root
 		cp "$(command -v busybox)" "$(command -v redis-cli)" bin; cp "$(command -v redis-check-rdb)" bin/redis-server
-		for applet in sh cat wget touch; do ln -s busybox bin/$applet; done
+		for applet in sh cat wget touch rm; do ln -s busybox bin/$applet; done
 		ln -s "$1" bin/nginx; echo 'not valid' >etc/nginx/conf.d/of-the-image.conf
 		for file in "$1" $(ldd "$1" bin/redis-* | grep -o '/[^ ]* (' | cut -d' ' -f1); do install -D "$file" ".$file"; done
 		tar -cf ../servers.tar .`
@@ -150,7 +150,9 @@ func realPrograms(t *testing.T, s *backupSwarm, operator laptop) {
 			return harness.Contains(out, want)
 		})
 	}
-	l.refused(t, deployProject, "--copy-files")
+	if out := l.expect(t, false, deployProject, "--copy-files"); strings.Contains(out, "skep allow") {
+		t.Errorf("a grant is advised for a path of the client:\n%s", out)
+	}
 	t.Log(l.must(t, deployProject+" --copy-files", "secret site_tls.key", "3 configs, read-only", "filled once with 1 file"))
 	l.must(t, get+"8080", "first")
 	l.refused(t, "skep exec site_web touch /etc/nginx/conf.d/new", "Read-only")

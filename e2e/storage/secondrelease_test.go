@@ -124,6 +124,14 @@ func stateBesideSettings(t *testing.T, l laptop) {
 	l.declare(t, "./config/redis.conf: copy")
 	l.must(t, release+show, "222\n2")
 	l.must(t, "skep rollback site; "+show, "111\n3")
+
+	t.Log("a file is added and removed again")
+	l.declare(t, "./config/redis.conf: copy, ./config/extra: copy")
+	l.must(t, "echo >config/extra; "+release, "mount point of ./config/extra")
+	l.declare(t, "./config/redis.conf: copy")
+	const remove = "skep exec site_app rm /config/extra"
+	l.must(t, "rm config/extra; "+release+inApp+"cat /config/extra", remove)
+	l.must(t, remove)
 }
 
 // nestedMounts has each kind of path within another.

@@ -66,7 +66,9 @@ func (p *Deployment) reportAbsent(state projectfiles.State, found hostPaths, cre
 		}
 		onWindows := b.Relative && !path.IsAbs(b.Source)
 		isCertain := !found.isDenied(b.Source) && len(found.unanswered) == 0
-		fails = fails || onWindows || p.o.Waits && isCertain && p.mustFail(b, found)
+		// The swarm would advise a grant for a path of the client.
+		isRefused := b.Relative && found.isDenied(b.Source) && p.o.Waits && !p.o.NoCopyFiles && p.mustFail(b, found)
+		fails = fails || onWindows || isRefused || p.o.Waits && isCertain && p.mustFail(b, found)
 	}
 	var lines []string
 	for _, remedy := range remedies {

@@ -20,6 +20,19 @@ type choice struct {
 	effect  string
 	// hides names the data that the services would no longer see; "" if there is none.
 	hides string
+	// pinsFiles is set if it keeps single files, which a program can then change, but not replace.
+	pinsFiles bool
+}
+
+// risk orders the choices.
+func (c choice) risk() int {
+	switch {
+	case c.hides != "":
+		return 2
+	case c.pinsFiles:
+		return 1
+	}
+	return 0
 }
 
 // skippedError is the error for tracked files that would not reach a volume. The choices that hide data come last.
@@ -30,14 +43,16 @@ func (p *Plan) skippedError(top string, changed []string, local tree) error {
 	if slices.ContainsFunc(changed, func(name string) bool { return p.filledWith(top, name) == nil }) {
 		slices.Reverse(choices) // more files are likely to follow, as with migrations
 	}
-	choices = append(choices, choice{entries: []string{Shown(dir) + ": volume"}, effect: "keep the server's files, and stop comparing"})
-	slices.SortStableFunc(choices, func(a, b choice) int { return cmp.Compare(min(1, len(a.hides)), min(1, len(b.hides))) })
+	slices.SortStableFunc(choices, func(a, b choice) int { return cmp.Compare(a.risk(), b.risk()) })
+	harmless := len(slices.DeleteFunc(slices.Clone(choices), func(c choice) bool { return c.hides != "" }))
+	choices = slices.Insert(choices, harmless,
+		choice{entries: []string{Shown(dir) + ": volume"}, effect: "keep the server's files: neither this change nor later ones arrive"})
 	verb := "have"
 	if len(changed) == 1 {
 		verb = "has"
 	}
 	lines := []string{
-		fmt.Sprintf("%s %s changed, but %s is a volume, which is filled only once. Nothing was deployed.", few(changed), verb, Shown(dir)),
+		fmt.Sprintf("%s %s changed, but %s is a volume, which is filled only once. Nothing was deployed", few(changed), verb, Shown(dir)),
 		"Say in the compose file, below x-skep.files, what you mean:",
 	}
 	lines = append(lines, format(choices)...)
@@ -50,7 +65,7 @@ func (p *Plan) skippedError(top string, changed []string, local tree) error {
 // unreadableError is the error for tracked files with which no volume can have been filled.
 func (p *Plan) unreadableError(top string, cause error) error {
 	dir := p.mountedAbove(top, top)
-	return fmt.Errorf("the tracked files in %s cannot be compared with its volume. Nothing was deployed.\n"+
+	return fmt.Errorf("the tracked files in %s cannot be compared with its volume. Nothing was deployed\n"+
 		"To keep the server's files and stop comparing, add `%s: volume` below x-skep.files. The cause: %w", Shown(dir), Shown(dir), cause)
 }
 
@@ -66,6 +81,8 @@ func format(choices []choice) (lines []string) {
 		effect := c.effect
 		if c.hides != "" {
 			effect += ". This hides " + c.hides
+		} else if c.pinsFiles {
+			effect += ". The program can then change those files, but not replace them or add others beside them"
 		}
 		for _, e := range c.entries {
 			lines = append(lines, fmt.Sprintf("  %-*s   %s", width, e, effect))
@@ -93,7 +110,7 @@ func (p *Plan) copyFiles(top, dir string, changed []string, local tree) []choice
 	return []choice{c}
 }
 
-// copyDirectory returns the choice to copy a directory, if it is small enough. The subdirectories to which tasks have
+// copyDirectory returns the choice to copy a directory, if it is small enough. The paths to which tasks have
 // written stay in the volume, unless they have changed.
 func (p *Plan) copyDirectory(top, dir string, changed []string, local tree) []choice {
 	if len(local) > maxCopies {
@@ -108,11 +125,12 @@ func (p *Plan) copyDirectory(top, dir string, changed []string, local tree) []ch
 	}
 	written := p.writesTo(top, dir, kept)
 	for len(written.files) > 0 && len(c.entries) <= maxAdvised {
-		data := dataDirectory(dir, written.files[0], local)
-		if data == "" || slices.ContainsFunc(changed, func(name string) bool { return hostpath.Within(data, name) }) {
+		data := cmp.Or(dataDirectory(dir, written.files[0], local), written.files[0])
+		if data == dir || slices.ContainsFunc(changed, func(name string) bool { return hostpath.Within(data, name) }) {
 			break
 		}
 		kept, c.entries = append(kept, data), append(c.entries, Shown(data)+": volume")
+		c.pinsFiles = c.pinsFiles || data == written.files[0]
 		c.effect = "deploy it with each release, read-only, except where tasks have written"
 		written = p.writesTo(top, dir, kept)
 	}

@@ -82,7 +82,7 @@ func (p *Plan) readExpected(top string, o readOptions) (tree, error) {
 		return nil, nil
 	}
 	files, err := p.read(p.sourceFor(top), o)
-	return slices.DeleteFunc(files, func(e entry) bool { return e.dir }), err
+	return files.withoutDirectories(), err
 }
 
 // sourceFor returns the source at the path of a volume, or a stand-in if services mount only parts of it.

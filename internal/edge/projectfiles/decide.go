@@ -132,6 +132,8 @@ func (p *Plan) checkLocal(s *source) error {
 		p.warn(warning.Note, "%s is missing, and git ignores it, so it keeps the content that the swarm has", Shown(s.path))
 	case len(deployed) > 0 && !wasEmptied:
 		return errors.New("it is missing, but the stack has its files: restore it, or remove it from the compose file")
+	case len(deployed) == 0 && s.namesFile() && p.project.ignores(s.path):
+		return errors.New("it is missing, git ignores it, and the stack has no copy of it: run `skep deploy` once in a directory that has it")
 	case len(deployed) == 0 && s.namesFile():
 		return errors.New("it is missing: create the file. If it is a directory, create that")
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -16,10 +17,7 @@ func (p *Plan) warnOfDifferences(s *source) {
 	isNewVolume := s.top != "" && !p.state.exists(p.volumeOf(s.top))
 	if s.top != "" && !isNewVolume {
 		p.warnOfUnappliedEntry(s)
-		if s.declared() && p.leavesRelease(s) {
-			p.warn(warning.FilesSkipped, "%s returns to what the volume %s has, without the changes that were released since: "+
-				"`skep cp` copies files there", Shown(s.path), p.volumeOf(s.top))
-		}
+		p.warnOfUncovered(s)
 		return
 	}
 	if s.kind == asBind || !slices.ContainsFunc(s.binds, p.deploys) {
@@ -81,8 +79,12 @@ func (p *Plan) warnOfWiderModes(s *source) {
 	if s.kind == asScratch {
 		as = compose.AsScratch
 	}
-	p.warn(warning.Note, "every user of the container can read %s. To keep the mode, add `%s: {as: %s, mode: \"%04o\", owner: \"0\"}` "+
-		"below x-skep.files, with the ID of the program's user", few(private.paths()), Shown(private[0].path), as, private[0].mode)
+	owner := containerOf(specOf(p.stack, s.binds[0].Service)).User
+	if owner == "" || strings.Trim(owner, "0123456789:") != "" { // only the image can resolve a name
+		owner = "0"
+	}
+	p.warn(warning.Note, "every user of the container can read %s. To keep the mode, add `%s: {as: %s, mode: \"%04o\", owner: %q}` "+
+		"below x-skep.files, with the ID of the program's user", few(private.paths()), Shown(private[0].path), as, private[0].mode, owner)
 }
 
 // warnOfMountPoint says that a new file on top of a volume leaves a trace there, as a nested bind mount does.
@@ -90,8 +92,37 @@ func (p *Plan) warnOfMountPoint(s *source) {
 	outer := p.innermost(path.Dir(s.path))
 	isOnVolume := outer != nil && outer.top != "" && p.state.exists(p.volumeOf(outer.top))
 	if isOnVolume && s.declared() && s.local.isFile() && !p.state.released(p.stack, s) && p.volumeLacks(outer.top, s) {
-		p.warn(warning.Note, "the volume %s gets an empty file as the mount point of %s, which tasks see after a rollback",
+		p.warn(warning.Note, "the volume %s gets an empty file as the mount point of %s, which tasks see without the entry, as after a rollback",
 			p.volumeOf(outer.top), Shown(s.path))
+	}
+}
+
+// warnOfUncovered names the files of an existing volume that reappear, because no copy covers them any more.
+func (p *Plan) warnOfUncovered(s *source) {
+	volume := p.volumeOf(s.top)
+	if p.leavesRelease(s) {
+		p.warn(warning.FilesSkipped, "%s returns to what the volume %s has, without the changes that were released since: "+
+			"`skep cp` copies files there", Shown(s.path), volume)
+		return
+	}
+	for _, b := range s.binds {
+		service := specOf(p.stack, b.Service).Name
+		for _, target := range p.state.releasedBelow(service, b.Target) {
+			name := path.Join(s.path, below(path.Clean(b.Target), target))
+			if !p.deploys(b) || !p.shows(b, name) || p.innermost(name) != s {
+				continue
+			}
+			current, complete := p.listVolume(s.top, name, nil)
+			switch local, _ := p.project.read(name, readOptions{keepLinks: true}); { // what cannot be read differs
+			case complete && len(differences(local.withoutDirectories(), current)) == 0:
+			case local.missing() && len(current) == 1 && current[0].GetPath() == name:
+				p.warn(warning.FilesSkipped, "%s is no longer in the project, but the volume %s has an older or empty file there, which tasks "+
+					"now see. To delete it after this deployment, run `skep exec %s rm %s`", Shown(name), volume, service, quoted(target))
+			default:
+				p.warn(warning.FilesSkipped, "%s returns to what the volume %s has, which differs from the project: to go on deploying it, "+
+					"add `%[1]s: copy` below x-skep.files", Shown(name), volume)
+			}
+		}
 	}
 }
 

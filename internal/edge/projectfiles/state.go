@@ -214,6 +214,21 @@ func (s State) releasedAt(service, target string) bool {
 	return slices.Contains(targets, path.Clean(target)) || slices.Contains(targets, scratchTarget(target, 0))
 }
 
+// releasedBelow returns the outermost targets below a directory at which a deployed service has a copy or a scratch path.
+func (s State) releasedBelow(service, dir string) (list []string) {
+	for _, target := range targetsOf(s.container(service)) {
+		if volumespec.IsScratchTarget(target) {
+			target = path.Dir(strings.TrimPrefix(target, volumespec.ScratchDir))
+		}
+		if hostpath.Within(dir, target) && !volumespec.IsSeedTarget(target) && s.releasedAt(service, target) {
+			list = append(list, path.Clean(target))
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(inner string) bool {
+		return slices.ContainsFunc(list, func(outer string) bool { return outer != inner && hostpath.Within(outer, inner) })
+	})
+}
+
 // declares reports whether the compose files mount a named volume themselves.
 func declares(stack *compose.Stack, volume string) bool {
 	return slices.ContainsFunc(stack.Services, func(s compose.Service) bool { return mounts(s.Spec, volume) })

@@ -52,15 +52,12 @@ func (t tree) missing() bool     { return len(t) == 0 }
 func (t tree) isFile() bool      { return len(t) == 1 && !t[0].dir }
 func (t tree) isEmptyFile() bool { return t.isFile() && len(t[0].data) == 0 && t[0].deployed == nil }
 
-// files counts the entries other than directories.
-func (t tree) files() (n int) {
-	for _, e := range t {
-		if !e.dir {
-			n++
-		}
-	}
-	return n
+func (t tree) withoutDirectories() tree {
+	return slices.DeleteFunc(slices.Clone(t), func(e entry) bool { return e.dir })
 }
+
+// files counts the entries other than directories.
+func (t tree) files() int { return len(t.withoutDirectories()) }
 
 // find returns the entry with a path, or nil.
 func (t tree) find(path string) *entry {

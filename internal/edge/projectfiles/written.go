@@ -92,8 +92,7 @@ func (p *Plan) projectHas(f *skepv1.ProjectFile) bool {
 // outdatedIn reports whether the volume for top has only an earlier state of a source, or its mount point.
 func (p *Plan) outdatedIn(top string, s *source) bool {
 	current, _ := p.listVolume(top, s.path, nil)
-	local := slices.DeleteFunc(slices.Clone(s.local), func(e entry) bool { return e.dir })
-	return len(differences(local, current)) > 0 && p.writesTo(top, s.path, nil).String() == ""
+	return len(differences(s.local.withoutDirectories(), current)) > 0 && p.writesTo(top, s.path, nil).String() == ""
 }
 
 // volumesAround returns the paths at and above a source that have a volume.
@@ -122,7 +121,7 @@ func (p *Plan) warnOfHiddenData(s *source) {
 				}
 			}
 			if written := p.writesTo(top, name, nested).String(); written != "" {
-				p.warn(warning.VolumeBecomesCopy, "%s now comes from the project, which hides %s. To keep a path visible, declare it as "+
+				p.warn(warning.VolumeBecomesCopy, "%s no longer comes from its volume, which hides %s. To keep a path visible, declare it as "+
 					"`volume` below x-skep.files. The volume %s is not changed, and a rollback returns to it", Shown(name), written, p.volumeOf(top))
 			}
 		}

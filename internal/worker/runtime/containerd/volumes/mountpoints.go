@@ -13,11 +13,11 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostpath"
 )
 
-// CreateMountPoints creates the missing mount points in the project volumes that a container only reads, where runc
-// cannot. all are the container's mounts, outer ones first.
+// CreateMountPoints creates the missing mount points in project volumes, where they remain. runc cannot create them in
+// a read-only mount, and crun makes files that only root can read. all are the container's mounts, outer ones first.
 func (s *Store) CreateMountPoints(volumes []Mount, all []specs.Mount) error {
 	for _, outer := range volumes {
-		if v := s.get(outer.Name); outer.RW || v == nil || v.external() || !ofProject(v.Labels) {
+		if v := s.get(outer.Name); v == nil || v.external() || !ofProject(v.Labels) {
 			continue
 		}
 		for i, inner := range all {
