@@ -107,7 +107,7 @@ func (s *swarm) checkBlog() {
 	state := s.state.View()
 	for t := range state.Tasks() {
 		name, c := t.GetServiceAnnotations().GetName(), t.GetSpec().GetContainer()
-		privileged := len(policy.HostAccess(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, "")) > 0
+		privileged := len(policy.HostAccess(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, policy.Allowance{})) > 0
 		switch {
 		case strings.HasPrefix(name, "shop_"):
 		case privileged && (c.GetImage() != "busybox:1" || len(c.GetSecrets()) != 1 || !strings.HasSuffix(name, "agent")),
