@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -80,5 +79,5 @@ func (d damagedCheckout) upgraded(t *testing.T) {
 	if out := d.Sh(t, "TMPDIR="+t.TempDir()+"; export TMPDIR\n"+commands); strings.Contains(out, "not from git:") {
 		t.Error("an intact file is listed")
 	}
-	d.WantProblem(t, "m1", time.Minute)
+	wantNoProblem(t, d.Swarm)
 }

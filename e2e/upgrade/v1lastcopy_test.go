@@ -38,7 +38,7 @@ func (r renamedVolumes) upgraded(t *testing.T) {
 	r.rename(t, "after")
 	r.u.WantProblem(t, "m1", time.Minute, "after.1 has started on the new, empty volume after2")
 	r.u.wantSkep("m1", "volume dismiss after")
-	r.u.WantProblem(t, "m1", time.Minute)
+	wantNoProblem(t, r.u.Swarm)
 	r.u.wantSkep("m1", "status", "before.1 no longer mounts volume before")
 }
 

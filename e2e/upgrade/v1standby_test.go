@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"encoding/json"
 	"regexp"
 	"strings"
 	"testing"
@@ -66,4 +67,22 @@ func (s oldStandby) upgraded(t *testing.T) {
 			t.Errorf("volume %s has %q", service, got)
 		}
 	}
+}
+
+// wantNoProblem waits until status reports nothing but the standby that oldStandby keeps from being updated.
+func wantNoProblem(t *testing.T, s *harness.Swarm) {
+	t.Helper()
+	harness.Eventually(t, time.Minute, "status reports no problem", func() error {
+		out, err := s.Skep(t, "m1", "--json", "status")
+		var status struct{ Problems []string }
+		if err != nil || json.Unmarshal([]byte(out), &status) != nil {
+			return harness.Unexpected(out, err)
+		}
+		for _, text := range status.Problems {
+			if !strings.Contains(text, "also mounts volume unverified") {
+				return harness.Unexpected(text, nil)
+			}
+		}
+		return nil
+	})
 }
