@@ -64,7 +64,7 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err := p.readVolumes(ctx, &state); err != nil {
 		return err
 	}
-	if _, err := projectfiles.New(p.stack, state); err != nil {
+	if _, err := projectfiles.New(ctx, p.stack, state); err != nil {
 		defer p.warn(warning.Note, "note: with --copy-files, these must be solved first:\n"+cmp.Or(errors.Unwrap(err), err).Error())
 	}
 	return p.reportAbsent(state, found, nil)
@@ -107,7 +107,7 @@ func (p *Deployment) copyFiles(ctx context.Context, state projectfiles.State, fo
 	if err := p.readProjectState(ctx, &state); err != nil {
 		return err
 	}
-	plan, err := projectfiles.New(p.stack, state)
+	plan, err := projectfiles.New(ctx, p.stack, state)
 	if err != nil {
 		return err
 	}

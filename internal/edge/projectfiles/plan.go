@@ -1,6 +1,7 @@
 package projectfiles
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path"
@@ -28,7 +29,7 @@ type Plan struct {
 
 // New reads the relative sources of a stack and decides what they become. Its error lists all that cannot be converted,
 // or else the changes that would not reach the services.
-func New(stack *compose.Stack, state State) (_ *Plan, err error) {
+func New(ctx context.Context, stack *compose.Stack, state State) (_ *Plan, err error) {
 	p := &Plan{
 		stack: stack, state: state, sources: sourcesOf(stack),
 		targets: map[string][]string{}, objects: map[string]object{}, seeds: map[string]seed{},
@@ -36,7 +37,7 @@ func New(stack *compose.Stack, state State) (_ *Plan, err error) {
 	if len(p.sources) == 0 {
 		return p, nil
 	}
-	if p.project, err = openProject(stack.Dir, state.Checkout); err != nil {
+	if p.project, err = openProject(ctx, stack.Dir, state.Checkout); err != nil {
 		return nil, fmt.Errorf("read the project's files: %w", err)
 	}
 	defer p.project.root.Close() //nolint:errcheck // only read from

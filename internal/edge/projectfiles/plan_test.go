@@ -131,7 +131,7 @@ func convert(t *testing.T, stack *compose.Stack, state projectfiles.State, store
 		return slices.EqualFunc(specs, stored, func(a swarm.SecretSpec, b compose.Secret) bool { return bytes.Equal(a.Data, b.Spec.Data) }), nil
 	}
 	state.List = func(string, string, client.ListingOptions) *skepv1.VolumeListing { return nil }
-	plan, err := projectfiles.New(stack, state)
+	plan, err := projectfiles.New(t.Context(), stack, state)
 	if err != nil {
 		return err.Error(), ""
 	}

@@ -1,6 +1,7 @@
 package projectfiles
 
 import (
+	"context"
 	"fmt"
 	"io/fs"
 	"os"
@@ -9,8 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/go-git/go-git/v5/plumbing/format/gitignore"
-	"github.com/go-git/go-git/v5/plumbing/format/index"
+	"github.com/moby/patternmatcher"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
 )
@@ -35,14 +35,14 @@ type project struct {
 	index map[string]bool
 }
 
-func openProject(dir string, checkout Checkout) (*project, error) {
+func openProject(ctx context.Context, dir string, checkout Checkout) (*project, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return nil, err
 	}
 	p, top := &project{watched: checkout.Watched}, checkout.Root
 	if top == "" {
-		top, p.index = findRepository(dir)
+		top, p.index = findRepository(ctx, dir)
 	} else if top, err = filepath.EvalSymlinks(top); err != nil {
 		return nil, err
 	}
@@ -54,47 +54,6 @@ func openProject(dir string, checkout Checkout) (*project, error) {
 	}
 	p.root, err = os.OpenRoot(top)
 	return p, err
-}
-
-// findRepository returns the top of the work tree that contains a directory, or "", and its index. It does not run git,
-// which many images for CI lack, and which refuses the repositories of other users.
-func findRepository(dir string) (top string, tracked map[string]bool) {
-	gitDir := filepath.Join(dir, ".git")
-	if _, err := os.Stat(gitDir); err != nil {
-		if dir == filepath.Dir(dir) {
-			return "", nil
-		}
-		return findRepository(filepath.Dir(dir))
-	}
-	if link, err := os.ReadFile(gitDir); err == nil { // in a submodule or an additional work tree
-		if gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")); !filepath.IsAbs(gitDir) {
-			gitDir = filepath.Join(dir, gitDir)
-		}
-	}
-	return dir, readIndex(filepath.Join(gitDir, "index"))
-}
-
-// readIndex returns nil for an index that it cannot decode, such as a split one, so that no change is overlooked.
-func readIndex(file string) map[string]bool {
-	tracked := map[string]bool{}
-	f, err := os.Open(file)
-	if os.IsNotExist(err) { // nothing was added yet
-		return tracked
-	} else if err != nil {
-		return nil
-	}
-	defer f.Close() //nolint:errcheck // only read from
-	var decoded index.Index
-	if index.NewDecoder(f).Decode(&decoded) != nil {
-		return nil
-	}
-	for _, e := range decoded.Entries {
-		tracked[e.Name], tracked["."] = true, false
-		for _, dir := range parents(e.Name) {
-			tracked[dir] = false
-		}
-	}
-	return tracked
 }
 
 // parents returns the directories that a relative path names above itself, the nearest first.
@@ -143,17 +102,14 @@ func (p *project) ignores(name string) bool {
 	if !p.inGit || p.tracks(name) {
 		return false
 	}
-	parts := strings.Split(p.inRoot(name), "/")
-	var patterns []gitignore.Pattern
-	for i := range parts {
-		text, _ := p.root.ReadFile(path.Join(path.Join(parts[:i]...), ".gitignore")) // most directories have none
-		for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-			if line = strings.TrimRight(line, "\r\n"); strings.TrimSpace(line) != "" && line[0] != '#' {
-				patterns = append(patterns, gitignore.ParsePattern(line, parts[:i]))
-			}
-		}
+	name = p.inRoot(name)
+	var patterns []string
+	for _, dir := range slices.Backward(append(parents(name), ".")) {
+		text, _ := p.root.ReadFile(path.Join(dir, ".gitignore")) // most directories have none
+		patterns = append(patterns, ignorePatterns(dir, string(text))...)
 	}
-	return gitignore.NewMatcher(patterns).Match(parts, false)
+	matches, _ := patternmatcher.MatchesOrParentMatches(name, patterns) // an invalid pattern matches nothing
+	return matches
 }
 
 // resolve returns a path without symbolic links.

@@ -58,9 +58,9 @@ func (s *server) list(volume, name string, o client.ListingOptions) *skepv1.Volu
 }
 
 // deploy deploys the current checkout, and returns its warnings with their codes.
-func (s *server) deploy(stack *compose.Stack) (warnings string, _ error) {
+func (s *server) deploy(t *testing.T, stack *compose.Stack) (warnings string, _ error) {
 	s.state.List = s.list
-	plan, err := projectfiles.New(stack, s.state)
+	plan, err := projectfiles.New(t.Context(), stack, s.state)
 	if err != nil {
 		return "", err
 	}
@@ -84,7 +84,7 @@ func firstRelease(t *testing.T, mounts string, f files) *server {
 	t.Helper()
 	s, stack := new(server), load(t, mounts, f)
 	sh(t, "printf 'local*\\r\\n' >.gitignore; git init -q; git add -A")
-	_, err := s.deploy(stack)
+	_, err := s.deploy(t, stack)
 	check(t, err)
 	return s
 }
@@ -93,7 +93,7 @@ func firstRelease(t *testing.T, mounts string, f files) *server {
 func (s *server) wantStable(t *testing.T, mounts string) {
 	t.Helper()
 	before := s.state.Services
-	warnings, err := s.deploy(reload(t, mounts))
+	warnings, err := s.deploy(t, reload(t, mounts))
 	if diff := cmp.Diff(before, s.state.Services); diff != "" || err != nil || strings.Contains(warnings, string(warning.VolumeBecomesCopy)) {
 		t.Errorf("the same files again: %v\n%s%s", err, warnings, diff)
 	}
@@ -150,7 +150,7 @@ func TestSecondRelease(t *testing.T) {
 			s.written = c.written
 			sh(t, c.change+"\ngit add -A")
 			stack := reload(t, c.mounts)
-			warnings, err := s.deploy(stack)
+			warnings, err := s.deploy(t, stack)
 			if err != nil {
 				expect(t, err.Error(), c.want)
 				return
@@ -182,7 +182,7 @@ func TestAdviceForSkippedChanges(t *testing.T) {
 			s := firstRelease(t, "./c:/a", files{"c/f": "1", "c/g": "1"})
 			s.written = c.written
 			sh(t, c.change+"; git add -A")
-			_, err := s.deploy(reload(t, "./c:/a"))
+			_, err := s.deploy(t, reload(t, "./c:/a"))
 			var entries, effects []string
 			for _, m := range regexp.MustCompile(`(?m)^  (.*: (?:copy|volume))   +(.*)$`).FindAllStringSubmatch(fmt.Sprint(err), -1) {
 				if strings.HasPrefix(m[2], "(together") {
@@ -196,7 +196,7 @@ func TestAdviceForSkippedChanges(t *testing.T) {
 			}
 			for i, choice := range entries {
 				trial := *s
-				warnings, err := trial.deploy(reload(t, "./c:/a |"+choice))
+				warnings, err := trial.deploy(t, reload(t, "./c:/a |"+choice))
 				if err != nil || strings.Contains(warnings, string(warning.VolumeBecomesCopy)) != strings.Contains(effects[i], "hides") {
 					t.Errorf("%s (%s): %v\n%s", choice, effects[i], err, warnings)
 				}
@@ -209,43 +209,54 @@ func TestAdviceForSkippedChanges(t *testing.T) {
 func TestRemovingTheEntryOfASubpathNeedsConsent(t *testing.T) {
 	s := firstRelease(t, "./c:/a", files{"c/f": "1"})
 	s.written = files{"c/up/photo": "x"}
-	_, err := s.deploy(reload(t, "./c:/a | ./c: copy, ./c/up: volume"))
+	_, err := s.deploy(t, reload(t, "./c:/a | ./c: copy, ./c/up: volume"))
 	check(t, err)
-	if warnings, err := s.deploy(reload(t, "./c:/a | ./c: copy")); !strings.Contains(warnings, "volume-becomes-copy ./c/up") {
+	if warnings, err := s.deploy(t, reload(t, "./c:/a | ./c: copy")); !strings.Contains(warnings, "volume-becomes-copy ./c/up") {
 		t.Errorf("%v\n%s", err, warnings)
 	}
 }
 
 func TestFormerVolumeDoesNotCoverANewerOne(t *testing.T) {
 	s := firstRelease(t, "./c:/a", files{"c/f": "1"})
-	_, err := s.deploy(reload(t, "./c:/a | ./c: copy, ./c/up: volume"))
+	_, err := s.deploy(t, reload(t, "./c:/a | ./c: copy, ./c/up: volume"))
 	check(t, err)
-	_, err = s.deploy(reload(t, "./c:/a"))
+	_, err = s.deploy(t, reload(t, "./c:/a"))
 	expect(t, fmt.Sprint(err), "add `./c/up: volume`")
 }
 
 func TestRemovalOfAFileThatWasTrackedLater(t *testing.T) {
 	s := new(server)
-	_, err := s.deploy(load(t, "./c:/a", files{"c/f": "1"}))
+	_, err := s.deploy(t, load(t, "./c:/a", files{"c/f": "1"}))
 	check(t, err)
 	sh(t, "git init -q; git add -A")
 	s.wantStable(t, "./c:/a")
 	sh(t, "git rm -qf c/f")
-	_, err = s.deploy(reload(t, "./c:/a"))
+	_, err = s.deploy(t, reload(t, "./c:/a"))
 	expect(t, fmt.Sprint(err), "c/f has changed")
 }
 
 func TestChangeIsFoundInEveryKindOfCheckout(t *testing.T) {
 	for script, fails := range map[string]bool{
-		"git update-index --index-version 4": true, "git update-index --split-index": true,
+		"echo damaged >.git/index": true, "git update-index --split-index": true,
 		"mv .git ../store; echo gitdir: ../store >.git": true, "rm -rf .git; git init -q --object-format=sha256; git add -A": true,
 		"rm -rf .git; git init -q ..; git add -A": true, "rm -rf .git": false, "rm -rf .git; git init -q ..": false,
 	} {
 		s := firstRelease(t, "./c:/a", files{"c/f": "1"})
 		s.state.Services = nil // the stack was removed
 		sh(t, "echo >c/f; "+script)
-		if warnings, err := s.deploy(reload(t, "./c:/a")); fails != (err != nil) || !strings.Contains(fmt.Sprint(warnings, err), "./c/f") {
+		if warnings, err := s.deploy(t, reload(t, "./c:/a")); fails != (err != nil) || !strings.Contains(fmt.Sprint(warnings, err), "./c/f") {
 			t.Errorf("%s: %v\n%s", script, err, warnings)
+		}
+	}
+}
+
+func TestIgnoredFilesAreThoseOfGit(t *testing.T) {
+	load(t, "./c:/a", files{".gitignore": "# c.key\n/top.key\n*.pem\n!public.pem\ntls/\nc/deep/*.key\nfile.key/\n", "c/.gitignore": "own.key"})
+	sh(t, "git init -q; git add -A")
+	for name := range strings.FieldsSeq("c.key top.key c/top.key a.pem c/d/a.pem c/public.pem c/tls/x/a.key c/deep/a.key own.key c/d/own.key file.key") {
+		got, _ := convert(t, reload(t, "./"+name+":/a"), projectfiles.State{})
+		if want := exec.Command("git", "check-ignore", name).Run() == nil; strings.Contains(got, "git ignores it") != want {
+			t.Errorf("git ignores %s: %t, but: %s", name, want, got)
 		}
 	}
 }
