@@ -112,9 +112,9 @@ func listArchive(archive io.Reader, options client.ListingOptions) (*skepv1.Volu
 	if options.RootOnly {
 		return listing, nil
 	}
-	root := path.Join("/", h.Name)
+	root := path.Clean("/" + h.Name)
 	for ; err == nil && len(listing.GetFiles()) < maxListedFiles; h, err = r.Next() {
-		name := path.Join(".", strings.TrimPrefix(path.Join("/", h.Name), root))
+		name := path.Join(".", strings.TrimPrefix(path.Clean("/"+h.Name), root))
 		excluded := slices.ContainsFunc(options.Exclude, func(dir string) bool { return hostpath.Within(dir, name) })
 		if excluded || h.Typeflag == tar.TypeDir {
 			continue

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// minMasked is the length of the shortest line of a secret that is masked. Shorter ones, such as the braces of a JSON file,
-// would garble the output.
+// minMasked is the length of the shortest line of a secret that is masked. Shorter ones, such as the braces of a
+// JSON file, would garble the output.
 const minMasked = 4
 
 // Masker is a writer that replaces each line of the secrets with asterisks. It holds back an incomplete line, because a

@@ -23,8 +23,9 @@ const (
 	SeedV2 = ".v2"
 
 	// ScratchDir is like SeedDir for scratch paths, which a task may change and which are discarded with it. The files are
-	// ScratchDir/TARGET/PART, and the container sees the entry ScratchEntry of the archive at /TARGET.
-	ScratchDir   = "/run/skep/scratch"
+	// ScratchDir/TARGET/PART.
+	ScratchDir = "/run/skep/scratch"
+	// ScratchEntry is the entry of that archive which the container sees at /TARGET.
 	ScratchEntry = "data"
 	// ScratchBytes limits the scratch paths of one task together.
 	ScratchBytes = 64 << 20

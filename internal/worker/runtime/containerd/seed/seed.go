@@ -87,7 +87,8 @@ func create(root *os.Root, h *tar.Header, content io.Reader) error {
 		}
 		return root.Chmod(h.Name, mode.Perm())
 	case tar.TypeSymlink:
-		if filepath.IsAbs(h.Linkname) || !filepath.IsLocal(filepath.Join(filepath.Dir(h.Name), h.Linkname)) {
+		target := filepath.Join(filepath.Dir(h.Name), h.Linkname) //nolint:gosec // checked next, and never opened
+		if filepath.IsAbs(h.Linkname) || !filepath.IsLocal(target) {
 			return fmt.Errorf("the symbolic link %s leads out of its archive", h.Name)
 		}
 		return root.Symlink(h.Linkname, h.Name)
