@@ -57,7 +57,8 @@ func (rs *recordSet) listed(s *store.Snapshot, r *record, c *nodeCopy) *skepv1.L
 	}
 	for _, u := range r.GetUsers() {
 		if left := leftOn(u, c.GetNodeId()); left != nil && u.GetNodeId() != c.GetNodeId() {
-			listed.LeftAt, listed.Lost = left.GetAt(), listed.GetLost() || left.GetLost()
+			// If a replica writes to what has replaced the lost data, the entry describes that.
+			listed.LeftAt, listed.Lost = left.GetAt(), listed.GetLost() || left.GetLost() && !written(r, c)
 		}
 		if u.GetNodeId() == c.GetNodeId() && sees(s, u) {
 			listed.Consumers = append(listed.Consumers, &skepv1.CopyConsumer{

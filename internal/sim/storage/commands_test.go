@@ -66,6 +66,8 @@ func TestFoundSequences(t *testing.T) {
 	playWith(t, 1798854820, 49276, map[string]int{}, extraSet)
 	playWith(t, 1798854820, 4664, map[string]int{}, extraSet)
 	playWith(t, 1798854820, 30428, map[string]int{}, extraSet)
+	// A copy that one replica still wrote to was listed as lost, once another one had left it.
+	playWith(t, 1798907980, 7478, map[string]int{}, extraSet)
 	// One volume of a standby failed over, and then the other.
 	playWith(t, 1798854820, 6869, map[string]int{}, standbySet)
 	// A service that waited for a choice of copy after a state restore was scaled, and started empty.
