@@ -50,7 +50,8 @@ func registryHost(address string) string {
 	return host
 }
 
-// secretsHeader has the secrets of a build, as a JSON object of values in base64 by ID. Skep's package buildsecrets sets it.
+// secretsHeader has the secrets of a build, as a JSON object of values in base64 by ID.
+// Skep's package buildsecrets sets it.
 const secretsHeader = "Skep-Build-Secrets" //nolint:gosec // the name of a header
 
 func parseSecrets(header string) (secrets map[string][]byte, _ error) {
