@@ -26,6 +26,9 @@ type PlanRequest struct {
 	Services []swarm.ServiceSpec
 	// Inactive names the services of profiles that are not active.
 	Inactive []string
+	// OnlyPrivileges asks, in place of a plan, which of the objects the operators of the stack may not change. It needs the
+	// role admin.
+	OnlyPrivileges bool `json:",omitempty"`
 }
 
 // Plan returns what a deployment would change, and changes nothing.

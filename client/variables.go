@@ -12,6 +12,11 @@ func (c *Client) ListVariables(ctx context.Context, stack string) (*skepv1.ListV
 	return call[skepv1.ListVariablesResponse](ctx, c, get("/variables", params(map[string]any{"stack": stack})))
 }
 
+// ListVariablesForDeployment is ListVariables, and adds what a deployment needs to apply the variables.
+func (c *Client) ListVariablesForDeployment(ctx context.Context, stack string) (*skepv1.ListVariablesResponse, error) {
+	return call[skepv1.ListVariablesResponse](ctx, c, get("/variables", params(map[string]any{"stack": stack, "deployment": true})))
+}
+
 // SetVariables sets and removes variables of a stack.
 func (c *Client) SetVariables(ctx context.Context, req *skepv1.SetVariablesRequest) (*skepv1.SetVariablesResponse, error) {
 	return call[skepv1.SetVariablesResponse](ctx, c, post("/variables/"+url.PathEscape(req.GetStack()), nil, req))

@@ -1474,9 +1474,12 @@ func (*ReportGitResponse) Descriptor() ([]byte, []int) {
 
 // StackVariables is the payload of a resource of kind skep.variables, named skep.variables/STACK.
 type StackVariables struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	Values        map[string]string      `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stack  string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Values map[string]string      `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Who set each variable. One that was stored below feature level 21 has no author, and counts as an admin's. An author
+	// without a value is an operator who has removed an admin's variable.
+	Authors       map[string]*VariableAuthor `protobuf:"bytes,3,rep,name=authors,proto3" json:"authors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1525,17 +1528,89 @@ func (x *StackVariables) GetValues() map[string]string {
 	return nil
 }
 
+func (x *StackVariables) GetAuthors() map[string]*VariableAuthor {
+	if x != nil {
+		return x.Authors
+	}
+	return nil
+}
+
+// VariableAuthor is the user who last changed a stored variable.
+type VariableAuthor struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	User  string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// True if the user had the role admin.
+	Admin bool `protobuf:"varint,2,opt,name=admin,proto3" json:"admin,omitempty"`
+	// True if operators have replaced or removed a value that an admin had set.
+	OverridesAdmin bool `protobuf:"varint,3,opt,name=overrides_admin,json=overridesAdmin,proto3" json:"overrides_admin,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *VariableAuthor) Reset() {
+	*x = VariableAuthor{}
+	mi := &file_skep_v1_git_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VariableAuthor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VariableAuthor) ProtoMessage() {}
+
+func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
+func (*VariableAuthor) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *VariableAuthor) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *VariableAuthor) GetAdmin() bool {
+	if x != nil {
+		return x.Admin
+	}
+	return false
+}
+
+func (x *VariableAuthor) GetOverridesAdmin() bool {
+	if x != nil {
+		return x.OverridesAdmin
+	}
+	return false
+}
+
 type ListVariablesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for all stacks.
-	Stack         string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Stack string `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// Also return what a deployment needs to apply the variables.
+	ForDeployment bool `protobuf:"varint,2,opt,name=for_deployment,json=forDeployment,proto3" json:"for_deployment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1622,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1635,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -1570,16 +1645,29 @@ func (x *ListVariablesRequest) GetStack() string {
 	return ""
 }
 
+func (x *ListVariablesRequest) GetForDeployment() bool {
+	if x != nil {
+		return x.ForDeployment
+	}
+	return false
+}
+
 type ListVariablesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stacks        []*StackVariables      `protobuf:"bytes,1,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stacks []*StackVariables      `protobuf:"bytes,1,rep,name=stacks,proto3" json:"stacks,omitempty"`
+	// With for_deployment: true if the caller has the role admin.
+	Admin bool `protobuf:"varint,2,opt,name=admin,proto3" json:"admin,omitempty"`
+	// With for_deployment: the feature level of the swarm.
+	Level uint32 `protobuf:"varint,3,opt,name=level,proto3" json:"level,omitempty"`
+	// With for_deployment: the services of the returned stacks.
+	Services      []*ServiceEnvironment `protobuf:"bytes,4,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1679,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1692,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -1612,6 +1700,98 @@ func (x *ListVariablesResponse) GetStacks() []*StackVariables {
 		return x.Stacks
 	}
 	return nil
+}
+
+func (x *ListVariablesResponse) GetAdmin() bool {
+	if x != nil {
+		return x.Admin
+	}
+	return false
+}
+
+func (x *ListVariablesResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *ListVariablesResponse) GetServices() []*ServiceEnvironment {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+// ServiceEnvironment has the environment of a deployed service.
+type ServiceEnvironment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// As in its spec: NAME=VALUE.
+	Env []string `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
+	// The feature level at which it was created, or zero if that was below 21.
+	CreatedLevel  uint32 `protobuf:"varint,4,opt,name=created_level,json=createdLevel,proto3" json:"created_level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceEnvironment) Reset() {
+	*x = ServiceEnvironment{}
+	mi := &file_skep_v1_git_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceEnvironment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceEnvironment) ProtoMessage() {}
+
+func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
+func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ServiceEnvironment) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *ServiceEnvironment) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ServiceEnvironment) GetEnv() []string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *ServiceEnvironment) GetCreatedLevel() uint32 {
+	if x != nil {
+		return x.CreatedLevel
+	}
+	return 0
 }
 
 type SetVariablesRequest struct {
@@ -1625,7 +1805,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1637,7 +1817,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1650,7 +1830,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -1677,14 +1857,16 @@ func (x *SetVariablesRequest) GetRemove() []string {
 type SetVariablesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if a value has changed.
-	Changed       bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The variables that kept their value or stayed removed, and are now an admin's.
+	Adopted       []string `protobuf:"bytes,2,rep,name=adopted,proto3" json:"adopted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1878,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +1891,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -1717,6 +1899,13 @@ func (x *SetVariablesResponse) GetChanged() bool {
 		return x.Changed
 	}
 	return false
+}
+
+func (x *SetVariablesResponse) GetAdopted() []string {
+	if x != nil {
+		return x.Adopted
+	}
+	return nil
 }
 
 var File_skep_v1_git_proto protoreflect.FileDescriptor
@@ -1856,26 +2045,44 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x10ReportGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12*\n" +
 	"\x06status\x18\x02 \x01(\v2\x12.skep.v1.GitStatusR\x06status\"\x13\n" +
-	"\x11ReportGitResponse\"\xa3\x01\n" +
+	"\x11ReportGitResponse\"\xb8\x02\n" +
 	"\x0eStackVariables\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12@\n" +
-	"\x06values\x18\x02 \x03(\v2#.skep.v1.StackVariables.ValuesEntryB\x03\x80\x01\x01R\x06values\x1a9\n" +
+	"\x06values\x18\x02 \x03(\v2#.skep.v1.StackVariables.ValuesEntryB\x03\x80\x01\x01R\x06values\x12>\n" +
+	"\aauthors\x18\x03 \x03(\v2$.skep.v1.StackVariables.AuthorsEntryR\aauthors\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\",\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
+	"\fAuthorsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x05value:\x028\x01\"c\n" +
+	"\x0eVariableAuthor\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\x12'\n" +
+	"\x0foverrides_admin\x18\x03 \x01(\bR\x0eoverridesAdmin\"S\n" +
 	"\x14ListVariablesRequest\x12\x14\n" +
-	"\x05stack\x18\x01 \x01(\tR\x05stack\"H\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12%\n" +
+	"\x0efor_deployment\x18\x02 \x01(\bR\rforDeployment\"\xad\x01\n" +
 	"\x15ListVariablesResponse\x12/\n" +
-	"\x06stacks\x18\x01 \x03(\v2\x17.skep.v1.StackVariablesR\x06stacks\"\xb9\x01\n" +
+	"\x06stacks\x18\x01 \x03(\v2\x17.skep.v1.StackVariablesR\x06stacks\x12\x14\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x14\n" +
+	"\x05level\x18\x03 \x01(\rR\x05level\x127\n" +
+	"\bservices\x18\x04 \x03(\v2\x1b.skep.v1.ServiceEnvironmentR\bservices\"z\n" +
+	"\x12ServiceEnvironment\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x15\n" +
+	"\x03env\x18\x03 \x03(\tB\x03\x80\x01\x01R\x03env\x12#\n" +
+	"\rcreated_level\x18\x04 \x01(\rR\fcreatedLevel\"\xb9\x01\n" +
 	"\x13SetVariablesRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12<\n" +
 	"\x03set\x18\x02 \x03(\v2%.skep.v1.SetVariablesRequest.SetEntryB\x03\x80\x01\x01R\x03set\x12\x16\n" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"0\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\x14SetVariablesResponse\x12\x18\n" +
-	"\achanged\x18\x01 \x01(\bR\achanged2\xbe\x03\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
+	"\aadopted\x18\x02 \x03(\tR\aadopted2\xbe\x03\n" +
 	"\x03Git\x12W\n" +
 	"\aListGit\x12\x17.skep.v1.ListGitRequest\x1a\x18.skep.v1.ListGitResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12K\n" +
@@ -1907,7 +2114,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -1928,33 +2135,36 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*ReportGitRequest)(nil),      // 16: skep.v1.ReportGitRequest
 	(*ReportGitResponse)(nil),     // 17: skep.v1.ReportGitResponse
 	(*StackVariables)(nil),        // 18: skep.v1.StackVariables
-	(*ListVariablesRequest)(nil),  // 19: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 20: skep.v1.ListVariablesResponse
-	(*SetVariablesRequest)(nil),   // 21: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 22: skep.v1.SetVariablesResponse
-	nil,                           // 23: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 24: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*Warning)(nil),               // 27: skep.v1.Warning
-	(*StackGrant)(nil),            // 28: skep.v1.StackGrant
+	(*VariableAuthor)(nil),        // 19: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 20: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 21: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 22: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 23: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 24: skep.v1.SetVariablesResponse
+	nil,                           // 25: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 26: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 27: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 28: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*Warning)(nil),               // 30: skep.v1.Warning
+	(*StackGrant)(nil),            // 31: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	25, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	25, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	28, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	28, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
 	5,  // 4: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
 	5,  // 5: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
 	5,  // 6: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 7: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	26, // 8: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	27, // 9: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	29, // 8: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	30, // 9: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
 	5,  // 10: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
 	7,  // 11: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
 	5,  // 12: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	27, // 13: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	28, // 14: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	30, // 13: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	31, // 14: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
 	4,  // 15: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
 	3,  // 16: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
 	6,  // 17: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
@@ -1963,28 +2173,31 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	1,  // 20: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
 	2,  // 21: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
 	6,  // 22: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	23, // 23: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	18, // 24: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	24, // 25: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	10, // 26: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	12, // 27: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	13, // 28: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	15, // 29: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	16, // 30: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	19, // 31: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	21, // 32: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	11, // 33: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	9,  // 34: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	14, // 35: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	9,  // 36: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	17, // 37: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	20, // 38: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	22, // 39: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	33, // [33:40] is the sub-list for method output_type
-	26, // [26:33] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	25, // 23: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	26, // 24: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	18, // 25: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	22, // 26: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	27, // 27: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	19, // 28: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	10, // 29: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	12, // 30: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	13, // 31: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	15, // 32: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	16, // 33: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	20, // 34: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	23, // 35: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	11, // 36: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	9,  // 37: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	14, // 38: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	9,  // 39: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	17, // 40: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	21, // 41: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	24, // 42: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -2001,7 +2214,7 @@ func file_skep_v1_git_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   22,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -36,9 +36,11 @@ type PlanStackRequest struct {
 	Configs  [][]byte `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty"`
 	Services [][]byte `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
 	// Names of services that the files define in profiles that are not active. They are never pruned.
-	Inactive      []string `protobuf:"bytes,7,rep,name=inactive,proto3" json:"inactive,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Inactive []string `protobuf:"bytes,7,rep,name=inactive,proto3" json:"inactive,omitempty"`
+	// Return only the steps that concern privileged objects, with their privilege and no action. Needs the role admin.
+	OnlyPrivileges bool `protobuf:"varint,8,opt,name=only_privileges,json=onlyPrivileges,proto3" json:"only_privileges,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PlanStackRequest) Reset() {
@@ -118,6 +120,13 @@ func (x *PlanStackRequest) GetInactive() []string {
 		return x.Inactive
 	}
 	return nil
+}
+
+func (x *PlanStackRequest) GetOnlyPrivileges() bool {
+	if x != nil {
+		return x.OnlyPrivileges
+	}
+	return false
 }
 
 type StackPlan struct {
@@ -245,6 +254,8 @@ type PlannedStep struct {
 	Canaries uint32 `protobuf:"varint,16,opt,name=canaries,proto3" json:"canaries,omitempty"`
 	// All grants that the caller lacks for this object. `skep allow` adds them.
 	MissingGrants []*StackGrant `protobuf:"bytes,40,rep,name=missing_grants,json=missingGrants,proto3" json:"missing_grants,omitempty"`
+	// With only_privileges: why the operators of the stack may not change this object, such as "the bind mount of /srv".
+	Privilege     string `protobuf:"bytes,41,opt,name=privilege,proto3" json:"privilege,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -405,6 +416,13 @@ func (x *PlannedStep) GetMissingGrants() []*StackGrant {
 	return nil
 }
 
+func (x *PlannedStep) GetPrivilege() string {
+	if x != nil {
+		return x.Privilege
+	}
+	return ""
+}
+
 type SettingChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The setting's name in compose files, such as "image".
@@ -535,7 +553,7 @@ var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
 	"\n" +
-	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x15skep/v1/insight.proto\"\xc6\x01\n" +
+	"\x12skep/v1/plan.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/consent.proto\x1a\x15skep/v1/insight.proto\"\xef\x01\n" +
 	"\x10PlanStackRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x14\n" +
 	"\x05prune\x18\x02 \x01(\bR\x05prune\x12\x1a\n" +
@@ -543,7 +561,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\asecrets\x18\x04 \x03(\fR\asecrets\x12\x18\n" +
 	"\aconfigs\x18\x05 \x03(\fR\aconfigs\x12\x1a\n" +
 	"\bservices\x18\x06 \x03(\fR\bservices\x12\x1a\n" +
-	"\binactive\x18\a \x03(\tR\binactive\"\xf2\x01\n" +
+	"\binactive\x18\a \x03(\tR\binactive\x12'\n" +
+	"\x0fonly_privileges\x18\b \x01(\bR\x0eonlyPrivileges\"\xf2\x01\n" +
 	"\tStackPlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x05steps\x18\x02 \x03(\v2\x14.skep.v1.PlannedStepR\x05steps\x12\x1e\n" +
@@ -552,7 +571,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"supersedes\x12%\n" +
 	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
 	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\x129\n" +
-	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xc3\x04\n" +
+	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xe1\x04\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -573,7 +592,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
 	"\x06denied\x18\x0f \x01(\bR\x06denied\x12\x1a\n" +
 	"\bcanaries\x18\x10 \x01(\rR\bcanaries\x12:\n" +
-	"\x0emissing_grants\x18( \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"G\n" +
+	"\x0emissing_grants\x18( \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\x12\x1c\n" +
+	"\tprivilege\x18) \x01(\tR\tprivilege\"G\n" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

@@ -412,7 +412,9 @@ type ServiceRollouts struct {
 	StatusState   uint32 `protobuf:"varint,3,opt,name=status_state,json=statusState,proto3" json:"status_state,omitempty"`
 	StatusMessage string `protobuf:"bytes,4,opt,name=status_message,json=statusMessage,proto3" json:"status_message,omitempty"`
 	// The slots whose serving task the swarm has stopped, for a rollout or a move, and in which no task has run or failed since.
-	Switching     []*RolloutSlot `protobuf:"bytes,5,rep,name=switching,proto3" json:"switching,omitempty"`
+	Switching []*RolloutSlot `protobuf:"bytes,5,rep,name=switching,proto3" json:"switching,omitempty"`
+	// The feature level at which the service was created, or zero if that was below 21. New defaults depend on it.
+	CreatedLevel  uint32 `protobuf:"varint,6,opt,name=created_level,json=createdLevel,proto3" json:"created_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -480,6 +482,13 @@ func (x *ServiceRollouts) GetSwitching() []*RolloutSlot {
 		return x.Switching
 	}
 	return nil
+}
+
+func (x *ServiceRollouts) GetCreatedLevel() uint32 {
+	if x != nil {
+		return x.CreatedLevel
+	}
+	return 0
 }
 
 // Rollout is one attempt to bring a service to a task template.
@@ -1378,13 +1387,14 @@ var File_skep_v1_rollouts_proto protoreflect.FileDescriptor
 
 const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
-	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe1\x02\n" +
+	"\x16skep/v1/rollouts.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x86\x03\n" +
 	"\x0fServiceRollouts\x12,\n" +
 	"\brollouts\x18\x01 \x03(\v2\x10.skep.v1.RolloutR\brollouts\x12<\n" +
 	"\bprevious\x18\x02 \x01(\x0e2 .skep.v1.ServiceRollouts.VerdictR\bprevious\x12!\n" +
 	"\fstatus_state\x18\x03 \x01(\rR\vstatusState\x12*\n" +
 	"\x0estatus_message\x18\x04 \x01(\tB\x03\x80\x01\x01R\rstatusMessage\x122\n" +
-	"\tswitching\x18\x05 \x03(\v2\x14.skep.v1.RolloutSlotR\tswitching\"_\n" +
+	"\tswitching\x18\x05 \x03(\v2\x14.skep.v1.RolloutSlotR\tswitching\x12#\n" +
+	"\rcreated_level\x18\x06 \x01(\rR\fcreatedLevel\"_\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +

@@ -57,7 +57,11 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 		if err := tx.Create(service); err != nil {
 			return err
 		}
-		return rollout.Save(tx, service, rollout.New())
+		record := rollout.New()
+		if s := tx.Snapshot(); s.Allows(feature.LevelSafeguards) {
+			record.CreatedLevel = uint32(s.Level())
+		}
+		return rollout.Save(tx, service, record)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

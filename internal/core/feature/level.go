@@ -167,6 +167,7 @@ func Levels() []LevelSpec {
 			"skep.v1.PutGitRequest.pause", "skep.v1.ControlGitRequest.accept", "skep.v1.ControlGitRequest.plan", "skep.v1.ControlGitRequest.hold",
 			"skep.v1.SlotSelector.ignore_standby", "skep.v1.Standby.checked_files", "skep.v1.VolumeRecord.predecessors",
 			"skep.v1.BackupTarget.swarm_requests", "skep.v1.SwarmPolicy.grants",
+			"skep.v1.StackVariables.authors", "skep.v1.ServiceRollouts.created_level", "skep.v1.PlanStackRequest.only_privileges",
 		}},
 	}
 }

@@ -1,5 +1,5 @@
-// Package variables declares the variables that the swarm stores for the compose files of a stack. Its functions read a
-// snapshot or validate input, and keep no state.
+// Package variables declares the variables that the swarm stores for the compose files of a stack, records who sets
+// them, and masks their values in messages. Its functions are pure.
 package variables
 
 import (
@@ -42,9 +42,10 @@ func CheckOne(name, value string) error {
 	return nil
 }
 
-// CheckSize refuses the variables of a stack if they exceed MaxBytes.
-func CheckSize(v *skepv1.StackVariables) error {
-	if proto.Size(v) > MaxBytes {
+// checkSize refuses the variables of a stack if they exceed MaxBytes, or if their authors do.
+func checkSize(v *skepv1.StackVariables) error {
+	values := proto.Size(&skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues()})
+	if values > MaxBytes || proto.Size(v)-values > MaxBytes {
 		return model.Invalidf("the variables of stack %s would exceed %d KiB: store large values with `skep secret create`",
 			v.GetStack(), MaxBytes>>10)
 	}

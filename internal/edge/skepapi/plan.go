@@ -64,7 +64,7 @@ func (a *API) plan(
 func (a *API) planRequest(
 	ctx context.Context, c api.ControlClient, r *http.Request, body *client.PlanRequest, warnings map[string][]string,
 ) (*skepv1.PlanStackRequest, error) {
-	req := &skepv1.PlanStackRequest{Stack: body.Stack, Prune: body.Prune, Inactive: body.Inactive}
+	req := &skepv1.PlanStackRequest{Stack: body.Stack, Prune: body.Prune, Inactive: body.Inactive, OnlyPrivileges: body.OnlyPrivileges}
 	add := func(to *[][]byte, m proto.Message) error {
 		data, err := proto.Marshal(m)
 		*to = append(*to, data)
@@ -94,6 +94,9 @@ func (a *API) planRequest(
 	}
 	found := make([][]string, len(specs))
 	imageresolve.ForEach(specs, func(i int, spec *api.ServiceSpec) {
+		if body.OnlyPrivileges {
+			return
+		}
 		name := spec.GetAnnotations().GetName()
 		old, _ := cluster.FindService(ctx, c, name, false) // nil for a new service; the plan reports other errors
 		if old.GetSpec().GetAnnotations().GetName() != name {

@@ -14,10 +14,13 @@ func (a *API) variableEndpoints() []Endpoint {
 	return []Endpoint{
 		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/variables", Role: users.Operator, Scope: httpapi.Filtered,
-			Doc:   "Returns the variables that are stored for the compose files of stacks, with their values.",
-			Query: []Param{{"stack", String, "Only this stack."}},
+			Doc: "Returns the variables that are stored for the compose files of stacks, with their values.",
+			Query: []Param{
+				{"stack", String, "Only this stack."},
+				{"deployment", Boolean, "Adds what a deployment needs to apply them, such as the environments of the services."},
+			},
 		}, skepv1.NewVariablesClient, skepv1.VariablesClient.ListVariables, func(r *http.Request, req *skepv1.ListVariablesRequest) {
-			req.Stack = r.URL.Query().Get("stack")
+			req.Stack, req.ForDeployment = r.URL.Query().Get("stack"), httpapi.Bool(r, "deployment")
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,

@@ -76,6 +76,10 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
+	if req.GetOnlyPrivileges() {
+		plan, err := privileges(ctx, state, req)
+		return plan, wire.ToStatus(err)
+	}
 	t := &stackTrial{
 		Ops: p.ops.DryRun(state), ctx: admission.SkipImageAccess(ctx), stack: req.GetStack(), before: state,
 		rollback: rollback, inactive: req.GetInactive(),

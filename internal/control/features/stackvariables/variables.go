@@ -5,7 +5,6 @@ package stackvariables
 import (
 	"context"
 	"io"
-	"maps"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
@@ -15,7 +14,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -45,18 +46,38 @@ func (o *Server) ListVariables(ctx context.Context, req *skepv1.ListVariablesReq
 	} else if v := variables.Records().Get(s, req.GetStack()); v != nil {
 		resp.Stacks = append(resp.Stacks, v)
 	}
+	if req.GetForDeployment() {
+		access, err := users.AccessOf(s, wire.PrincipalOf(ctx))
+		if err != nil {
+			return nil, wire.ToStatus(err)
+		}
+		resp.Admin, resp.Level = access.Role == users.Admin, uint32(s.Level())
+		for _, v := range resp.GetStacks() {
+			resp.Services = append(resp.Services, environments(s, v.GetStack())...)
+		}
+	}
 	return resp, nil
 }
 
+// environments describes the services of a stack.
+func environments(s *store.Snapshot, stack string) (list []*skepv1.ServiceEnvironment) {
+	for service := range s.ServicesOfStack(stack) {
+		list = append(list, &skepv1.ServiceEnvironment{
+			Stack: stack, Name: model.NameOf(service), Env: service.GetSpec().GetTask().GetContainer().GetEnv(),
+			CreatedLevel: rollout.Of(s, service).GetCreatedLevel(),
+		})
+	}
+	return list
+}
+
 // SetVariables sets and removes variables of a stack in the caller's scope.
-func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesRequest) (*skepv1.SetVariablesResponse, error) {
+func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesRequest) (resp *skepv1.SetVariablesResponse, err error) {
 	stack := req.GetStack()
 	if err := gitsource.CheckStack(stack); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelReleases)
-	resp := new(skepv1.SetVariablesResponse)
-	_, err := o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
+	_, err = o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := scope.CheckStack(ctx, s, stack); err != nil {
 			return err
@@ -64,13 +85,15 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		if err := featurelevel.Require(s, feature.LevelReleases, "stored variables"); err != nil {
 			return err
 		}
-		before := variables.Records().Get(s, stack).GetValues()
-		after, err := apply(before, req)
-		resp.Changed = !maps.Equal(before, after.GetValues())
-		switch {
-		case err != nil || !resp.GetChanged():
+		author, err := authorOf(ctx, s)
+		if err != nil {
 			return err
-		case len(after.GetValues()) == 0:
+		}
+		var after *skepv1.StackVariables
+		switch after, resp, err = variables.Change(variables.Records().Get(s, stack), req, author); {
+		case err != nil || !resp.GetChanged() && len(resp.GetAdopted()) == 0:
+			return err
+		case len(after.GetValues())+len(after.GetAuthors()) == 0:
 			return tx.Remove(model.Resources, variables.Records().Resource(s, stack).GetId())
 		}
 		return variables.Records().Put(tx, o.random, stack, after)
@@ -81,21 +104,12 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 	return resp, nil
 }
 
-// apply returns the variables after a request.
-func apply(before map[string]string, req *skepv1.SetVariablesRequest) (*skepv1.StackVariables, error) {
-	after := &skepv1.StackVariables{Stack: req.GetStack(), Values: map[string]string{}}
-	maps.Copy(after.GetValues(), before)
-	for _, name := range req.GetRemove() {
-		if _, exists := before[name]; !exists {
-			return nil, model.Errorf(model.NotFound, "stack %s has no variable %.40q: `skep env ls %[1]s` lists them", req.GetStack(), name)
-		}
-		delete(after.GetValues(), name)
+// authorOf describes the caller. It returns nil while a manager would drop authors.
+func authorOf(ctx context.Context, s *store.Snapshot) (author *variables.Author, _ error) {
+	who := wire.PrincipalOf(ctx)
+	access, err := users.AccessOf(s, who)
+	if err == nil && s.Allows(feature.LevelSafeguards) {
+		author = &variables.Author{User: who.GetWho(), Admin: access.Role == users.Admin}
 	}
-	for name, value := range req.GetSet() {
-		if err := variables.CheckOne(name, value); err != nil {
-			return nil, err
-		}
-		after.Values[name] = value
-	}
-	return after, variables.CheckSize(after)
+	return author, err
 }

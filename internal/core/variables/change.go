@@ -1,0 +1,72 @@
+package variables
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// Author is the user who last changed a variable.
+type Author = skepv1.VariableAuthor
+
+// IsOperator reports whether an author is known not to be an admin. A variable without an author counts as an admin's.
+func IsOperator(a *Author) bool { return a != nil && !a.GetAdmin() }
+
+// Change returns the variables after a request, and what has changed. before is nil if the stack has no variables, and
+// by is nil if the swarm cannot record authors yet.
+func Change(
+	before *skepv1.StackVariables, req *skepv1.SetVariablesRequest, by *Author,
+) (*skepv1.StackVariables, *skepv1.SetVariablesResponse, error) {
+	after := &skepv1.StackVariables{Stack: req.GetStack(), Values: map[string]string{}, Authors: map[string]*Author{}}
+	maps.Copy(after.GetValues(), before.GetValues())
+	maps.Copy(after.GetAuthors(), before.GetAuthors())
+	for _, name := range req.GetRemove() {
+		if !has(before, name) {
+			return nil, nil, model.Errorf(model.NotFound, "stack %s has no variable %.40q: `skep env ls %[1]s` lists them", req.GetStack(), name)
+		}
+		delete(after.GetValues(), name)
+	}
+	for name, value := range req.GetSet() {
+		if err := CheckOne(name, value); err != nil {
+			return nil, nil, err
+		}
+		after.Values[name] = value
+	}
+	resp := &skepv1.SetVariablesResponse{Changed: !maps.Equal(before.GetValues(), after.GetValues())}
+	names := slices.AppendSeq(slices.Clone(req.GetRemove()), maps.Keys(req.GetSet()))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if by != nil && attribute(before, after, name, by) {
+			resp.Adopted = append(resp.Adopted, name)
+		}
+	}
+	return after, resp, checkSize(after)
+}
+
+// has reports whether a variable has a value, or was removed by an operator.
+func has(v *skepv1.StackVariables, name string) bool {
+	_, isSet := v.GetValues()[name]
+	return isSet || v.GetAuthors()[name] != nil
+}
+
+// attribute records in after who has set or removed a variable. It reports whether an admin has adopted it unchanged.
+func attribute(before, after *skepv1.StackVariables, name string, by *Author) (isAdopted bool) {
+	former := before.GetAuthors()[name]
+	was, wasSet := before.GetValues()[name]
+	is, isSet := after.GetValues()[name]
+	isUnchanged := was == is && wasSet == isSet
+	if isUnchanged && (!by.GetAdmin() || former.GetAdmin()) {
+		return false
+	}
+	wasAdmins := wasSet && !IsOperator(former) || former.GetOverridesAdmin()
+	author := &Author{User: by.GetUser(), Admin: by.GetAdmin(), OverridesAdmin: wasAdmins && !by.GetAdmin()}
+	// The removal of an admin's value selects a default or an empty string in its place, so it is remembered.
+	if isSet || author.GetOverridesAdmin() {
+		after.Authors[name] = author
+	} else {
+		delete(after.GetAuthors(), name)
+	}
+	return isUnchanged
+}

@@ -1,0 +1,130 @@
+package variables
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+)
+
+const (
+	// A value of longValue bytes is masked even inside a word.
+	longValue = 8
+	// A value of fewer than shortValue bytes is masked only where a message quotes it.
+	shortValue = 4
+	// minPrefix is the length from which the beginning of a value is masked, since messages shorten long values.
+	minPrefix = 32
+)
+
+// Mask replaces stored values in messages by ${NAME}. The zero value replaces nothing.
+type Mask struct {
+	// Patterns are ordered so that a longer text precedes one that it contains.
+	Patterns []Pattern
+}
+
+// Pattern is one way in which a message can show the value of a variable.
+type Pattern struct {
+	Name, Text string
+	// OnlyQuoted is set for a text such as 1, true or error, which a message can also contain by coincidence.
+	OnlyQuoted bool
+}
+
+// NewMask returns the mask for some variables. public is text that is not confidential, such as the compose files.
+func NewMask(values map[string]string, public string) (m Mask) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		quoted := strconv.Quote(values[name])
+		texts := []string{strings.TrimSpace(values[name]), quoted[1 : len(quoted)-1]}
+		for line := range strings.Lines(values[name]) {
+			if line = strings.TrimSpace(line); len(line) >= longValue {
+				texts = append(texts, line)
+			}
+		}
+		slices.Sort(texts)
+		for _, text := range slices.Compact(texts) {
+			if text != "" {
+				m.Patterns = append(m.Patterns, Pattern{Name: name, Text: text, OnlyQuoted: isCommon(text) || strings.Contains(public, text)})
+			}
+		}
+	}
+	slices.SortStableFunc(m.Patterns, func(a, b Pattern) int { return cmp.Compare(len(b.Text), len(a.Text)) })
+	return m
+}
+
+// isCommon reports whether a text is very short, a short number or a short word in lower case.
+func isCommon(text string) bool {
+	consistsOf := func(class func(rune) bool) bool { return strings.TrimFunc(text, class) == "" }
+	return len(text) < shortValue || len(text) < longValue && (consistsOf(unicode.IsLower) || consistsOf(unicode.IsDigit))
+}
+
+// Text returns a message without the values.
+func (m Mask) Text(message string) string {
+	if len(m.Patterns) == 0 {
+		return message
+	}
+	var out strings.Builder
+	for i := 0; i < len(message); {
+		if name, length := m.match(message[:i], message[i:]); length > 0 {
+			out.WriteString("${" + name + "}")
+			i += length
+		} else {
+			out.WriteByte(message[i])
+			i++
+		}
+	}
+	return out.String()
+}
+
+// match returns the variable whose value is at the beginning of rest, and its length there.
+func (m Mask) match(before, rest string) (name string, length int) {
+	if strings.HasSuffix(before, "${") { // a name, perhaps of an earlier mask
+		return "", 0
+	}
+	for _, p := range m.Patterns {
+		n := 0
+		for n < min(len(p.Text), len(rest)) && p.Text[n] == rest[n] {
+			n++
+		}
+		if n >= min(len(p.Text), minPrefix) && p.fits(before, rest[n:]) {
+			return p.Name, n
+		}
+	}
+	return "", 0
+}
+
+// fits reports whether the text of the pattern, between two others, is likely to be the value.
+func (p Pattern) fits(before, after string) bool {
+	if p.OnlyQuoted {
+		isEnclosed := func(quote string) bool { return strings.HasSuffix(before, quote) && strings.HasPrefix(after, quote) }
+		endsLine := strings.HasSuffix(before, ": ") && (after == "" || after[0] == '\n')
+		return isEnclosed(`"`) || isEnclosed("'") || endsLine
+	}
+	isInWord := before != "" && isAlphanumeric(before[len(before)-1]) || after != "" && isAlphanumeric(after[0])
+	return len(p.Text) >= longValue || !isInWord
+}
+
+func isAlphanumeric(b byte) bool { return unicode.IsLetter(rune(b)) || unicode.IsDigit(rune(b)) }
+
+// Error returns an error that wraps err, which may be nil, and whose message is without the values.
+func (m Mask) Error(err error) error {
+	if err == nil {
+		return nil
+	}
+	text := m.Text(err.Error())
+	if text == err.Error() {
+		return err
+	}
+	return maskedError{text: text + "\n" + MaskNote, cause: err}
+}
+
+// MaskNote explains a message in which a Mask has replaced a value.
+const MaskNote = "stored variables are shown by name: `skep env ls --values` has their values"
+
+type maskedError struct {
+	text  string
+	cause error
+}
+
+func (e maskedError) Error() string { return e.text }
+func (e maskedError) Unwrap() error { return e.cause }
