@@ -11,15 +11,16 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// PruneProjectFiles removes the configs and secrets that were generated from the files of a stack's project, unless they
-// are wanted or a service, a task or a revision refers to a version of them.
-func PruneProjectFiles(tx *store.Tx, stack string, wanted func(id string) bool) error {
+// PruneGenerated removes the configs and secrets that were generated from the files and variables of a stack's project,
+// unless they are wanted or a service, a task or a revision refers to a version of them.
+func PruneGenerated(tx *store.Tx, stack string, wanted func(id string) bool) error {
 	s := tx.Snapshot().Whole()
 	var used map[string]bool
 	for _, table := range []model.Table{model.Configs, model.Secrets} {
 		for o := range s.OfStack(table, stack) {
 			a := model.AnnotationsOf(o)
-			if a.GetLabels()[volumespec.FilesSourceLabel] == "" || stackname.FromLabel(a) != stack || wanted(o.GetId()) {
+			isGenerated := a.GetLabels()[volumespec.FilesSourceLabel] != "" || a.GetLabels()[secretspec.VariableLabel] != ""
+			if !isGenerated || stackname.FromLabel(a) != stack || wanted(o.GetId()) {
 				continue
 			}
 			if used == nil {

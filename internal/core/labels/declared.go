@@ -213,7 +213,7 @@ func internal() []Label {
 	add([]Object{Engine, Task}, model.NoRootLabel)
 	add([]Object{Task}, containeropt.AllowedLabel, containeropt.HardenedLabel, workload.ReplacesLabel, workload.StartsBesideLabel,
 		volumespec.FormerMountsLabel, workload.EvictedLabel, volumespec.VolumeFenceLabel, model.ConfinedLabel, "skep.trust")
-	add([]Object{Secret}, secretspec.FormerSecretLabel, secretspec.SecretVersionLabel)
+	add([]Object{Secret}, secretspec.FormerSecretLabel, secretspec.SecretVersionLabel, secretspec.VariableLabel)
 	add([]Object{Config}, secretspec.FormerConfigLabel, secretspec.ConfigVersionLabel)
 	add([]Object{Secret, Config}, volumespec.FilesSourceLabel, secretspec.RemovedLabel)
 	add([]Object{Task}, secretspec.SkippedLabel, routespec.ExposedPortLabel)

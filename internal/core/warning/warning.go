@@ -27,6 +27,14 @@ const (
 	ProtectionEnds  Code = "protection-ends"
 )
 
+// The codes of warnings about stored and secret variables.
+const (
+	VariableIgnored    Code = "variable-ignored"
+	VariableWithheld   Code = "variable-withheld"
+	VariableExposed    Code = "variable-exposed"
+	VariableUnverified Code = "variable-unverified"
+)
+
 // The codes of the remaining warnings, by their subject.
 const (
 	Auth      Code = "auth"

@@ -10,16 +10,15 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/compose-spec/compose-go/v2/cli"
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/skep-dev/skep/internal/platform/textfile"
 )
 
-// readEnvFiles makes the loader parse env_file and label_file as this package parses .env, and files in raw format
+// registerEnvFormats makes the loader parse env_file and label_file as this package parses .env, and files in raw format
 // as `docker stack deploy` parses all env files.
-var readEnvFiles = sync.OnceFunc(func() { //nolint:gochecknoglobals // the loader's table of formats is global
+var registerEnvFormats = sync.OnceFunc(func() { //nolint:gochecknoglobals // the loader's table of formats is global
 	dotenv.RegisterFormat(rawFormat, func(r io.Reader, name string, found map[string]string, lookup func(string) (string, bool)) error {
 		data, err := io.ReadAll(r)
 		if err != nil {
@@ -32,17 +31,20 @@ var readEnvFiles = sync.OnceFunc(func() { //nolint:gochecknoglobals // the loade
 		if err != nil {
 			return fmt.Errorf("read env file: %w", err)
 		}
-		return variables(name, data, found, lookup)
+		return parseDotEnv(name, data, found, lookup)
 	})
 })
 
-// variables adds the variables of an env file to those found in earlier ones.
-func variables(name string, data []byte, found map[string]string, lookup func(string) (string, bool)) error {
+// parseDotEnv adds the variables of an env file to those found in earlier ones.
+func parseDotEnv(name string, data []byte, found map[string]string, lookup func(string) (string, bool)) error {
 	data, err := textfile.Decode(name, data)
 	if err != nil {
 		return fmt.Errorf("read env file: %w", err)
 	}
-	more, err := dotenv.ParseWithLookup(bytes.NewReader(data), func(key string) (string, bool) {
+	parse := func(lookup lookupFunc) (map[string]string, error) {
+		return dotenv.ParseWithLookup(bytes.NewReader(data), lookup)
+	}
+	more, err := keepTags(parse, func(key string) (string, bool) {
 		if value, ok := lookup(key); ok {
 			return value, true
 		}
@@ -94,13 +96,14 @@ func readOtherwise(services any, values types.Mapping) []finding {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		service, _ := all[name].(map[string]any)
 		files, _ := service["env_file"].([]any)
+		earlier := types.Mapping{}
 		for i, one := range files {
 			file, _ := one.(map[string]any)
 			path, _ := file["path"].(string)
 			if file["format"] == rawFormat {
 				continue
 			}
-			if keys := differing(path, values.Resolve); len(keys) > 0 {
+			if keys := differing(path, earlier, values.Resolve); len(keys) > 0 {
 				out = append(out, finding{path: fmt.Sprintf("services.%s.env_file[%d]", name, i), said: fmt.Sprintf(
 					"`docker stack deploy` gives other values to %s, as it takes quotes, # and $ literally; with `format: raw` beside the path, "+
 						"`skep deploy` does, too", some(keys))})
@@ -110,34 +113,32 @@ func readOtherwise(services any, values types.Mapping) []finding {
 	return out
 }
 
-// differing returns the variables of an env file whose values depend on the parser. Errors are left to the loader
-// to report.
-func differing(path string, lookup func(string) (string, bool)) []string {
+// differing returns the variables of an env file whose values depend on the parser, and adds all to those of earlier
+// files. Errors are reported when the environment is resolved.
+func differing(path string, earlier types.Mapping, lookup func(string) (string, bool)) []string {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil
 	}
-	ours, theirs := map[string]string{}, map[string]string{}
-	if variables(path, data, ours, lookup) != nil || literal(path, data, theirs, lookup) != nil {
+	ours, theirs := earlier.Clone(), earlier.Clone()
+	if parseDotEnv(path, data, ours, lookup) != nil || literal(path, data, theirs, lookup) != nil {
 		return nil
 	}
+	maps.Copy(earlier, ours)
 	maps.DeleteFunc(ours, func(key, value string) bool { return theirs[key] == value })
 	return slices.Sorted(maps.Keys(ours))
 }
 
-// dotEnv adds the variables from the env files that are not set in the environment.
-func dotEnv(o *cli.ProjectOptions) error {
-	found := types.Mapping{}
-	for _, file := range o.EnvFiles {
+// readDotEnvFiles adds the variables of some env files to found. Their values may refer to the given variables.
+func readDotEnvFiles(files []string, found, given types.Mapping) error {
+	for _, file := range files {
 		data, err := os.ReadFile(file)
 		if err != nil {
 			return fmt.Errorf("read env file: %w", err)
 		}
-		given := func(key string) (string, bool) { value, ok := o.Environment[key]; return value, ok }
-		if err := variables(file, data, found, given); err != nil {
+		if err := parseDotEnv(file, data, found, given.Resolve); err != nil {
 			return err
 		}
 	}
-	o.Environment.Merge(found)
 	return nil
 }

@@ -47,6 +47,12 @@ func listen() (l *listener, stop func()) {
 	}
 }
 
+// mute discards the lines that are logged until its result is called.
+func (l *listener) mute() (unmute func()) {
+	before := len(l.lines)
+	return func() { l.lines = l.lines[:before] }
+}
+
 // Levels implements [logrus.Hook].
 func (l *listener) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
 

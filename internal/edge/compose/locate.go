@@ -25,16 +25,32 @@ type location struct {
 	// listed is set if COMPOSE_FILE named the files.
 	listed bool
 	found  []finding
+	// dotEnv are the variables of the files .env.
+	dotEnv types.Mapping
 }
 
 // locate finds the compose files and variables in the order of Compose: the environment, then the env files or the
 // .env of the working directory, which may set COMPOSE_FILE, then the .env beside the first compose file.
-func locate(o Options) (*location, error) {
+// Stored variables replace those of .env, and yield to the environment and to Options.EnvFiles.
+func locate(o Options, stored map[string]string) (*location, error) {
+	l := &location{dotEnv: types.Mapping{}}
+	dotEnv := func(options *cli.ProjectOptions) error {
+		found := types.Mapping{}
+		if len(o.EnvFiles) > 0 {
+			found.Merge(stored)
+		} else {
+			options.Environment.Merge(stored)
+			defer l.dotEnv.Merge(found)
+		}
+		err := readDotEnvFiles(options.EnvFiles, found, options.Environment)
+		options.Environment.Merge(found)
+		return err
+	}
 	options, err := cli.NewProjectOptions(o.Files, cli.WithEnv(o.Env), cli.WithEnvFiles(o.EnvFiles...), dotEnv)
 	if err != nil {
 		return nil, err
 	}
-	l := &location{ProjectOptions: options, first: maps.Clone(options.Environment)}
+	l.ProjectOptions, l.first = options, maps.Clone(options.Environment)
 	if l.listed = len(o.Files) == 0 && l.first[consts.ComposeFilePath] != ""; l.listed {
 		if err := cli.WithConfigFileEnv(options); err != nil {
 			return nil, err

@@ -49,7 +49,9 @@ func TestSandbox(t *testing.T) {
 	if stack, err := sandbox.Load(t.Context(), web, "other", compose.Attachments{}); err != nil || stack.Name != "other" {
 		t.Errorf("with a name from outside: %v %v", stack, err)
 	}
-	stored := compose.Attachments{Variables: map[string]map[string]string{"shop": {"TAG": "2"}, "blog": {"TAG": "3"}}}
+	stored := compose.Attachments{Variables: map[string]compose.Stored{
+		"shop": {Values: map[string]string{"TAG": "2"}}, "blog": {Values: map[string]string{"TAG": "3"}},
+	}}
 	stack, err = sandbox.Load(t.Context(), "services: {web: {image: 'web:${TAG}'}}", "shop", stored)
 	if err != nil || stack.Services[0].Spec.TaskTemplate.ContainerSpec.Image != "web:2" {
 		t.Errorf("with stored variables: %+v, %v", stack, err)

@@ -31,6 +31,10 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	case c.Image == "":
 		return Service{}, fmt.Errorf("%s.image: the service needs an image", at)
 	}
+	moved, err := s.moveSecretVariables(&c)
+	if err != nil {
+		return Service{}, err
+	}
 	d := c.Deploy
 	if d == nil {
 		d = &types.DeployConfig{}
@@ -67,6 +71,8 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	if err := errors.Join(errs...); err != nil {
 		return Service{}, err
 	}
+	spec.Secrets = append(spec.Secrets, moved...)
+	slices.SortFunc(spec.Secrets, compareSecrets)
 	if len(security) > 0 {
 		own[containeropt.OptionLabel("security-opt")] = containeropt.OptionList(security)
 	}

@@ -7,23 +7,21 @@
 package compose
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/platform/textfile"
+	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // LabelImage is the label in which `docker stack deploy` records a service's image as written in the compose file.
@@ -45,7 +43,7 @@ type Options struct {
 	Build bool
 	// Stored, if not nil, returns the variables that the swarm stores for a stack. A secret without a local value is then
 	// expected in the swarm too.
-	Stored func(stack string) (map[string]string, error) `json:"-"`
+	Stored func(stack string) (Stored, error) `json:"-"`
 }
 
 // Stack is the desired state that compose files describe.
@@ -67,6 +65,10 @@ type Stack struct {
 	Notes []string
 	// Defaults are the places where the default of an unset variable is used.
 	Defaults []Default `json:"-"`
+	// Mask hides the stored values in messages about the stack.
+	Mask variables.Mask `json:",omitzero"`
+	// VariableUses are what the deployment must check if its user is an admin.
+	VariableUses []VariableUse `json:",omitempty"`
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.
 	Inactive []string `json:",omitempty"`
 	// FormerName is the name that Skep derived before 0.6.0, if it differs. Former is the stack under that name, or
@@ -94,6 +96,10 @@ type Service struct {
 	Optional []string `json:",omitempty"`
 	// Build describes how to build the image. It is nil if the service has no build key.
 	Build *Build `json:",omitempty"`
+	// LacksDotEnv is set if the project's .env is one of its env files, and is missing.
+	LacksDotEnv bool `json:",omitempty"`
+	// Warnings are about the stored variables in its environment.
+	Warnings []warning.Warning `json:",omitempty"`
 }
 
 // Secret is a secret to create, or an external one that must exist.
@@ -108,163 +114,6 @@ type Secret struct {
 type Config struct {
 	Spec     swarm.ConfigSpec
 	External bool
-}
-
-// Load reads compose files. Errors name the file, service and key that they are about.
-func Load(ctx context.Context, o Options) (*Stack, error) {
-	heard, stop := listen()
-	defer stop()
-	gaps := missing{}
-	included := newIncludes()
-	defer included.close()
-	var defaults []Default
-	src, err := read(ctx, o, included, func(text []byte, values types.Mapping) {
-		gaps.look(heard, text, values)
-		defaults = append(defaults, findDefaults(text, values)...)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read compose file: %w", err)
-	}
-	name, err := src.givenName(o)
-	if err != nil {
-		return nil, err
-	}
-	project, found, err := src.project(ctx, o, name)
-	if err != nil {
-		return nil, err
-	}
-	found = slices.DeleteFunc(found, func(f finding) bool { return !selected(f.path, project) })
-	if err := refuse(found); err != nil {
-		return nil, err
-	}
-	s, err := stackOf(project, src.spellings, o)
-	if err != nil {
-		return nil, err
-	}
-	if !o.Build {
-		s.noteUnbuilt()
-	}
-	s.Defaults = defaults
-	s.Notes = slices.Concat(gaps.notes(heard, project), notes(found), s.Notes)
-	if former := src.formerName(src.dir, src.details.ConfigFiles); o.Name == "" && former != "" && former != s.Name {
-		s.FormerName = former
-		if project, _, err := src.project(ctx, o, former); err == nil {
-			s.Former, _ = stackOf(project, src.spellings, o) // documented
-		}
-	}
-	return s, nil
-}
-
-// source holds the contents of the compose files. They are read once, since they can be pipes.
-type source struct {
-	*location
-
-	dir       string
-	details   *types.ConfigDetails
-	included  *includes
-	spellings spellings
-}
-
-// read finds and reads the files, and calls see for each.
-func read(ctx context.Context, o Options, included *includes, see func(text []byte, values types.Mapping)) (*source, error) {
-	for _, f := range o.Files {
-		if f == "-" {
-			continue
-		}
-		if _, err := os.Stat(f); err != nil {
-			return nil, err
-		}
-	}
-	readEnvFiles()
-	if dir, err := os.Getwd(); err == nil { // shells set it, but sudo and cron may not
-		o.Env = append([]string{"PWD=" + dir}, o.Env...)
-	}
-	l, err := locate(o)
-	if err != nil {
-		return nil, err
-	}
-	dir, err := l.GetWorkingDir()
-	if err != nil {
-		return nil, err
-	}
-	details, err := l.ReadConfigFiles(ctx, dir, l.ProjectOptions)
-	if err != nil {
-		return nil, err
-	}
-	for i, f := range details.ConfigFiles {
-		if details.ConfigFiles[i].Content, err = textfile.Decode(f.Filename, f.Content); err != nil {
-			return nil, err
-		}
-	}
-	if l, err = l.withStored(o, dir, details.ConfigFiles); err != nil {
-		return nil, err
-	}
-	for i, f := range details.ConfigFiles {
-		text := keepHashes(f.Content)
-		see(text, l.Environment)
-		if err := checkFile(f.Filename, text, dir, map[string]bool{}); err != nil {
-			return nil, err
-		}
-		if details.ConfigFiles[i].Content, err = included.rewrite(text, dir); err != nil {
-			return nil, err
-		}
-	}
-	return &source{location: l, dir: dir, details: details, included: included, spellings: newSpellings()}, nil
-}
-
-// project parses the files under the given name; "" uses the name from the files or their directory. found lists
-// the keys that a swarm does not honour, including those of inactive services.
-func (s *source) project(ctx context.Context, o Options, name string) (project *types.Project, found []finding, err error) {
-	details := *s.details
-	details.ConfigFiles, details.Environment = slices.Clone(details.ConfigFiles), maps.Clone(s.Environment) // the loader writes to both
-	derived := name == ""
-	given := !derived
-	if derived {
-		name = loader.NormalizeProjectName(filepath.Base(s.dir))
-	}
-	settings := func(l *loader.Options) {
-		l.SetProjectName(name, given)
-		l.Profiles = activeProfiles(o, s.Environment)
-		s.spellings.observe(l.Interpolate)
-	}
-	model, err := loader.LoadModelWithContext(ctx, details, settings)
-	if err != nil {
-		return nil, nil, explain(s.included.named(err))
-	}
-	if chosen, ok := model["name"].(string); ok {
-		name, given = chosen, true
-	}
-	if name == "" {
-		return nil, nil, errors.New("the stack has no name: set it with --name, or with the key name in the file")
-	}
-	// before the model is consumed
-	found = slices.Concat(s.found, newTable().find(model), readOtherwise(model["services"], details.Environment))
-	if derived {
-		found = append(found, renamed(name, s.dir, details.ConfigFiles, details.Environment)...)
-	}
-	driven(model["secrets"])
-	dependencies, err := takeDependencies(model["services"])
-	if err == nil {
-		project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
-	}
-	if err == nil {
-		err = dependencies.restore(project)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("read compose file: %w", err)
-	}
-	return project, found, nil
-}
-
-// driven sets a placeholder file on secrets that come from a driver: the loader requires a source for each secret
-// and does not accept a driver as one. The file is never read.
-func driven(secrets any) {
-	all, _ := secrets.(map[string]any)
-	for _, one := range all {
-		if s, ok := one.(map[string]any); ok && s["driver"] != nil && s["file"] == nil && s["environment"] == nil {
-			s["file"] = os.DevNull
-		}
-	}
 }
 
 func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {

@@ -4,53 +4,80 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/skep-dev/skep/internal/core/variables"
 )
+
+// Stored is what the swarm knows about the variables of a stack.
+type Stored struct {
+	Values  map[string]string
+	Authors map[string]*variables.Author
+	// ForAdmin is set if the user who deploys has the role admin.
+	ForAdmin bool
+	// Services are the deployed services, by name.
+	Services map[string]DeployedService
+	// HasOldManager is set if the swarm cannot tell yet which services are older than Skep 1.1.0. All then count as older.
+	HasOldManager bool
+}
+
+// DeployedService is a service that the swarm has.
+type DeployedService struct {
+	// Env has the plain variables of its spec.
+	Env types.Mapping
+	// IsOld is set if it was created before Skep 1.1.0.
+	IsOld bool
+}
 
 // Attachments are what a compose file that is received over the network may refer to.
 type Attachments struct {
 	// Files were sent with it, by path relative to it.
 	Files map[string][]byte
 	// Variables are the stored variables that its sender may read, by stack.
-	Variables map[string]map[string]string
+	Variables map[string]Stored
 }
 
 // Stored is Options.Stored.
-func (a Attachments) Stored(stack string) (map[string]string, error) { return a.Variables[stack], nil }
+func (a Attachments) Stored(stack string) (Stored, error) { return a.Variables[stack], nil }
 
-// withStored returns the location with the variables that the swarm stores for the stack of some files. They replace
-// those of .env, and yield to the environment and to Options.EnvFiles.
-func (l *location) withStored(o Options, dir string, files []types.ConfigFile) (*location, error) {
+// readStored returns the variables that the swarm stores for the stack of some files.
+func (l *location) readStored(o Options, dir string, files []types.ConfigFile) (Stored, error) {
 	name, err := l.givenName(o)
 	if err != nil || o.Stored == nil {
-		return l, nil //nolint:nilerr // Load reports an invalid name
+		return Stored{}, nil //nolint:nilerr // Load reports an invalid name
 	}
-	stored, err := o.Stored(cmp.Or(name, derivedName(dir, files, l.Environment)))
-	if err != nil || len(stored) == 0 {
-		return l, err
+	return o.Stored(cmp.Or(name, derivedName(dir, files, l.Environment)))
+}
+
+// storedNotes says where the value of a variable comes from if the swarm and the client have different ones.
+func (s *source) storedNotes(t *trace) (notes []string) {
+	var replacing, replaced []string
+	for _, name := range slices.Sorted(maps.Keys(s.stored.Values)) {
+		value := s.stored.Values[name]
+		if s.Environment[name] != value && t.looked[name] {
+			replaced = append(replaced, name)
+		}
+		if local, isSet := s.dotEnv[name]; isSet && local != value && t.uses.has(name) {
+			replacing = append(replacing, name)
+		}
 	}
-	if len(o.EnvFiles) > 0 {
-		l.Environment.Merge(stored)
-		return l, nil
+	if len(replacing) > 0 {
+		notes = append(notes, ".env: the swarm stores other values for "+some(replacing)+", which replace these: see `skep env ls`")
 	}
-	o.Env = slices.Concat(pairs(stored), o.Env) // .env may refer to them
-	merged, err := locate(o)
-	if err != nil {
-		return nil, err
-	}
-	replaced := slices.DeleteFunc(slices.Sorted(maps.Keys(stored)), func(key string) bool {
-		local, isSet := l.Environment[key]
-		return !isSet || local == merged.Environment[key]
-	})
 	if len(replaced) > 0 {
-		merged.found = append(merged.found, finding{path: ".env", said: "the swarm stores other values for " + some(replaced) +
-			", which are used: see `skep env ls`"})
+		notes = append(notes, "where the files refer to "+some(replaced)+", your environment or --env-file overrides the stored value")
 	}
-	return merged, nil
+	return notes
+}
+
+// mask returns the mask for the stored values, given the text of the compose files.
+func (s *source) mask(stack string) variables.Mask {
+	return variables.NewMask(s.stored.Values, stack+"\n"+strings.Join(s.texts, "\n"))
 }
 
 // ReadEnvFile adds the variables of a file in the format of .env to found. Its values may refer to the environment.
 func ReadEnvFile(name string, data []byte, found, environment map[string]string) error {
-	return variables(name, data, found, types.Mapping(environment).Resolve)
+	return parseDotEnv(name, data, found, types.Mapping(environment).Resolve)
 }

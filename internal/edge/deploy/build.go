@@ -101,7 +101,7 @@ func (p *Deployment) buildService(ctx context.Context, s compose.Service, image 
 		return err
 	}
 	p.announceBuild(image, s)
-	out := buildsecrets.NewMasker(p.o.Err, s.Build.Secrets)
+	out := buildsecrets.NewMasker(p.o.Err, s.Build.Secrets, p.stack.Mask.Text)
 	defer out.Flush() //nolint:errcheck // there is no other place to report to
 	return explainBuild(p.buildImage(ctx, s.Build, image, out))
 }
@@ -219,5 +219,5 @@ func (p *Deployment) allCredentials() map[string]registry.AuthConfig {
 
 // announceBuild precedes the output of a build. It is not among the deployment's warnings.
 func (p *Deployment) announceBuild(image string, s compose.Service) {
-	_, _ = fmt.Fprintf(p.o.Err, "building image %s for service %s\n", image, s.Spec.Name) // a write error must not stop the deployment
+	_, _ = fmt.Fprintf(p.o.Err, "building image %s for service %s\n", p.stack.Mask.Text(image), s.Spec.Name) // not worth a failure
 }

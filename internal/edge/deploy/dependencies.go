@@ -138,7 +138,7 @@ func (p *Deployment) follow(ctx context.Context, what awaited, s *stall) (*watch
 	}
 	w := p.watch(what.key, g)
 	w.stall = s
-	return w, follow(ctx, p.newFeed(), []*watch{w}, p.o.NewProgress())
+	return w, follow(ctx, p.newFeed(), []*watch{w}, p.newProgress())
 }
 
 // runsOnce reports whether another service waits for the completion of one that is not a job.

@@ -168,12 +168,18 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.checkOnly(); err != nil {
 		return err
 	}
+	if err := p.checkSelections(); err != nil {
+		return err
+	}
 	addsImages := p.o.LoadImages != nil || slices.ContainsFunc(p.stack.Services, p.builds)
 	p.prefetch(ctx, !addsImages)
 	if err := p.resolveBinds(ctx); err != nil {
 		return err
 	}
 	p.narrow()
+	if err := p.checkPrivileges(ctx); err != nil {
+		return err
+	}
 	if p.o.LoadImages != nil {
 		if err := p.o.LoadImages(ctx); err != nil {
 			return err
@@ -192,6 +198,7 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
+	p.warnOfVariables()
 	if p.o.DryRun || p.o.Unattended {
 		p.noteDefaults()
 	}
@@ -250,7 +257,7 @@ func (p *Deployment) Wait(ctx context.Context) error {
 	defer cancel()
 	p.waited = p.watches()
 	defer p.warnOfTasks()
-	return p.afterNewSecrets(follow(ctx, p.newFeed(), p.waited, p.o.NewProgress()))
+	return p.afterNewSecrets(follow(ctx, p.newFeed(), p.waited, p.newProgress()))
 }
 
 func (p *Deployment) newFeed() *feed {

@@ -119,7 +119,7 @@ func (f *follower) observe(record *skepv1.Deployment) {
 	for _, m := range messages[f.shown:] {
 		switch f.show = nil; m.GetKind() {
 		case skepv1.DeploymentMessage_KIND_PROGRESS:
-			f.show = f.o.NewProgress()
+			f.show = f.newProgress()
 			f.show([]string{m.GetText()})
 		case skepv1.DeploymentMessage_KIND_CHANGE:
 			f.report("%s", m.GetText())

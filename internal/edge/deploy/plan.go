@@ -75,6 +75,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	for _, s := range p.ready {
 		s.unchanged = s.before != nil && unchanged[s.spec.Name]
 	}
+	p.maskPlan(plan)
 	return plan, nil
 }
 
@@ -123,7 +124,10 @@ func (p *Deployment) request() skepclient.PlanRequest {
 		}
 	}
 	for _, s := range p.stack.Services {
-		r.Services = append(r.Services, p.ready[s.Key].spec)
+		if ready := p.ready[s.Key]; ready != nil {
+			s.Spec = ready.spec
+		}
+		r.Services = append(r.Services, s.Spec)
 	}
 	return r
 }

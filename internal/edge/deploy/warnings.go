@@ -19,7 +19,8 @@ func (p *Deployment) Warnings() []warning.Warning { return p.warned }
 func (p *Deployment) warn(code warning.Code, texts ...string) {
 	for _, text := range texts {
 		text = strings.TrimSpace(text)
-		if !slices.Contains(warning.Texts(p.warned), text) && !slices.Contains(p.muted, text) {
+		isMuted := slices.Contains(p.muted, text)
+		if text = p.stack.Mask.Text(text); !isMuted && !slices.Contains(warning.Texts(p.warned), text) {
 			p.warned = append(p.warned, warning.Warning{Code: code, Text: text})
 			_, _ = fmt.Fprintln(p.o.Err, text) // a write error must not stop the deployment
 		}

@@ -15,12 +15,13 @@ const minMasked = 4
 // secret may arrive in pieces; the builder limits the output of a step.
 type Masker struct {
 	out      io.Writer
-	replacer *strings.Replacer // nil if there is nothing to mask
+	replacer *strings.Replacer
+	also     func(lines string) string
 	pending  []byte
 }
 
-// NewMasker returns a Masker that writes to out. Call Flush after the last write.
-func NewMasker(out io.Writer, values Values) *Masker {
+// NewMasker returns a Masker that writes to out. also masks other text in whole lines. Call Flush after the last write.
+func NewMasker(out io.Writer, values Values, also func(lines string) string) *Masker {
 	var lines, pairs []string
 	for _, value := range values {
 		for line := range strings.Lines(string(value)) {
@@ -29,21 +30,15 @@ func NewMasker(out io.Writer, values Values) *Masker {
 			}
 		}
 	}
-	if len(lines) == 0 {
-		return &Masker{out: out}
-	}
 	slices.SortFunc(lines, func(a, b string) int { return len(b) - len(a) }) // one may begin with another
 	for _, line := range lines {
 		pairs = append(pairs, line, "***")
 	}
-	return &Masker{out: out, replacer: strings.NewReplacer(pairs...)}
+	return &Masker{out: out, replacer: strings.NewReplacer(pairs...), also: also}
 }
 
 // Write implements [io.Writer].
 func (m *Masker) Write(p []byte) (n int, err error) {
-	if m.replacer == nil {
-		return m.out.Write(p)
-	}
 	end := bytes.LastIndexByte(p, '\n') + 1
 	if end > 0 {
 		m.pending = append(m.pending, p[:end]...)
@@ -58,7 +53,7 @@ func (m *Masker) Flush() error {
 	if len(m.pending) == 0 {
 		return nil
 	}
-	_, err := io.WriteString(m.out, m.replacer.Replace(string(m.pending)))
+	_, err := io.WriteString(m.out, m.also(m.replacer.Replace(string(m.pending))))
 	m.pending = m.pending[:0]
 	return err
 }

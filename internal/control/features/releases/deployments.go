@@ -91,7 +91,7 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
 			return err
 		}
-		if err := history.PruneProjectFiles(tx, stack, func(id string) bool { return refersTo(record, id) }); err != nil {
+		if err := history.PruneGenerated(tx, stack, func(id string) bool { return refersTo(record, id) }); err != nil {
 			return err
 		}
 		resp.Id, record.Started = id, timestamppb.New(tx.Now())

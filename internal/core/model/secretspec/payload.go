@@ -29,6 +29,9 @@ const (
 	ConfigVersionLabel = "skep.config.version"
 )
 
+// VariableLabel marks a secret into which a deployment has moved a variable of a service, and holds the variable's name.
+const VariableLabel = "skep.secret.variable"
+
 // RemovedLabel marks a secret or config that a user has removed while an unfinished update needed it, and holds its name.
 // Users do not see such an object.
 const RemovedLabel = "skep.removed"

@@ -24,10 +24,18 @@ func envCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "env",
 		Short: "Store the variables of a stack's compose files",
 		Long: `Store variables in the swarm, so that every deployment of a stack has them: yours, a colleague's and those
-from git. They fill ${NAME} in the compose files, and secrets with the key environment.
+from git. They fill ${NAME} in the compose files, and secrets with the key environment. A service with
+env_file: .env gets all of them, except the values of secrets, and the file may then be missing.
 
-They override the values in .env. The environment of skep deploy and its --env-file take precedence.
-The swarm keeps them like secrets, but the operators of the stack can read them.`,
+They override the values in .env. In ${NAME}, the environment of skep deploy and its --env-file take
+precedence.
+
+The swarm stores them encrypted. The operators of the stack can read them. Viewers can read a value
+once it is in a service's environment, unless the service lists it in the label skep.secret.env.
+
+The swarm records who sets each variable. An admin's deployment refuses an operator's value if it would
+change a service with access to its hosts, or select a file of the admin's computer. The admin adopts
+the value by setting it.`,
 		Example: `  skep env set shop DOMAIN=shop.example.com
   skep env set shop --env-file .env
   skep env ls shop`,
@@ -43,7 +51,7 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 		Use:     "ls [STACK]",
 		Aliases: []string{"list"},
 		Short:   "List the stored variables",
-		Long:    `List the variables of one stack, or of all. The values are hidden unless you ask for them.`,
+		Long:    `List the variables of one stack, or of all, and who set them. The values are hidden unless you ask for them.`,
 		Example: `  skep env ls shop --values`,
 		Args:    cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -53,12 +61,15 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 			}
 			var rows [][]string
 			for _, stack := range list.GetStacks() {
-				for _, name := range slices.Sorted(maps.Keys(stack.GetValues())) {
-					value := strconv.Quote(stack.GetValues()[name])
-					if !withValues {
+				for _, name := range namesOf(stack) {
+					value, isSet := stack.GetValues()[name]
+					switch value = strconv.Quote(value); {
+					case !isSet:
+						value = "(removed)"
+					case !withValues:
 						value, stack.Values[name] = redact.Hidden, redact.Hidden
 					}
-					rows = append(rows, []string{stack.GetStack(), name, value})
+					rows = append(rows, []string{stack.GetStack(), name, value, describeAuthor(stack.GetAuthors()[name])})
 				}
 			}
 			return a.PrintResponse(list, func() error {
@@ -66,12 +77,29 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 					a.Infof("no variables: store some with `skep env set`")
 					return nil
 				}
-				return a.Table([]string{"STACK", "NAME", "VALUE"}, rows)
+				return a.Table([]string{"STACK", "NAME", "VALUE", "SET BY"}, rows)
 			})
 		},
 	}
 	c.Flags().BoolVar(&withValues, "values", false, "show the values")
 	return c
+}
+
+// namesOf returns the sorted names of the variables of a stack, with those whose removal no admin has confirmed.
+func namesOf(v *skepv1.StackVariables) []string {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(v.GetValues())), maps.Keys(v.GetAuthors()))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func describeAuthor(a *variables.Author) string {
+	switch {
+	case a == nil:
+		return "not recorded"
+	case variables.IsOperator(a):
+		return a.GetUser() + " (operator)"
+	}
+	return strings.TrimSpace(a.GetUser() + " (admin)")
 }
 
 func envSetCommand(a *cmdutil.App) *cobra.Command {
@@ -163,7 +191,7 @@ func envRmCommand(a *cmdutil.App) *cobra.Command {
 					return err
 				}
 				for _, stack := range list.GetStacks() {
-					req.Remove = slices.Sorted(maps.Keys(stack.GetValues()))
+					req.Remove = namesOf(stack)
 				}
 			}
 			return changeVariables(c.Context(), a, req, "removed")
@@ -176,8 +204,12 @@ func envRmCommand(a *cmdutil.App) *cobra.Command {
 // changeVariables sends a change, and says how to apply it.
 func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariablesRequest, done string) error {
 	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).SetVariables, req), func(resp *skepv1.SetVariablesResponse) error {
-		if !resp.GetChanged() {
+		if adopted := resp.GetAdopted(); len(adopted) > 0 {
+			a.Infof("confirmed %s for stack %s as an admin", cmdutil.ListSome(adopted), req.GetStack())
+		} else if !resp.GetChanged() {
 			a.Infof("the variables of stack %s are unchanged", req.GetStack())
+		}
+		if !resp.GetChanged() {
 			return nil
 		}
 		names := slices.Concat(slices.Sorted(maps.Keys(req.GetSet())), req.GetRemove())

@@ -102,7 +102,7 @@ func reviewQuestion(info *skepv1.GitInfo, wasPaused bool) string {
 	case len(missingGrants(info)) > 0:
 		return "Grant these to everyone who can push, and deploy?"
 	case slices.ContainsFunc(warning.FromProto(info.GetStatus().GetPlan().GetWarnings()), isDefault):
-		return "Deploy with the defaults of these variables?"
+		return "Deploy without the current values of these variables?"
 	case wasPaused:
 		return "The stack is paused. Resume it, and deploy?"
 	}

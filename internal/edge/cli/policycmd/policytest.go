@@ -84,7 +84,7 @@ func testPolicies(ctx context.Context, a *cmdutil.App, t policyTest) error {
 		if err != nil {
 			return err
 		}
-		t.compose.Stored = func(name string) (map[string]string, error) {
+		t.compose.Stored = func(name string) (compose.Stored, error) {
 			stored, err := deploy.StoredVariables(ctx, skepclient.New(d), name)
 			return stored[name], err
 		}

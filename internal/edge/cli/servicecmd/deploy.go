@@ -161,11 +161,11 @@ func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *c
 		return stack, unreachable, err
 	}
 	check := sync.OnceFunc(func() { _, unreachable = a.Manager(ctx) })
-	o.Stored = func(name string) (_ map[string]string, err error) {
-		var stored map[string]map[string]string
+	o.Stored = func(name string) (_ compose.Stored, err error) {
+		var stored map[string]compose.Stored
 		parallel.Do(2, check, func() { stored, err = deploy.StoredVariables(ctx, skepclient.New(d), name) })
 		if unreachable != nil {
-			return map[string]string{}, nil // loadStack returns the reason
+			return compose.Stored{}, nil // loadStack returns the reason
 		}
 		return stored[name], err
 	}

@@ -40,6 +40,9 @@ type deployRun struct {
 func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	r := &deployRun{a: a, o: o}
 	err := r.run(ctx)
+	if r.stack != nil {
+		err = r.stack.Mask.Error(err)
+	}
 	switch {
 	case o.DryRun && r.plan != nil && !o.Unattended:
 		return errors.Join(r.printPlan(), err)

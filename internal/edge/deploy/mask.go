@@ -1,0 +1,39 @@
+package deploy
+
+import (
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/warning"
+)
+
+// This file keeps the values of stored variables out of what a deployment prints. The caller masks the errors.
+
+// maskPlan masks the messages of a plan. The changes of an unattended one are masked too, because viewers see them.
+func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
+	mask := p.stack.Mask.Text
+	for _, step := range plan.GetSteps() {
+		step.Refusal, step.Note = mask(step.GetRefusal()), mask(step.GetNote())
+		warnings := warning.OfStep(step)
+		for i := range warnings {
+			warnings[i].Text = mask(warnings[i].Text)
+		}
+		step.Warnings, step.WarningDetails = nil, nil
+		warning.AddToStep(step, warnings)
+		for _, change := range step.GetChanges() {
+			if p.o.Unattended {
+				change.From, change.To = mask(change.GetFrom()), mask(change.GetTo())
+			}
+		}
+	}
+}
+
+// newProgress is Options.NewProgress with masked lines.
+func (p *Deployment) newProgress() Progress {
+	show := p.o.NewProgress()
+	return func(lines []string) {
+		masked := make([]string, len(lines))
+		for i, line := range lines {
+			masked[i] = p.stack.Mask.Text(line)
+		}
+		show(masked)
+	}
+}
