@@ -59,9 +59,10 @@ func TestHookAndSOPS(t *testing.T) {
 	const page = "docs/use/git.md"
 	f := emptyForge(t, 1)
 	f.Write(t, "compose.yaml", fmt.Sprintf(application, "environment: PASSWORD"), "Dockerfile", "FROM IMAGE\n")
+	sops := f.Commands(t, "docs/use/variables.md", "Secrets from SOPS or a password manager")
 	f.Want(t, fmt.Sprintf(`export PATH=%s:$PATH SOPS_AGE_KEY_FILE=%s/age.key; age-keygen -o $SOPS_AGE_KEY_FILE; echo PASSWORD=s3cret >secrets.env
 		sops --encrypt --in-place --age $(age-keygen -y $SOPS_AGE_KEY_FILE) secrets.env; grep -c ENC secrets.env
-		%s; skep exec shop_web cat /run/secrets/password`, tools, f.ServerDir, f.Commands(t, page, "Secrets from SOPS or a password manager")),
+		%s; skep exec shop_web cat /run/secrets/password`, tools, f.ServerDir, sops),
 		"stored PASSWORD", "s3cret")
 	url, credentials := f.ServeHTTPS(t)
 	f.Push(t, "First")

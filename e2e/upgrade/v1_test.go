@@ -26,7 +26,7 @@ func TestFromV1(t *testing.T) {
 	checkout := newDamagedCheckout(t, u)
 	scenarios := []v1Scenario{
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
-		newFirstGrant(t, u), newOldProjectFiles(t, u),
+		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}
