@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -47,7 +48,8 @@ func checkLabels(ctx context.Context, _ *store.Snapshot, e model.Event) error {
 			return nil
 		}
 		old, _ := e.Old.(*api.Service)
-		return cmp.Or(checkServiceLabels(old.GetSpec(), now.GetSpec()), checkAuthSpelling(old.GetSpec(), now.GetSpec()))
+		return cmp.Or(checkServiceLabels(old.GetSpec(), now.GetSpec()), checkAuthSpelling(old.GetSpec(), now.GetSpec()),
+			checkSecretVariables(old.GetSpec(), now.GetSpec()))
 	case *api.Cluster:
 		old, _ := e.Old.(*api.Cluster)
 		if bad := labels.NewBadValues(labels.Swarm, old.GetSpec().GetAnnotations(), now.GetSpec().GetAnnotations()); len(bad) > 0 {
@@ -78,10 +80,10 @@ func checkServiceLabels(old, spec *api.ServiceSpec) error {
 		return model.Invalidf("service %s: label %s has no effect when set through a manager with an older version: upgrade it, or write %s",
 			a.GetName(), netspec.EgressAlias, netspec.EgressLabel)
 	}
-	// A misplaced network restriction is refused, where other misplaced labels only draw a warning.
+	// A misplaced network restriction or secret variable is refused, where other misplaced labels only draw a warning.
 	for _, key := range []string{
 		netspec.ReachLabel, netspec.EgressLabel, netspec.EgressAlias, netspec.PublishAddressLabel, routes.AllowLabel, routes.UsersLabel,
-		routes.AuthLabel, routes.AuthHeadersLabel,
+		routes.AuthLabel, routes.AuthHeadersLabel, secretenv.Label,
 	} {
 		_, has := spec.GetTask().GetContainer().GetLabels()[key]
 		if _, had := old.GetTask().GetContainer().GetLabels()[key]; has && !had {

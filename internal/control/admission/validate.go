@@ -14,14 +14,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 )
 
 const (
 	minNanoCPUs = 1_000_000
 	minMemory   = 4 << 20
 	minHealth   = time.Millisecond
-	// maxVariable is the length of the longest NAME=VALUE that Linux passes to a process, with pages of 4 KiB.
-	maxVariable = 128<<10 - 1
 )
 
 // ValidateService checks a spec in isolation. checkService checks it against the state, and checkLabels checks labels.
@@ -127,10 +126,10 @@ func validateContainer(c *api.ContainerSpec) error {
 
 func validateEnv(env []string) error {
 	for _, variable := range env {
-		if len(variable) > maxVariable {
+		if len(variable) > secretenv.MaxVariable {
 			name, _, _ := strings.Cut(variable, "=")
 			return model.Invalidf("ContainerSpec: environment variable %.100s has %d bytes, but a process accepts at most %d: "+
-				"pass the value in a config or a secret", name, len(variable), maxVariable)
+				"pass the value in a config or a secret", name, len(variable), secretenv.MaxVariable)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 )
 
 const (
@@ -15,12 +16,14 @@ const (
 	// A node without it ignores all options, as Docker Engines do.
 	OptionsLabel = "skep.options"
 	// OptionsNewest is the generation that this version supports. Adding an option requires a new generation.
-	OptionsNewest = "8"
+	OptionsNewest = "9"
 )
 
 // OptionGeneration returns the generation that introduced the option in a service label.
 func OptionGeneration(label string) int {
 	switch strings.TrimPrefix(label, optionPrefix) {
+	case secretEnvOption:
+		return 9
 	case ReadyHostOption:
 		return 8
 	case csiOption, csiDriverOption:
@@ -48,6 +51,9 @@ func KnowsOption(engine map[string]string, label string) bool {
 
 // optionPrefix is the prefix of the service labels that Skep interprets.
 const optionPrefix = "skep."
+
+// secretEnvOption is the option of secretenv.Label.
+const secretEnvOption = "secret.env"
 
 // OptionLabel returns the service label for a `docker run` flag, given without its leading dashes.
 func OptionLabel(flag string) string { return optionPrefix + flag }
@@ -95,6 +101,8 @@ type Options struct {
 	ReadyHost string
 	// CSI is set if the container is a CSI driver.
 	CSI CSIService
+	// SecretEnv lists the environment variables whose values are secrets.
+	SecretEnv []secretenv.Entry
 }
 
 // optionReaders returns the parser of each option, keyed by flag.
@@ -139,7 +147,13 @@ func optionReaders(o *Options) map[string]func(value string) error {
 		ReadyHostOption:       probeHost(&o.ReadyHost),
 		csiOption:             oneOf(&o.CSI.Role, CSINode, CSIController, CSIBoth),
 		csiDriverOption:       o.CSI.readDriver,
+		secretEnvOption:       o.readSecretEnv,
 	}
+}
+
+func (o *Options) readSecretEnv(value string) (err error) {
+	o.SecretEnv, err = secretenv.Parse(value)
+	return err
 }
 
 // AllOptionLabels returns the labels of all options, sorted.

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 )
 
 // LabelLevel returns the level that introduced a service label which an older leader would ignore, and LevelBase for
@@ -15,6 +16,8 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
+	case key == secretenv.Label:
+		return LevelSafeguards
 	case slices.ContainsFunc([]string{
 		"skep.https.auth", "skep.https.auth-server", "skep.https.header", "skep.https.compress", "skep.https.sticky",
 		"skep.https.rate-limit", "skep.https.download-pause",
@@ -40,7 +43,7 @@ func LabelLevel(key string) Level {
 }
 
 // ControllerLabels returns the sorted keys of a service's labels that need a newer level than LevelBase. The leader's
-// controllers act on them.
+// controllers or its scheduler act on them.
 func ControllerLabels(a *api.Annotations) []string {
 	var keys []string
 	for key := range a.GetLabels() {

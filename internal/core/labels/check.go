@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/spelling"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -67,7 +68,7 @@ func NewBadValues(on Object, old, updated *api.Annotations) []BadValue {
 func ServiceWarnings(spec *api.ServiceSpec) []string {
 	a := spec.GetAnnotations()
 	found := slices.Concat(ignored(Service, a.GetLabels()), ignored(Container, spec.GetTask().GetContainer().GetLabels()),
-		volumeWarnings(spec))
+		volumeWarnings(spec), secretenv.Problems(spec))
 	for _, b := range BadValues(Service, a) {
 		found = append(found, b.Text)
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/reach"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/standby"
 )
 
@@ -91,6 +92,7 @@ func All() []Label {
 		{netspec.PublishAddressLabel, service, "list of `PORT[/PROTOCOL]=ADDRESS`", checkBindings},
 		{netspec.MeshSourceLabel, []Object{Service, Network, Engine}, "`keep`, `masquerade`", checkMeshSource},
 		{secretspec.NoRestartLabel, service, "list of the service's secrets", nil},
+		{secretenv.Label, service, "list of `NAME` or `NAME=TARGET`", checkOption},
 		{apigrant.Label, service, "`discovery`, `viewer`, `operator`", checkAPILevel},
 		{apigrant.StacksLabel, service, "`*`, or a list of stacks", checkAPIStacks},
 		{routes.Label, service, "list of `HOST[/PATH][=PORT]`", checkRoute},

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -74,6 +75,7 @@ func commandLabels(a *api.Annotations) map[string]string {
 	dropped := append(feature.ControllerLabels(a), workload.RunLabel, volumespec.StayLabel, netspec.PublishAddressLabel,
 		containeropt.OptionLabel("mac-address"),
 		containeropt.OptionLabel("post-start"), containeropt.OptionLabel("pre-stop"))
+	dropped = slices.DeleteFunc(dropped, func(key string) bool { return key == secretenv.Label }) // part of the environment
 	for key, value := range maps.All(a.GetLabels()) {
 		// Labels of other tools would make proxies route to the command, or add-ons start it again.
 		own := model.IsOwn(key) || strings.HasPrefix(key, "com.docker.stack.")

@@ -6,6 +6,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/runs"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -26,5 +27,14 @@ func TestCommandGetsClusterVolumeOfOnlyReplica(t *testing.T) {
 	}
 	if source := spec.GetTask().GetContainer().GetMounts()[0].GetSource(); source != "used" {
 		t.Errorf("the command mounts %s", source)
+	}
+}
+
+func TestCommandKeepsSecretVariables(t *testing.T) {
+	service := fixture.Service("s1", "db", fixture.WithLabel(secretenv.Label, "PASSWORD=key"))
+	state := fixture.NewState(t, fixture.Cluster(), service)
+	spec, err := runs.CommandSpec(state.View(), service, &skepv1.RunCommandRequest{Command: []string{"migrate"}}, "x")
+	if labels := spec.GetAnnotations().GetLabels(); err != nil || labels[secretenv.Label] != "PASSWORD=key" {
+		t.Errorf("the command has the labels %v, %v", labels, err)
 	}
 }

@@ -1,5 +1,5 @@
-// Package secretenv reads the service label that delivers secrets as environment variables. Its functions are pure.
-// Deployments move values into secrets, and nodes set the variables.
+// Package secretenv reads the service label that delivers secrets as environment variables, checks it against a spec,
+// and computes the variables. Its functions are pure. Deployments move values into secrets, and nodes set the variables.
 package secretenv
 
 import (

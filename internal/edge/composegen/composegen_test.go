@@ -174,3 +174,18 @@ func TestMergeKeepsConcurrentChanges(t *testing.T) {
 		t.Errorf("secrets %v, inactive services %v", edited.Secrets, edited.Inactive)
 	}
 }
+
+func TestEditKeepsSecretVariable(t *testing.T) {
+	stack := func(user string) composegen.Stack {
+		return running(load(t, "shop", `services: {web: {image: app, user: `+user+`, environment: {PASSWORD: s3cret},
+  deploy: {labels: {skep.secret.env: PASSWORD}}}}`))
+	}
+	if text := textOf(t, stack("alice")); strings.Contains(text, "s3cret") {
+		t.Errorf("the file has the value:\n%s", text)
+	}
+	edited := edit(t, stack("alice"), "alice", "bob")
+	wantSpecs(t, stack("bob").Services, edited)
+	if s := edited.Secrets; len(s) != 1 || s[0].Spec.Name != "shop_web.env.PASSWORD" || !s[0].External {
+		t.Errorf("the secrets are %+v", s)
+	}
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -49,6 +50,10 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		return nil, err
 	}
 	files, err := taskFiles(spec, secrets, configs)
+	if err != nil {
+		return nil, err
+	}
+	secretEnv, err := secretenv.Environment(optionsOf(task).SecretEnv, spec, secrets)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +126,8 @@ func (w *worker) convert(task *api.Task) (*runtime.CreateOptions, error) {
 		relabel[apigrant.Path] = "Z"
 	}
 	return &runtime.CreateOptions{
-		Name: model.TaskName(task), Config: config, HostConfig: host, Networking: networking, Files: files, Relabel: relabel,
+		Name: model.TaskName(task), Config: config, HostConfig: host, Networking: networking, Relabel: relabel,
+		Files: files, SecretEnv: secretEnv,
 	}, nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/secretenv"
 	"github.com/skep-dev/skep/internal/core/trust"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -85,7 +86,7 @@ func (w *worker) testContainer(original *api.Task, command containeropt.Hook, di
 	mounts := spec.GetMounts()
 	spec.Mounts = slices.DeleteFunc(slices.Clone(mounts), func(m *api.Mount) bool { return m.GetType() != api.Mount_TMPFS })
 	maps.DeleteFunc(task.GetServiceAnnotations().GetLabels(), func(key, _ string) bool {
-		return strings.HasPrefix(key, apigrant.Label) || key == containeropt.OptionLabel("mac-address")
+		return strings.HasPrefix(key, apigrant.Label) || key == containeropt.OptionLabel("mac-address") || key == secretenv.Label
 	})
 	opts, err := w.convert(task)
 	if err != nil {

@@ -49,6 +49,9 @@ type CreateOptions struct {
 	Networking *network.NetworkingConfig
 	// Files appear inside the container on a tmpfs of its own, never on disk.
 	Files []File
+	// SecretEnv holds variables, as NAME=VALUE, that all processes of the container get. They are kept like Files, and
+	// are not part of its configuration.
+	SecretEnv []string
 	// Relabel holds the SELinux mode, z or Z, of bind mounts in HostConfig.Mounts, by target. Docker's API has no field for it.
 	Relabel map[string]string
 	// Within holds, by target, the directory of the host that symbolic links in the source of a mount must not leave.

@@ -89,7 +89,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	seeds, files := seed.Take(opts.Files, volumespec.SeedDir)
 	c := newRecord(saved{
 		ID: id, Name: name, Created: time.Now().UTC(), ImageID: img.ID, Config: cfg, Host: host,
-		Status: container.StateCreated, HasFiles: len(files) > 0,
+		Status: container.StateCreated, HasFiles: len(files)+len(opts.SecretEnv) > 0, HasSecretEnv: len(opts.SecretEnv) > 0,
 		Attachments: networks.Attachments, Links: links,
 	})
 	if cfg.Hostname == "" {
@@ -152,7 +152,7 @@ func (e *Engine) Create(ctx context.Context, opts runtime.CreateOptions) (_ stri
 	}
 	warnings = append(warnings, e.mountWarnings(c.Mounts)...)
 	if c.HasFiles {
-		if err := e.writeFiles(c, files, lookupUser); err != nil {
+		if err := e.writeFiles(c, files, opts.SecretEnv, lookupUser); err != nil {
 			return "", nil, err
 		}
 	}

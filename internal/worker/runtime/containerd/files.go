@@ -15,8 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/volumes"
 )
 
-// writeFiles stores a container's secrets, configs and scratch paths, with the host IDs of their owners.
-func (e *Engine) writeFiles(c *record, all []runtime.File, lookupUser func() (specs.User, error)) (err error) {
+// writeFiles stores a container's secrets, configs and scratch paths, with the host IDs of their owners, and its secret
+// variables.
+func (e *Engine) writeFiles(c *record, all []runtime.File, secretEnv []string, lookupUser func() (specs.User, error)) (err error) {
 	archives, files := seed.Take(all, volumespec.ScratchDir)
 	for i, f := range files {
 		if files[i].UID, files[i].GID, err = c.UserNS.ToHost(f.UID, f.GID); err != nil {
@@ -35,6 +36,9 @@ func (e *Engine) writeFiles(c *record, all []runtime.File, lookupUser func() (sp
 	store := e.secrets
 	store.MountLabel = c.MountLabel
 	if err := store.Write(c.ID, files); err != nil {
+		return err
+	}
+	if err := store.WriteEnv(c.ID, secretEnv); err != nil {
 		return err
 	}
 	return store.WriteScratch(c.ID, scratch, c.UserNS.ToHost)

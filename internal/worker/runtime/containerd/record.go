@@ -36,6 +36,8 @@ type saved struct {
 	Anon     []string // names of anonymous volumes
 	HasFiles bool
 	HasNet   bool // the network knows the container
+	// HasSecretEnv is set if secret variables are stored with its files.
+	HasSecretEnv bool `json:",omitempty"`
 	netconfig.Attachments
 	// Links are its links to other containers on the local network.
 	Links []netconfig.Link `json:",omitempty"`

@@ -23,7 +23,10 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 	}
 	oci := e.runtimeOf(ctx, s)
 	m.Runtime = oci.Name
-	c := e.specInput(s)
+	c, err := e.specInput(s)
+	if err != nil {
+		return nil, err
+	}
 	if c.Join, err = e.namespacesToJoin(s); err != nil {
 		return nil, err
 	}
@@ -64,11 +67,15 @@ func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs
 }
 
 // specInput returns what the specifications of all processes of a container are based on.
-func (e *Engine) specInput(s *saved) *ocispec.Container {
-	return &ocispec.Container{
+func (e *Engine) specInput(s *saved) (c *ocispec.Container, err error) {
+	c = &ocispec.Container{
 		ID: s.ID, Config: s.network().ConfigWithLinks(e.linkTargets(s)), Host: s.Host, Shm: s.Shm, UserNS: s.UserNS,
 		ProcessLabel: s.ProcessLabel, MountLabel: s.MountLabel,
 	}
+	if s.HasSecretEnv {
+		c.SecretEnv, err = e.secrets.Env(s.ID)
+	}
+	return c, err
 }
 
 // runtimeOf returns the OCI runtime that starts a container.
@@ -83,7 +90,11 @@ func (e *Engine) execSpec(req *container.ExecCreateRequest, rootfs []rootMount, 
 	if err != nil {
 		return nil, err
 	}
-	p, err := ocispec.Exec(e.specInput(s), m, layers(archive.Layers(rootfs)), req)
+	c, err := e.specInput(s)
+	if err != nil {
+		return nil, err
+	}
+	p, err := ocispec.Exec(c, m, layers(archive.Layers(rootfs)), req)
 	if err != nil {
 		return nil, err
 	}

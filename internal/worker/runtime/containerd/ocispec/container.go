@@ -18,6 +18,8 @@ type Container struct {
 	// Config is complete: merged with the image's.
 	Config *container.Config
 	Host   *container.HostConfig
+	// SecretEnv holds variables, as NAME=VALUE, that replace or add to those of Config.
+	SecretEnv []string
 	// Join holds the paths of namespaces that exist already. Those that are missing are made,
 	// unless Host shares the machine's.
 	Join map[specs.LinuxNamespaceType]string

@@ -23,7 +23,7 @@ func Exec(c *Container, m *Machine, rootfs fs.FS, req *container.ExecCreateReque
 	if err != nil {
 		return nil, err
 	}
-	p.Args, p.Env, p.Terminal = slices.Clone(req.Cmd), docker.MergeEnv(environment(c.Config, req.Tty), req.Env), req.Tty
+	p.Args, p.Env, p.Terminal = slices.Clone(req.Cmd), docker.MergeEnv(environment(c, req.Tty), req.Env), req.Tty
 	if req.WorkingDir != "" {
 		p.Cwd = req.WorkingDir
 	}
@@ -62,7 +62,8 @@ func newProcess(c *Container, m *Machine, sec security, rootfs fs.FS, user strin
 }
 
 // environment is what a container's processes find set, with or without a terminal.
-func environment(cfg *container.Config, terminal bool) []string {
+func environment(c *Container, terminal bool) []string {
+	cfg := c.Config
 	base := []string{"PATH=" + docker.DefaultPath, "HOSTNAME=" + cfg.Hostname}
 	if terminal {
 		base = append(base, "TERM=xterm")
@@ -81,5 +82,5 @@ func environment(cfg *container.Config, terminal bool) []string {
 			base = append(base, kv)
 		}
 	}
-	return base
+	return docker.MergeEnv(base, c.SecretEnv)
 }

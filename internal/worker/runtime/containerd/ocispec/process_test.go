@@ -1,6 +1,7 @@
 package ocispec
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -44,5 +45,20 @@ func TestExec(t *testing.T) {
 	}
 	if _, err := Exec(c, testMachine(), testRoot(), &container.ExecCreateRequest{Cmd: []string{"ls"}, User: "wasp"}); err == nil {
 		t.Error("an unknown user is no error")
+	}
+}
+
+// A secret variable replaces the image's, and the variables of an exec replace both.
+func TestSecretVariables(t *testing.T) {
+	c := testContainer(container.Config{Cmd: []string{"sh"}, Env: []string{"A=image", "B=image"}}, container.HostConfig{})
+	c.SecretEnv = []string{"A=secret", "C=secret"}
+	exec, err := Exec(c, testMachine(), testRoot(), &container.ExecCreateRequest{Cmd: []string{"ls"}, Env: []string{"C=exec"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for last, env := range map[string][]string{"C=secret": newSpec(t, c, testMachine()).Process.Env, "C=exec": exec.Env} {
+		if got := slices.Sorted(slices.Values(env)); !slices.Equal(got[:3], []string{"A=secret", "B=image", last}) || len(got) != 5 {
+			t.Errorf("the environment is %q", got)
+		}
 	}
 }

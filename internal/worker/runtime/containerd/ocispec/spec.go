@@ -28,7 +28,7 @@ func New(c *Container, m *Machine, rootfs fs.FS) (*specs.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.Args, p.Env, p.User.Umask = docker.Argv(c.Config), environment(c.Config, c.Config.Tty), c.Host.Umask
+	p.Args, p.Env, p.User.Umask = docker.Argv(c.Config), environment(c, c.Config.Tty), c.Host.Umask
 	p.Terminal = c.Config.Tty
 	if size := c.Host.ConsoleSize; p.Terminal && size != [2]uint{} {
 		p.ConsoleSize = &specs.Box{Height: size[0], Width: size[1]}

@@ -1,5 +1,5 @@
-// Package secrets keeps the secrets, configs and scratch paths of containers in memory for as long as a container may
-// use them, and never on disk.
+// Package secrets keeps the secrets, secret variables, configs and scratch paths of containers in memory for as long as
+// a container may use them, and never on disk.
 //
 // Each container has a file system of its own below Store.Dir, which outlives the daemon. It is the only
 // state there is: a Store may be copied and used from any goroutine, for one container by one at a time.
@@ -143,11 +143,19 @@ func writeFile(root *os.Root, place string, f runtime.File) error {
 // Mounts returns the mounts that show a container its files: one for each, so that a container keeps what
 // its image has in the same directories.
 func (s Store) Mounts(id string) ([]specs.Mount, error) {
-	if !inMemory(s.dir(id)) {
-		return nil, model.Errorf(model.Precondition,
-			"the secrets of container %s are gone because it exited or the host restarted: %w", id, runtime.ErrRecreate)
+	if err := s.checkPresent(id); err != nil {
+		return nil, err
 	}
 	return mounts(s.dir(id))
+}
+
+// checkPresent returns an error if a container's file system is gone.
+func (s Store) checkPresent(id string) error {
+	if !inMemory(s.dir(id)) {
+		return model.Errorf(model.Precondition,
+			"the secrets of container %s are gone because it exited or the host restarted: %w", id, runtime.ErrRecreate)
+	}
+	return nil
 }
 
 func mounts(dir string) ([]specs.Mount, error) {
