@@ -24,9 +24,10 @@ func TestFromV1(t *testing.T) {
 	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
 	u.LoadImages(t)
 	checkout := newDamagedCheckout(t, u)
+	secretVariable := newFirstSecretVariable(t, u)
 	scenarios := []v1Scenario{
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
-		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u),
+		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u), secretVariable,
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}
@@ -36,9 +37,10 @@ func TestFromV1(t *testing.T) {
 	for _, s := range scenarios {
 		s.mixed(t)
 	}
-	for _, node := range []string{"m2", "m3", "w1"} {
-		u.upgradeNode(node)
-	}
+	u.upgradeNode("m2")
+	u.upgradeNode("m3")
+	secretVariable.managersUpgraded(t)
+	u.upgradeNode("w1")
 	u.lead("m1")
 	for _, s := range scenarios {
 		s.upgraded(t)
