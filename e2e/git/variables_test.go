@@ -41,12 +41,12 @@ func TestEnvFile(t *testing.T) {
 	f.Want(t, "skep env set staging PASSWORD=2-"+marker+"; skep git sync staging"+read, "web: test/2-"+marker, "worker: test/2-"+marker)
 
 	f.Sh(t, "skep env set staging REPLICAS=3-"+marker)
-	f.WantFailure(t, "skep git sync staging", `"${REPLICAS}" is not a number`)
+	f.WantFailure(t, "skep git sync staging", `"<REPLICAS>" is not a number`)
 	f.Push(t, "third", "compose.yaml", "services: {web: {image: 'IMAGE', hostname: a, volumes: ['/$REPLICAS:/a']}}")
-	f.WantFailure(t, "skep git sync staging", "/${REPLICAS}")
+	f.WantFailure(t, "skep git sync staging", "/<REPLICAS>")
 	viewer := f.asUser(t, "vic", "--role viewer")
 	seen := f.Want(t, viewer+`skep git ls staging; skep status || true; skep logs skep-git_staging; skep history staging; skep events
-		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=test", "${REPLICAS}")
+		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=test", "<REPLICAS>")
 	if strings.Contains(seen, marker) {
 		t.Error("a viewer sees a stored value")
 	}
@@ -99,7 +99,7 @@ func TestOperatorVariables(t *testing.T) {
 	f.Want(t, deploy+state+"; skep env ls shop", "/opt.\nfirstlicensedhello", "ola (operator)")
 
 	for _, c := range [][3]string{
-		{"set shop DATA_DIR=/srv", "services.agent.volumes./host: ola set the variable DATA_DIR", "set shop DATA_DIR=/opt"},
+		{"set shop DATA_DIR=/srv", "services.agent.volumes./host.source: ola set the variable DATA_DIR", "set shop DATA_DIR=/opt"},
 		{"rm shop DATA_DIR", "ola removed the variable DATA_DIR", "set shop DATA_DIR=/opt"},
 		{"set shop PASSWORD=second", "secrets.password: ola set the variable PASSWORD", "set shop PASSWORD=first"},
 		{"set shop LICENSE=private.txt", "selects a path on this computer", "rm shop LICENSE"},
@@ -118,5 +118,17 @@ func TestOperatorVariables(t *testing.T) {
 
 	// What is granted is not privileged.
 	f.Sh(t, "skep allow mount /srv:ro --stack shop; "+ola+"skep env set shop DATA_DIR=/srv")
-	f.Want(t, deploy+state, "/srv.\nsecond")
+	f.WantFailure(t, deploy, "the bind mount of /var") // which it still has
+	f.Want(t, "skep allow mount /var/tmp:ro --stack shop; DATA_DIR=/var/tmp "+deploy+"; "+deploy+state, "/srv.\nsecond")
+
+	// Some settings need an admin although the service has no host access.
+	f.Sh(t, "skep user add bob --role operator --stack bank -o bob.dockercontext; "+ola+"skep env set shop NAME=bank-web SCORE=-500 TAG=1")
+	for setting, refusal := range map[string]string{
+		"image: $NAME": "an image that may belong to another stack", "image: IMAGE, oom_score_adj: $SCORE": "the OOM score adjustment",
+	} {
+		f.Write(t, "other.yaml", "services: {other: {"+setting+"}}")
+		f.WantFailure(t, deploy+" other.yaml", refusal)
+	}
+	f.Write(t, "other.yaml", "services: {other: {image: 'bank-web', oom_score_adj: -500, environment: [TAG]}}")
+	f.Sh(t, "skep deploy --name shop --resolve-image never --plan other.yaml")
 }

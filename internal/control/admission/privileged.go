@@ -1,10 +1,17 @@
 package admission
 
 import (
+	"context"
+	"slices"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 )
@@ -31,4 +38,19 @@ func InputPrivilege(s *store.Snapshot, input model.Object) string {
 		}
 	}
 	return ""
+}
+
+// UsesForeignImage reports whether a service gains an image that the operators of its stack may not use, as far as that
+// is known without a registry. old is nil for a new service.
+func UsesForeignImage(ctx context.Context, s *store.Snapshot, stack string, old *api.Service, spec *api.ServiceSpec) bool {
+	v, image := scope.New(s, "", users.ScopeIn(s, []string{stack})), spec.GetTask().GetContainer().GetImage()
+	if imagecopies.WithoutTag(image) != imagecopies.WithoutTag(old.GetSpec().GetTask().GetContainer().GetImage()) {
+		isBuiltForOthers := stackname.ImageOwner(image, users.Stacks(s)) != "" && !v.Scope.HoldsImage(image)
+		withLogin := logins.Stacks(s, image)
+		isOwn := func(other string) bool { return stackname.Contains(other, spec.GetAnnotations().GetName()) }
+		if isBuiltForOthers || len(withLogin) > 0 && !slices.ContainsFunc(withLogin, isOwn) {
+			return true
+		}
+	}
+	return checkImages(SkipImageAccess(ctx), v, s, old, spec) != nil
 }

@@ -47,6 +47,12 @@ func adminOnly(spec *api.ServiceSpec) []string {
 	return list
 }
 
+// AddedAdminOnly lists the settings of adminOnly that a service gains. old is nil for a new service.
+func AddedAdminOnly(old, spec *api.ServiceSpec) []string {
+	had := adminOnly(old)
+	return slices.DeleteFunc(adminOnly(spec), func(setting string) bool { return slices.Contains(had, setting) })
+}
+
 // NetworkNeedsAdmin returns a setting of a network that requires the admin role, because it can connect containers to
 // their host's networks, or "" if an operator may create the network. configured is set for a network that takes its
 // configuration from another, or provides one.

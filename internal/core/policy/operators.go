@@ -127,8 +127,7 @@ func NeedsAdmin(old, spec *api.ServiceSpec, allowed Allowance) string {
 	if old != nil {
 		by = append(by, HostAccess(old, allowed)...)
 	}
-	had := adminOnly(old)
-	by = append(by, slices.DeleteFunc(adminOnly(spec), func(setting string) bool { return slices.Contains(had, setting) })...)
+	by = append(by, AddedAdminOnly(old, spec)...)
 	if len(by) == 0 {
 		return ""
 	}

@@ -18,7 +18,7 @@ const (
 	minPrefix = 32
 )
 
-// Mask replaces stored values in messages by ${NAME}. The zero value replaces nothing.
+// Mask replaces stored values in messages by <NAME>, which no shell expands. The zero value replaces nothing.
 type Mask struct {
 	// Patterns are ordered so that a longer text precedes one that it contains.
 	Patterns []Pattern
@@ -66,7 +66,7 @@ func (m Mask) Text(message string) string {
 	var out strings.Builder
 	for i := 0; i < len(message); {
 		if name, length := m.match(message[:i], message[i:]); length > 0 {
-			out.WriteString("${" + name + "}")
+			out.WriteString("<" + name + ">")
 			i += length
 		} else {
 			out.WriteByte(message[i])
@@ -78,9 +78,6 @@ func (m Mask) Text(message string) string {
 
 // match returns the variable whose value is at the beginning of rest, and its length there.
 func (m Mask) match(before, rest string) (name string, length int) {
-	if strings.HasSuffix(before, "${") { // a name, perhaps of an earlier mask
-		return "", 0
-	}
 	for _, p := range m.Patterns {
 		n := 0
 		for n < min(len(p.Text), len(rest)) && p.Text[n] == rest[n] {
@@ -119,7 +116,7 @@ func (m Mask) Error(err error) error {
 }
 
 // MaskNote explains a message in which a Mask has replaced a value.
-const MaskNote = "stored variables are shown by name: `skep env ls --values` has their values"
+const MaskNote = "<NAME> stands for the value of a stored variable, which `skep env ls --values` shows"
 
 type maskedError struct {
 	text  string

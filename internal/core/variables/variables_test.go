@@ -86,15 +86,15 @@ func TestMask(t *testing.T) {
 		"EMPTY": "", "DATABASE": "shop_data",
 	}, "volumes: {shop_data: {}}")
 	for message, want := range map[string]string{
-		`replicas: "s3cret" is not a number`:       `replicas: "${PASSWORD}" is not a number`,
-		"pull a:s3cret, as3cret":                   "pull a:${PASSWORD}, as3cret",
-		"dial https://x:s3cret@db: refused":        "dial ${URL}: refused",
-		fmt.Sprintf("%.40q is too long", long):     `"${TOKEN}" is too long`,
-		"x" + long + "y":                           "x${TOKEN}y",
-		`got "line-one\nline-\"two\"\n"`:           `got "${KEY}"`,
-		"#3 line-one\n#3 line-\"two\"":             "#3 ${KEY}\n#3 ${KEY}",
+		`replicas: "s3cret" is not a number`:       `replicas: "<PASSWORD>" is not a number`,
+		"pull a:s3cret, as3cret":                   "pull a:<PASSWORD>, as3cret",
+		"dial https://x:s3cret@db: refused":        "dial <URL>: refused",
+		fmt.Sprintf("%.40q is too long", long):     `"<TOKEN>" is too long`,
+		"x" + long + "y":                           "x<TOKEN>y",
+		`got "line-one\nline-\"two\"\n"`:           `got "<KEY>"`,
+		"#3 line-one\n#3 line-\"two\"":             "#3 <KEY>\n#3 <KEY>",
 		"error: 1 of 3 tasks exited with code 1.":  "error: 1 of 3 tasks exited with code 1.",
-		"\"1\" must be true\ninvalid level: error": "\"${DEBUG}\" must be true\ninvalid level: ${LEVEL}",
+		"\"1\" must be true\ninvalid level: error": "\"<DEBUG>\" must be true\ninvalid level: <LEVEL>",
 		"run `skep volume rm shop_data`":           "run `skep volume rm shop_data`",
 	} {
 		if got := mask.Text(message); got != want || mask.Text(got) != got {
@@ -102,7 +102,7 @@ func TestMask(t *testing.T) {
 		}
 	}
 	err := mask.Error(fmt.Errorf("read s3cret: %w", io.EOF))
-	if !errors.Is(err, io.EOF) || err.Error() != "read ${PASSWORD}: EOF\n"+variables.MaskNote || mask.Error(nil) != nil {
+	if !errors.Is(err, io.EOF) || err.Error() != "read <PASSWORD>: EOF\n"+variables.MaskNote || mask.Error(nil) != nil {
 		t.Errorf("got %v", err)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
@@ -64,6 +63,7 @@ func (s *source) resolveEnvironments(o Options, p *types.Project) (*environments
 		}
 	}
 	e.withholdSecrets()
+	maps.DeleteFunc(e.trace.uses, func(at place, _ []string) bool { return at.section == "services" && e.services[at.key] == nil })
 	for key, c := range p.Services {
 		c.Environment = e.services[key].values
 		p.Services[key] = c
@@ -84,14 +84,18 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 	if err := e.checkEnvFiles(c, one); err != nil {
 		return err
 	}
-	stored := maps.Clone(e.stored.Values)
+	stored := e.stored.Values
 	if one.keepsValues {
-		deployed := e.stored.Services[one.name].Env
-		maps.DeleteFunc(stored, func(name, value string) bool { had, isSet := deployed[name]; return !isSet || had != value })
+		stored = nil
 	}
 	found, err := e.readEnvFiles(c, e.project.Environment, one.declared, stored)
 	if err != nil {
 		return fmt.Errorf("services.%s.env_file: %w", c.Name, err)
+	}
+	if slices.ContainsFunc(c.EnvFiles, e.isDotEnv) && len(e.dotEnv) == 0 { // as with --env-file; the notes compare it
+		unmute := e.heard.mute()
+		_ = readDotEnvFiles([]string{filepath.Join(e.dir, ".env")}, e.dotEnv, e.project.Environment) // it is missing or raw
+		unmute()
 	}
 	e.traceEnvFiles(c, one, stored)
 	for _, entry := range entries {
@@ -206,63 +210,4 @@ func (e *environments) warnOfKeptValues(one *serviceEnvironment) {
 
 func (one *serviceEnvironment) warn(code warning.Code, format string, values ...any) {
 	one.warnings = append(one.warnings, warning.Warning{Code: code, Text: "warning: " + fmt.Sprintf(format, values...)})
-}
-
-// secretVariables returns the stored variables that are the value of a secret, a build secret or a secret variable. A
-// part of a value, such as the user name in a URL, does not count.
-func (e *environments) secretVariables() map[string]bool {
-	names := map[string]bool{}
-	for key, secret := range e.project.Secrets {
-		names[secret.Environment] = true
-		e.addWholeValues(names, place{"secrets", key, chosenValue}, secret.Content)
-	}
-	for key, one := range e.services {
-		for _, name := range one.secret {
-			if value := one.values[name]; value != nil {
-				e.addWholeValues(names, variablePlace(key, name), *value)
-			}
-		}
-	}
-	return names
-}
-
-func (e *environments) addWholeValues(names map[string]bool, at place, value string) {
-	for _, name := range e.trace.uses[at] {
-		names[name] = names[name] || e.stored.Values[name] == value
-	}
-}
-
-// withholdSecrets removes the plain variables that contain the stored value of a secret. A service that has such a
-// variable keeps it, if the files name it or the service is an older one: it may depend on it.
-func (e *environments) withholdSecrets() {
-	isSecret := e.secretVariables()
-	for key, one := range e.services {
-		var withheld, exposed []string
-		for _, name := range slices.Sorted(maps.Keys(one.values)) {
-			value, at := one.values[name], variablePlace(key, name)
-			isRevealed := func(stored string) bool {
-				return isSecret[stored] && e.stored.Values[stored] != "" && strings.Contains(*value, e.stored.Values[stored])
-			}
-			if value == nil || slices.Contains(one.secret, name) || !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
-				continue
-			}
-			_, isDeclared := one.declared[name]
-			_, isDeployed := e.stored.Services[one.name].Env[name]
-			if e.stored.HasOldManager || isDeployed && (isDeclared || one.keepsValues) {
-				exposed = append(exposed, name)
-				continue
-			}
-			withheld = append(withheld, name)
-			delete(one.values, name)
-			delete(e.trace.uses, at)
-		}
-		if len(withheld) > 0 {
-			one.warn(warning.VariableWithheld, "service %s does not get %s, because a secret has that stored value: "+
-				"if the service needs it, %s", one.name, some(withheld), labelAdvice(withheld))
-		}
-		if len(exposed) > 0 {
-			one.warn(warning.VariableExposed, "service %s keeps %s as a plain variable, so viewers can read the value of a secret: "+
-				"%s", one.name, some(exposed), labelAdvice(exposed))
-		}
-	}
 }

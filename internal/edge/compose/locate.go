@@ -35,15 +35,13 @@ type location struct {
 func locate(o Options, stored map[string]string) (*location, error) {
 	l := &location{dotEnv: types.Mapping{}}
 	dotEnv := func(options *cli.ProjectOptions) error {
-		found := types.Mapping{}
 		if len(o.EnvFiles) > 0 {
-			found.Merge(stored)
-		} else {
-			options.Environment.Merge(stored)
-			defer l.dotEnv.Merge(found)
+			return readGivenEnvFiles(options, stored)
 		}
-		err := readDotEnvFiles(options.EnvFiles, found, options.Environment)
+		found := types.Mapping{}
+		err := readDotEnvFiles(options.EnvFiles, found, options.Environment.Merge(stored))
 		options.Environment.Merge(found)
+		l.dotEnv.Merge(found)
 		return err
 	}
 	options, err := cli.NewProjectOptions(o.Files, cli.WithEnv(o.Env), cli.WithEnvFiles(o.EnvFiles...), dotEnv)
@@ -72,6 +70,21 @@ func locate(o Options, stored map[string]string) (*location, error) {
 			filepath.Dir(options.EnvFiles[0]))})
 	}
 	return l, nil
+}
+
+// readGivenEnvFiles adds the variables of Options.EnvFiles, and the stored ones that those files do not set.
+func readGivenEnvFiles(options *cli.ProjectOptions, stored types.Mapping) error {
+	found, others := types.Mapping{}, stored.Clone()
+	if len(stored) > 0 { // a reference to a variable of the files must not get the stored value
+		if err := readDotEnvFiles(options.EnvFiles, found, options.Environment.Clone().Merge(stored)); err != nil {
+			return err
+		}
+		maps.DeleteFunc(others, func(name, _ string) bool { _, isSet := found[name]; return isSet })
+		clear(found)
+	}
+	err := readDotEnvFiles(options.EnvFiles, found, options.Environment.Merge(others))
+	options.Environment.Merge(found)
+	return err
 }
 
 // givenName returns the name that --name or COMPOSE_PROJECT_NAME sets, or "".

@@ -41,7 +41,7 @@ func secretEntries(c types.ServiceConfig) ([]secretenv.Entry, error) {
 
 // labelAdvice says how a service gets variables as secrets.
 func labelAdvice(names []string) string {
-	return fmt.Sprintf("add `%s: %s` to its deploy.labels", secretenv.Label, strings.Join(names, ","))
+	return fmt.Sprintf("list %s in the label %s below its deploy.labels", strings.Join(names, ","), secretenv.Label)
 }
 
 // moveSecretVariables adds a secret to the stack for each bare name in the label of a service. It changes the service's

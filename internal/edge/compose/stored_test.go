@@ -78,8 +78,12 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			o: Options{Name: "shop"}, want: "B=1",
 		},
 		"--env-file wins, and refers to stored variables": {
-			files: []string{"services: {web: {image: a, environment: [A, B]}}", "x.env", "A=x\nB=${C}"}, stored: Stored{Values: values("A=1 C=3")},
-			o: Options{EnvFiles: []string{"x.env"}}, want: "A=x B=3", said: "refer to A, your environment or --env-file",
+			files: []string{"services: {web: {image: a, environment: [A, B]}}", "x.env", "A=x\nB=${A}${C:?}"}, stored: Stored{Values: values("A=1 C=3")},
+			o: Options{Name: "shop", EnvFiles: []string{"x.env"}}, want: "A=x B=x3", said: "refer to A, your environment or --env-file",
+		},
+		"--env-file does not reach an env file": {
+			files: []string{plain, ".env", "A=local", "x.env", "A=x"}, stored: Stored{Values: values("A=1")},
+			o: Options{EnvFiles: []string{"x.env"}}, want: "A=1", said: "other values for A",
 		},
 		"missing, and nothing is stored": {files: []string{plain}, said: "skep env set shop --env-file .env"},
 		"another file is missing": {
@@ -95,8 +99,16 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			stored: Stored{Values: values("A=1 KEY=k"), Services: deployed(false, "KEY=k")}, want: "A=1 variable-withheld",
 		},
 		"and of another service's secret variable": {
-			files: []string{`services: {web: {image: a, env_file: .env}, x: {image: a, environment: {P: $KEY, URL: "$A:$KEY"},
-  deploy: {labels: {skep.secret.env: "P,URL"}}}}`}, stored: Stored{Values: values("A=1 KEY=k")}, want: "A=1 variable-withheld",
+			files: []string{`services: {web: {image: a, env_file: .env}, x: {image: a, environment: {P: $KEY},
+  deploy: {labels: {skep.secret.env: P}}}}`}, stored: Stored{Values: values("A=1 KEY=k")}, want: "A=1 variable-withheld",
+		},
+		"even in another profile": {
+			files: []string{`services: {web: {image: a, env_file: .env}, x: {image: a, env_file: .env, environment: {P: $A}, profiles: [off],
+  deploy: {labels: {skep.secret.env: "P,KEY"}}}}`}, stored: Stored{Values: values("A=1 B=2 KEY=k")}, want: "B=2 variable-withheld",
+		},
+		"a part of a secret arrives only by name": {
+			files: []string{`services: {web: {image: a, env_file: .env, environment: {URL: "$USER:$KEY", USER: },
+  deploy: {labels: {skep.secret.env: URL}}}}`}, stored: Stored{Values: values("USER=u KEY=k")}, want: "USER=u variable-withheld",
 		},
 		"also by name": {
 			files:  []string{"services: {web: {image: a, environment: {P: $KEY, HAS: '${KEY:+1}'}}}\n" + secret},
@@ -116,9 +128,8 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			stored: Stored{Values: values("A=1 B=2 KEY=k"), Services: deployed(true, "A=local KEY=local")}, want: "A=local KEY=local variable-ignored",
 			said: "other values for KEY,", // for the secret; the stored A is not used
 		},
-		"also the stored ones": {
-			files:  []string{plain + secret, ".env", "A=local\nKEY=k"},
-			stored: Stored{Values: values("A=1 KEY=k"), Services: deployed(true, "A=1 KEY=k")}, want: "A=1 KEY=k variable-exposed", said: "other values for A",
+		"and follows its file": {
+			files: []string{plain, ".env", "A=2"}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=1")}, want: "A=2 variable-ignored",
 		},
 		"and needs its file": {
 			files: []string{plain}, stored: Stored{Values: values("A=1"), Services: deployed(true, "A=1 B=2")}, said: "x-skep: {env_file: stored}",
@@ -129,6 +140,10 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 		"with an old manager": {
 			files:  []string{"services: {web: {image: a, env_file: .env, environment: {P: $KEY}}}\n" + secret, ".env", "A=local"},
 			stored: Stored{Values: values("A=1 KEY=k"), HasOldManager: true}, want: "A=local P=k variable-ignored variable-exposed",
+		},
+		"and an opt-in": {
+			files:  []string{plain + secret + "x-skep: {env_file: stored}"},
+			stored: Stored{Values: values("A=1 KEY=k"), HasOldManager: true}, want: "A=1 variable-withheld",
 		},
 		"a wrong setting": {files: []string{"services: {web: {image: a}}\nx-skep: {env_file: yes}"}, said: "must be stored"},
 	} {
@@ -214,7 +229,15 @@ func TestVariableUses(t *testing.T) {
 		{[]string{"services: {web: {image: a}}\nnetworks: {default: {driver_opts: {a: $A}}}"}, "x", toWeb + " shop_default"},
 		{[]string{"services: {web: {image: 'a:1'}, b: {image: 'a:1', build: {context: ., args: [A]}}}"}, "x", "shop_b " + toWeb},
 
-		{[]string{fmt.Sprintf(web, "volumes: ['$A:/data/']")}, "../x", toPath},
+		{[]string{fmt.Sprintf(web, "volumes: ['./conf:/data:$A']")}, "ro", toWeb},
+		{[]string{"services: {web: {image: 'r:5000/a:$A', build: .}}"}, "x", toWeb},
+		{[]string{"services: {web: {image: 'a:${A:-1}', build: .}}"}, "x", toWeb},
+		{[]string{"services: {web: {image: $A, build: .}}"}, "shop-web", toWeb},
+
+		{[]string{"services: {web: {image: '${A:-a}:1', build: .}}"}, "postgres", selectsObject},
+		{[]string{"services: {web: {build: {context: ., network: $A}}}"}, "host", selectsObject},
+		{[]string{fmt.Sprintf(web, "secrets: [s]") + "secrets: {s: {driver: vault, labels: {path: $A}}}"}, "bank", selectsObject},
+		{[]string{fmt.Sprintf(web, "volumes: ['${A:-./d}:/data/']")}, "../x", toPath},
 		{[]string{fmt.Sprintf(web, "volumes: [{type: bind, source: '${PWD}/$A', target: /data}]")}, "x", toPath},
 		{[]string{fmt.Sprintf(web, "env_file: [{path: $A, required: false}]")}, "x", toPath},
 		{[]string{fmt.Sprintf(web, "build: $A")}, "..", toPath},
@@ -230,7 +253,7 @@ func TestVariableUses(t *testing.T) {
 		{[]string{fmt.Sprintf(web, "user: x"), ".env", "COMPOSE_PROFILES=$A"}, "x", selectsFiles},
 	} {
 		stored := Stored{Values: values("A=" + c.value), Authors: map[string]*variables.Author{"A": {User: "ola"}}, ForAdmin: true}
-		s, err := loadStored(t, Options{}, stored, append([]string{"compose.yaml"}, c.files...)...)
+		s, err := loadStored(t, Options{Build: true}, stored, append([]string{"compose.yaml"}, c.files...)...)
 		if err != nil {
 			t.Errorf("%q: %v", c.files, err)
 			continue
@@ -258,7 +281,7 @@ func TestVariableUsesByAuthor(t *testing.T) {
 	}
 	files := []string{"compose.yaml", "services: {web: {image: a, user: '$ADMIN $OLD $OLA $SHELL ${GONE-root}'}}"}
 	use := func(name, operator string) VariableUse {
-		return VariableUse{Variable: name, Operator: operator, IsRemoved: name == "GONE", Place: "services.web.user", Objects: []Object{{"service", "shop_web"}}}
+		return VariableUse{Variable: name, Operator: operator, IsRemoved: name == "GONE", Place: "services.web.user", Key: "user", Objects: []Object{{"service", "shop_web"}}}
 	}
 	s, err := loadStored(t, Options{Env: []string{"SHELL=mine"}}, stored, files...)
 	if err != nil {

@@ -26,6 +26,8 @@ import (
 const (
 	// chosenName stands for an entry of environment or build.args whose name comes from a variable.
 	chosenName = "(name)"
+	// mountSource, below the setting of a mount, and imageRepository stand for parts of a value.
+	mountSource, imageRepository = "source", "image.repository"
 	// chosenValue stands for the value of a secret or config with the key environment.
 	chosenValue = "(value)"
 )
@@ -46,7 +48,7 @@ type usage map[place][]string
 // merge adds the uses of a later file. It may keep one that the file overrides, but never drops one that counts.
 func (u usage) merge(later usage) {
 	for at, names := range later {
-		isReplaced := at.section == "services" && (at.setting == "image" || strings.HasPrefix(at.setting, "environment."))
+		isReplaced := at.section == "services" && (strings.HasPrefix(at.setting, "image") || strings.HasPrefix(at.setting, "environment."))
 		if isReplaced && at.setting != "environment."+chosenName {
 			delete(u, at)
 		}
@@ -221,8 +223,22 @@ func (t *trace) collect(u usage, at place, node any, env types.Mapping) {
 		}
 	case isService && at.setting == "volumes":
 		for _, item := range itemsOf(node) {
-			t.collect(u, below(t.mountTarget(item, env)), item, env)
+			mount := t.mountTarget(item, env)
+			if short, isShort := item.(string); isShort {
+				source, rest := cutTemplate(short)
+				t.collect(u, below(mount+"."+mountSource), source, env)
+				item = rest
+			}
+			t.collect(u, below(mount), item, env)
 		}
+	case isService && at.setting == "image":
+		repository, tag := cutTemplate(fmt.Sprint(node))
+		for strings.Contains(t.text(tag, env), "/") { // the colon is that of a registry's port
+			path, rest := cutTemplate(tag[1:])
+			repository, tag = repository+":"+path, rest
+		}
+		_, u[place{at.section, at.key, imageRepository}] = t.substitute(repository, env)
+		_, u[at] = t.substitute(tag, env)
 	case fieldsOf(node) != nil:
 		for key, value := range fieldsOf(node) {
 			t.collect(u, below(key), value, env)
@@ -262,6 +278,22 @@ func (t *trace) assignments(u usage, ofNames place, node any, env types.Mapping)
 		}
 	}
 	return found
+}
+
+// cutTemplate splits a text before its first colon that is not inside a variable.
+func cutTemplate(text string) (before, rest string) {
+	depth := 0
+	for i, r := range text {
+		switch {
+		case r == '{':
+			depth++
+		case r == '}':
+			depth--
+		case r == ':' && depth == 0:
+			return text[:i], text[i:]
+		}
+	}
+	return text, ""
 }
 
 // mountTarget returns the target of an entry of volumes.

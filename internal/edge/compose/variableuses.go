@@ -19,8 +19,8 @@ type VariableUse struct {
 	// Operator is the user who has set or removed it. It is "" if the swarm has recorded none.
 	Operator  string
 	IsRemoved bool
-	// Place is the setting, such as "services.web.image".
-	Place string
+	// Place is its path, such as "services.web.logging.driver". Key is the service's key in that, such as "logging".
+	Place, Key string
 	// Selects is set if the value selects something beyond the stack, whatever the services may do, and describes that.
 	Selects string
 	// Objects are the services, networks, secrets and configs that the value changes.
@@ -72,15 +72,11 @@ func (s *source) traceStored(o Options, project *types.Project) (*trace, types.M
 	if given, _ := s.givenName(o); given != "" {
 		delete(t.uses, place{section: "name"})
 	}
-	maps.DeleteFunc(t.uses, func(at place, _ []string) bool {
-		_, isActive := project.Services[at.key]
-		return at.section == "services" && !isActive
-	})
 	return t, env
 }
 
 // variableUses returns the uses that an admin's deployment must check.
-func (s *Stack) variableUses(p *types.Project, stored Stored, all usage) (list []VariableUse) {
+func (s *Stack) variableUses(p *types.Project, o Options, stored Stored, all usage) (list []VariableUse) {
 	for at, names := range all {
 		for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 			author := stored.Authors[name]
@@ -89,7 +85,10 @@ func (s *Stack) variableUses(p *types.Project, stored Stored, all usage) (list [
 				continue
 			}
 			use := VariableUse{
-				Variable: name, IsRemoved: !isSet, Place: cmp.Or(at.String(), "the files"), Selects: s.selects(p, at), Objects: s.changedBy(p, at),
+				Variable: name, IsRemoved: !isSet, Place: cmp.Or(at.String(), "the files"), Selects: s.selects(p, o, at), Objects: s.changedBy(p, at),
+			}
+			if at.section == "services" {
+				use.Key, _, _ = strings.Cut(at.setting, ".")
 			}
 			if variables.IsOperator(author) {
 				use.Operator = cmp.Or(author.GetUser(), "an operator")
@@ -104,19 +103,25 @@ func (s *Stack) variableUses(p *types.Project, stored Stored, all usage) (list [
 }
 
 // selects returns VariableUse.Selects for a place.
-func (s *Stack) selects(p *types.Project, at place) string {
+func (s *Stack) selects(p *types.Project, o Options, at place) string {
 	isAtOrBelow := func(settings ...string) bool {
 		return slices.ContainsFunc(settings, func(one string) bool { return at.setting == one || strings.HasPrefix(at.setting, one+".") })
 	}
 	switch at.section {
 	case "services":
-		isProjectFile := func(b Bind) bool { return b.Service == at.key && b.Relative && isAtOrBelow("volumes."+b.Target) }
+		isProjectFile := func(b Bind) bool {
+			return b.Service == at.key && b.Relative && isAtOrBelow("volumes."+b.Target+"."+mountSource)
+		}
+		c := p.Services[at.key]
+		buildsForeignImage := o.Build && c.Build != nil && stackname.ImageOwner(c.Image, []string{s.Name}) == ""
 		switch {
 		case isAtOrBelow("environment."+chosenName, "build.args."+chosenName):
 			return selectsVariable
 		case at.setting == "build", slices.ContainsFunc(s.Binds, isProjectFile),
 			isAtOrBelow("env_file", "label_file", "extends", "build.context", "build.dockerfile", "build.additional_contexts", "build.ssh"):
 			return selectsPath
+		case isAtOrBelow("build.tags", "build.network", "build.cache_from"), at.setting == imageRepository && buildsForeignImage:
+			return selectsObject
 		}
 	case "networks", "volumes", "secrets", "configs":
 		switch {
@@ -125,6 +130,8 @@ func (s *Stack) selects(p *types.Project, at place) string {
 		case at.setting == "environment":
 			return selectsVariable
 		case isAtOrBelow("name", "external") && !stackname.Contains(s.Name, objectName(p, at)):
+			return selectsObject
+		case at.section == "secrets" && p.Secrets[at.key].Driver != "": // which selects the value by the name and labels
 			return selectsObject
 		}
 	case "include":

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -37,7 +38,9 @@ func (p *Deployment) checkPrivileges(ctx context.Context) error {
 	}
 	return p.judgeUses(func(use compose.VariableUse) string {
 		for _, step := range plan.GetSteps() {
-			if step.GetPrivilege() != "" && slices.Contains(use.Objects, compose.Object{Kind: step.GetKind(), Name: step.GetName()}) {
+			isKey := func(c *skepv1.SettingChange) bool { return c.GetWhat() == use.Key }
+			concernsKey := len(step.GetChanges()) == 0 || slices.ContainsFunc(step.GetChanges(), isKey)
+			if step.GetPrivilege() != "" && concernsKey && slices.Contains(use.Objects, compose.Object{Kind: step.GetKind(), Name: step.GetName()}) {
 				return fmt.Sprintf("changes %s %s, which needs an admin for %s", step.GetKind(), step.GetName(), step.GetPrivilege())
 			}
 		}

@@ -79,7 +79,8 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 }
 
 // planStack completes the plan that deploys a loaded stack.
-func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options) error {
+func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, uploads map[string][]byte, o deploy.Options) (err error) {
+	defer func() { err = loaded.Mask.Error(err) }()
 	var log strings.Builder
 	o.NoBuild, o.Out, o.Err = true, &log, &log
 	d := deploy.New(c.Client, c.skep, loaded, o)
@@ -119,7 +120,7 @@ func (c *caller) planStack(ctx context.Context, p *plan, loaded *compose.Stack, 
 			err = d.Apply(ctx, answer.GetId())
 		}
 		if err != nil {
-			return "", fmt.Errorf("%w\n%s", err, strings.TrimSpace(log.String()))
+			return "", loaded.Mask.Error(fmt.Errorf("%w\n%s", err, strings.TrimSpace(log.String())))
 		}
 		return "", nil
 	}

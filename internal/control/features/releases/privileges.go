@@ -1,12 +1,15 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -14,8 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// privileges lists the objects of a request that the operators of its stack may not change. Only an admin may ask,
-// because a service of any stack can use a secret or config.
+// privileges lists the objects of a request that the operators of its stack may not change. A step with changes is
+// only about those keys of the compose file. Only an admin may ask, because a service of any stack can use a secret.
 func privileges(ctx context.Context, s *store.Snapshot, req *skepv1.PlanStackRequest) (*skepv1.StackPlan, error) {
 	who := wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)
@@ -26,9 +29,13 @@ func privileges(ctx context.Context, s *store.Snapshot, req *skepv1.PlanStackReq
 		return nil, users.NeedsAdmin(who.GetWho(), access.Role, "a list of the privileged objects")
 	}
 	plan := new(skepv1.StackPlan)
-	add := func(kind string, a *api.Annotations, privilege string) {
+	add := func(kind string, a *api.Annotations, privilege string, keys ...string) {
+		step := &skepv1.PlannedStep{Kind: kind, Name: a.GetName(), Action: specdiff.PlanKeep, Privilege: privilege}
+		for _, key := range keys {
+			step.Changes = append(step.Changes, &skepv1.SettingChange{What: key})
+		}
 		if privilege != "" {
-			plan.Steps = append(plan.Steps, &skepv1.PlannedStep{Kind: kind, Name: a.GetName(), Action: specdiff.PlanKeep, Privilege: privilege})
+			plan.Steps = append(plan.Steps, step)
 		}
 	}
 	return plan, errors.Join(
@@ -43,6 +50,15 @@ func privileges(ctx context.Context, s *store.Snapshot, req *skepv1.PlanStackReq
 			add("config", spec.GetAnnotations(), admission.InputPrivilege(s, &api.Config{Spec: spec}))
 		}),
 		each(req.GetServices(), func(spec *api.ServiceSpec) {
-			add("service", spec.GetAnnotations(), admission.Privilege(s, spec))
+			a := spec.GetAnnotations()
+			old := s.Service(s.IDByName(model.Services, a.GetName()))
+			add("service", a, cmp.Or(admission.Privilege(s, spec), admission.Privilege(s, old.GetSpec())))
+			if settings := policy.AddedAdminOnly(old.GetSpec(), spec); len(settings) > 0 {
+				setting, _, _ := strings.Cut(settings[0], "=") // a log option can hold a password
+				add("service", a, setting, "logging", "ulimits", "oom_score_adj", "security_opt")
+			}
+			if admission.UsesForeignImage(ctx, s, req.GetStack(), old, spec) {
+				add("service", a, "an image that may belong to another stack", "image")
+			}
 		}))
 }

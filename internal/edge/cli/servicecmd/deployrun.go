@@ -66,7 +66,7 @@ func (r *deployRun) run(ctx context.Context) (err error) {
 		return err
 	}
 	if lines := r.dep.Conversions(); r.a.JSON && len(lines) > 0 {
-		_, _ = fmt.Fprintln(r.a.Err, strings.Join(lines, "\n")) // a write error cannot be reported
+		_, _ = fmt.Fprintln(r.a.Err, r.stack.Mask.Text(strings.Join(lines, "\n"))) // a write error cannot be reported
 	}
 	switch r.plan, err = r.dep.Plan(ctx); {
 	case errors.Is(err, skepclient.ErrNotSupported) && !r.o.DryRun && r.o.planID == "":

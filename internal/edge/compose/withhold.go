@@ -1,0 +1,92 @@
+package compose
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/internal/core/warning"
+)
+
+// This file keeps the stored values of secrets out of plain variables.
+
+// secrecy says how much of a secret a stored variable is.
+type secrecy int
+
+const (
+	notSecret secrecy = iota
+	// partOfSecret may be the password in a URL, but also its host name.
+	partOfSecret
+	wholeSecret
+)
+
+// secrecies returns the stored variables that feed a secret, a build secret or a secret variable, also in a profile that
+// is not active.
+func (e *environments) secrecies() map[string]secrecy {
+	found := map[string]secrecy{}
+	add := func(at place, value string) {
+		for _, name := range e.trace.uses[at] {
+			if found[name] = max(found[name], partOfSecret); e.stored.Values[name] == value {
+				found[name] = wholeSecret
+			}
+		}
+	}
+	for key, secret := range e.project.Secrets {
+		found[secret.Environment] = wholeSecret
+		add(place{"secrets", key, chosenValue}, secret.Content)
+	}
+	for key, one := range e.services {
+		for _, name := range one.secret {
+			if value := one.values[name]; value != nil {
+				add(variablePlace(key, name), *value)
+			}
+		}
+	}
+	for key, c := range e.project.DisabledServices {
+		entries, _ := secretEntries(c) // reported once the profile is active
+		for _, entry := range entries {
+			if value := c.Environment[entry.Name]; value != nil {
+				add(variablePlace(key, entry.Name), *value)
+			} else if entry.Target == "" { // from its env files
+				found[entry.Name] = wholeSecret
+			}
+		}
+	}
+	return found
+}
+
+// withholdSecrets removes the plain variables that contain the stored value of a secret, and those of env files that
+// contain a part of one. A service that has such a variable keeps it, if the files name it or the service is an older one.
+func (e *environments) withholdSecrets() {
+	secrecies := e.secrecies()
+	for key, one := range e.services {
+		var withheld, exposed []string
+		for _, name := range slices.Sorted(maps.Keys(one.values)) {
+			value, at := one.values[name], variablePlace(key, name)
+			_, isDeclared := one.declared[name]
+			isRevealed := func(stored string) bool {
+				isSecret := secrecies[stored] == wholeSecret || secrecies[stored] == partOfSecret && !isDeclared
+				return isSecret && e.stored.Values[stored] != "" && strings.Contains(*value, e.stored.Values[stored])
+			}
+			if value == nil || slices.Contains(one.secret, name) || !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
+				continue
+			}
+			_, isDeployed := e.stored.Services[one.name].Env[name]
+			if mayHaveIt := isDeployed || e.stored.HasOldManager; mayHaveIt && (isDeclared || one.keepsValues) {
+				exposed = append(exposed, name)
+				continue
+			}
+			withheld = append(withheld, name)
+			delete(one.values, name)
+			delete(e.trace.uses, at)
+		}
+		if len(withheld) > 0 {
+			one.warn(warning.VariableWithheld, "service %s does not get %s, because a secret has that stored value: "+
+				"if the service needs it, %s", one.name, some(withheld), labelAdvice(withheld))
+		}
+		if len(exposed) > 0 {
+			one.warn(warning.VariableExposed, "service %s keeps %s as a plain variable, so viewers can read the value of a secret: "+
+				"%s", one.name, some(exposed), labelAdvice(exposed))
+		}
+	}
+}
