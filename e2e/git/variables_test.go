@@ -99,9 +99,9 @@ func TestOperatorVariables(t *testing.T) {
 	f.Want(t, deploy+state+"; skep env ls shop", "/opt.\nfirstlicensedhello", "ola (operator)")
 
 	for _, c := range [][3]string{
-		{"set shop DATA_DIR=/srv", "services.agent.volumes./host.source: ola set the variable DATA_DIR", "set shop DATA_DIR=/opt"},
-		{"rm shop DATA_DIR", "ola removed the variable DATA_DIR", "set shop DATA_DIR=/opt"},
-		{"set shop PASSWORD=second", "secrets.password: ola set the variable PASSWORD", "set shop PASSWORD=first"},
+		{"set shop DATA_DIR=/srv", "services.agent.volumes./host.source uses the stored variable DATA_DIR, which ola has set", "set shop DATA_DIR=/opt"},
+		{"rm shop DATA_DIR", "DATA_DIR, which ola has removed", "set shop DATA_DIR=/opt"},
+		{"set shop PASSWORD=second", "secrets.password uses the stored variable PASSWORD", "set shop PASSWORD=first"},
 		{"set shop LICENSE=private.txt", "selects a path on this computer", "rm shop LICENSE"},
 	} {
 		f.Sh(t, ola+"skep env "+c[0])
@@ -113,7 +113,7 @@ func TestOperatorVariables(t *testing.T) {
 	// The secret also reaches a privileged service that the deployment leaves out.
 	f.Write(t, "secret.yaml", "services: {other: {image: IMAGE, secrets: [password]}}\nsecrets: {password: {environment: PASSWORD}}")
 	f.Sh(t, ola+"skep env set shop PASSWORD=second; skep env rm shop DATA_DIR")
-	f.WantFailure(t, deploy+" secret.yaml", "the access of service shop_agent")
+	f.WantFailure(t, deploy+" secret.yaml", "its use by service shop_agent")
 	f.Want(t, "skep env set shop PASSWORD=second; skep env rm shop DATA_DIR; "+deploy+state, "confirmed PASSWORD", "/var.\nsecond")
 
 	// What is granted is not privileged.

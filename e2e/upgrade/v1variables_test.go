@@ -57,11 +57,11 @@ func (v *oldVariables) mixed(t *testing.T) {
 
 func (v *oldVariables) upgraded(t *testing.T) {
 	t.Helper()
-	v.wantUnchanged(t, "vars_web was created before Skep 1.1.0", "has not recorded who set it", "skep env set vars DATA_DIR=VALUE")
+	v.wantUnchanged(t, "vars_web was created before Skep 1.1.0", "whose author is not recorded", "skep env set vars DATA_DIR=VALUE")
 	const read = `; for s in web new; do skep exec vars_$s sh -c 'echo '$s' has $API_KEY'; done`
 	out := v.want(t, "skep env set vars DATA_DIR=/opt; echo '  new: {<<: *idle, env_file: .env}' >>compose.yaml; skep"+deployOldVariables+
 		"; skep"+deployOldVariables+read, "confirmed DATA_DIR", "web has live", "new has test")
-	if strings.Contains(out, "has not recorded") {
+	if strings.Contains(out, "not recorded") {
 		t.Error("a confirmed variable is still named")
 	}
 	v.want(t, "echo 'x-skep: {env_file: stored}' >>compose.yaml; rm .env; skep"+deployOldVariables+read+"; skep rm vars", "web has test")

@@ -33,7 +33,7 @@ func InputPrivilege(s *store.Snapshot, input model.Object) string {
 	for service := range s.Whole().Services() {
 		for _, spec := range []*api.ServiceSpec{service.GetSpec(), service.GetPreviousSpec()} {
 			if consumes(spec, input) && Privilege(s, spec) != "" {
-				return "the access of service " + model.NameOf(service) + ", which uses it"
+				return "its use by service " + model.NameOf(service)
 			}
 		}
 	}

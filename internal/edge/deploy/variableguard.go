@@ -20,7 +20,7 @@ func (p *Deployment) checkSelections() error {
 		if use.Selects == "" {
 			return ""
 		}
-		return "selects " + use.Selects
+		return "it selects " + use.Selects
 	})
 }
 
@@ -41,33 +41,36 @@ func (p *Deployment) checkPrivileges(ctx context.Context) error {
 			isKey := func(c *skepv1.SettingChange) bool { return c.GetWhat() == use.Key }
 			concernsKey := len(step.GetChanges()) == 0 || slices.ContainsFunc(step.GetChanges(), isKey)
 			if step.GetPrivilege() != "" && concernsKey && slices.Contains(use.Objects, compose.Object{Kind: step.GetKind(), Name: step.GetName()}) {
-				return fmt.Sprintf("changes %s %s, which needs an admin for %s", step.GetKind(), step.GetName(), step.GetPrivilege())
+				return fmt.Sprintf("only an admin may change %s %s, because of %s", step.GetKind(), step.GetName(), step.GetPrivilege())
 			}
 		}
 		return ""
 	})
 }
 
-// judgeUses refuses the variables of operators for which effect describes a use, and names those without an author.
+// judgeUses refuses the variables of operators, and names those without an author, where effect says why a use needs an
+// admin.
 func (p *Deployment) judgeUses(effect func(compose.VariableUse) string) error {
 	var refusals, judged []string
 	for _, use := range p.stack.VariableUses {
-		does := effect(use)
-		if does == "" || slices.Contains(judged, use.Variable) {
+		why := effect(use)
+		if why == "" || slices.Contains(judged, use.Variable) {
 			continue
 		}
 		judged = append(judged, use.Variable)
+		at := fmt.Sprintf("%s uses the stored variable %s", use.Place, use.Variable)
+		check := fmt.Sprintf("check it with `skep env ls %s --values`", p.stack.Name)
 		set := fmt.Sprintf("`skep env set %s %s=VALUE`", p.stack.Name, use.Variable)
 		switch {
 		case use.Operator == "":
-			p.warn(warning.VariableUnverified, fmt.Sprintf("warning: the stored variable %s %s (%s), and Skep has not recorded who set it: "+
-				"check it with `skep env ls %s --values`, and confirm it with %s", use.Variable, does, use.Place, p.stack.Name, set))
+			p.warn(warning.VariableUnverified, fmt.Sprintf("warning: %s, whose author is not recorded, and %s: %s, and confirm it with %s",
+				at, why, check, set))
 		case use.IsRemoved:
-			refusals = append(refusals, fmt.Sprintf("%s: %s removed the variable %s, which %s: restore it with %s, or confirm the removal "+
-				"with `skep env rm %s %[3]s`", use.Place, use.Operator, use.Variable, does, set, p.stack.Name))
+			refusals = append(refusals, fmt.Sprintf("%s, which %s has removed, and %s\n  restore it with %s, or confirm the removal with "+
+				"`skep env rm %s %s`", at, use.Operator, why, set, p.stack.Name, use.Variable))
 		default:
-			refusals = append(refusals, fmt.Sprintf("%s: %s set the variable %s, which %s: check it with `skep env ls %s --values`, "+
-				"and adopt or replace it with %s", use.Place, use.Operator, use.Variable, does, p.stack.Name, set))
+			refusals = append(refusals, fmt.Sprintf("%s, which %s has set, and %s\n  %s, and adopt or replace it with %s",
+				at, use.Operator, why, check, set))
 		}
 	}
 	if len(refusals) == 0 {

@@ -109,7 +109,7 @@ func authorOf(ctx context.Context, s *store.Snapshot) (author *variables.Author,
 	who := wire.PrincipalOf(ctx)
 	access, err := users.AccessOf(s, who)
 	if err == nil && s.Allows(feature.LevelSafeguards) {
-		author = &variables.Author{User: who.GetWho(), Admin: access.Role == users.Admin}
+		author = &variables.Author{User: model.CallerName(who.GetWho()), Admin: access.Role == users.Admin}
 	}
 	return author, err
 }
