@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/reach"
@@ -32,6 +33,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/platform/policyfile"
@@ -480,4 +482,21 @@ func TestSplittingATeam(t *testing.T) {
 		}
 	}
 	want(t, second(s.apply(split, false)), refusal)
+}
+
+func TestSettingsOfRemovedStackStayWithItsTeam(t *testing.T) {
+	t.Parallel()
+	for what, put := range map[string]func(*store.Tx) error{
+		"variable set": func(tx *store.Tx) error {
+			return variables.Records().Put(tx, rand.Reader, "shop_eu", &skepv1.StackVariables{Stack: "shop_eu"})
+		},
+		"git connection": func(tx *store.Tx) error {
+			return gitsource.Records().Put(tx, rand.Reader, "shop_eu", new(skepv1.GitRecord))
+		},
+	} {
+		s := newSwarm(t)
+		s.write(put)
+		remove := &skepv1.ChangeTeamRequest{Change: skepv1.ChangeTeamRequest_REMOVE, Team: &skepv1.Team{Name: "europe"}}
+		want(t, second(s.ChangeTeam(t.Context(), remove)), what+" shop_eu of stack shop_eu would pass to the users of stack shop")
+	}
 }
