@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/projectvolumes"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -73,7 +74,10 @@ func (o *Server) SetProjectVolumes(ctx context.Context, req *skepv1.ProjectVolum
 				return err
 			}
 		}
-		return nil
+		if len(names) == 0 { // it only removes records
+			return nil
+		}
+		return limits.CheckRecords(tx.Snapshot(), model.ProjectVolumeKind, req.GetStack(), "records of project volumes")
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
