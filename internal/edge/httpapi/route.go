@@ -60,8 +60,8 @@ const (
 type Audit int
 
 const (
-	// AuditChanges records every call of a route for admins or auditors, and the writes of a route for operators
-	// or with a summary.
+	// AuditChanges records every call of a route for admins or auditors or with a summary, and the writes of a route for
+	// operators.
 	AuditChanges Audit = iota
 	// AuditSession also records the start of a call, because it may last for hours.
 	AuditSession
@@ -84,6 +84,6 @@ func (r *Route) Path() string {
 // Audited reports whether calls that are not denied are written to the audit log.
 func (r *Route) Audited() bool {
 	reads := r.Method() == http.MethodGet || r.Method() == http.MethodHead
-	changes := !reads && (r.Role == users.Operator || r.Summary != "")
-	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || changes)
+	changes := !reads && r.Role == users.Operator
+	return r.Audit != AuditNothing && (r.Role == users.Admin || r.Role == users.Auditor || r.Summary != "" || changes)
 }

@@ -1,6 +1,7 @@
 package skepapi
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 
@@ -13,7 +14,7 @@ import (
 func (a *API) variableEndpoints() []Endpoint {
 	return []Endpoint{
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/variables", Role: users.Operator, Scope: httpapi.Filtered,
+			Pattern: "GET /skep/v1/variables", Role: users.Operator, Scope: httpapi.Filtered, Summary: "read the variables of",
 			Doc: "Returns the variables that are stored for the compose files of stacks, with their values.",
 			Query: []Param{
 				{"stack", String, "Only this stack."},
@@ -21,6 +22,7 @@ func (a *API) variableEndpoints() []Endpoint {
 			},
 		}, skepv1.NewVariablesClient, skepv1.VariablesClient.ListVariables, func(r *http.Request, req *skepv1.ListVariablesRequest) {
 			req.Stack, req.ForDeployment = r.URL.Query().Get("stack"), httpapi.Bool(r, "deployment")
+			authz.SetObject(r, cmp.Or(req.GetStack(), "all stacks"))
 		}),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
