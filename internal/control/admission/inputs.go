@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/kinds"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -20,7 +21,7 @@ import (
 // change that service. The service may be outside the user's scope, and get the value only with its next deployment or
 // rollback.
 func checkInputs(ctx context.Context, s *store.Snapshot, e model.Event) error {
-	if e.Table != model.Secrets && e.Table != model.Configs || !changesValue(e) {
+	if kinds.Named(e.Table.String()).Input != kinds.ChangeRefused || !changesValue(e) {
 		return nil
 	}
 	who := wire.PrincipalOf(ctx)

@@ -3,13 +3,12 @@ package ops
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
-	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/kinds"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -178,14 +177,9 @@ func (o *Ops) RemoveResource(ctx context.Context, req *api.RemoveResourceRequest
 	return new(api.RemoveResourceResponse), nil
 }
 
-// withoutKeys returns a resource as the API shows it: without credentials, private keys, the specs of deployments and
-// the output of failed tasks.
+// withoutKeys returns a resource as the API shows it. Skep's own have a payload only if every role may read it.
 func withoutKeys(r *api.Resource) *api.Resource {
-	kinds := []string{
-		logins.Kind, model.UserAuthorityKind, model.HTTPSKeysKind, model.HTTPSCertificateKind, model.BackupTargetKind, model.DeploymentKind,
-		model.EndedDeploymentsKind, model.RolloutKind,
-	}
-	if !slices.Contains(kinds, r.GetKind()) {
+	if !model.IsOwn(r.GetKind()) || kinds.Named(r.GetKind()).Readers == kinds.Everyone {
 		return r
 	}
 	shown := model.Clone(r)

@@ -2,18 +2,15 @@ package scope
 
 import (
 	"context"
-	"path"
 	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/grants"
-	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/kinds"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
-	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -59,15 +56,7 @@ func (v *Visibility) Sees(o model.Object) bool {
 	case *api.Task:
 		return o.GetServiceId() != "" && v.Scope.Holds(o.GetServiceAnnotations().GetName())
 	case *api.Resource:
-		labels := o.GetAnnotations().GetLabels()
-		return o.GetKind() == model.RevisionKind && v.Scope.Holds(labels[history.ServiceLabel]) ||
-			o.GetKind() == model.RolloutKind && v.Scope.Holds(labels[rollout.ServiceLabel]) ||
-			o.GetKind() == model.StackKind && v.HoldsStack(labels[history.StackLabel]) ||
-			(o.GetKind() == model.GitKind || o.GetKind() == model.VariablesKind) && v.HoldsServicesOf(path.Base(model.NameOf(o))) ||
-			o.GetKind() == model.ProjectVolumeKind && v.Scope.Holds(path.Base(model.NameOf(o))) ||
-			deployments.StackOf(o) != "" && v.HoldsServicesOf(deployments.StackOf(o)) ||
-			volumes.ServiceOf(o) != "" && v.Scope.Holds(volumes.ServiceOf(o)) ||
-			slices.ContainsFunc(volumes.NamesIn(o), v.Scope.Holds)
+		return kinds.InScope(v.Scope, o)
 	case *api.Node, *api.Cluster, *api.Extension:
 		return true
 	default:

@@ -59,7 +59,11 @@ func (f changeFilter) empty() bool {
 // matcher returns the test of a filter. It reads no field that is hidden from the caller, such as the client's address.
 func (a *API) matcher(f changeFilter, whole *store.Snapshot) func(audit.Record) bool {
 	who, text, scope := strings.ToLower(f.Who), strings.ToLower(f.Text), users.ScopeIn(whole, f.Stacks)
+	written := WrittenKinds()
 	return func(r audit.Record) bool {
+		if f.Limited {
+			r = limited(r)
+		}
 		switch {
 		case !f.Before.IsZero() && !r.Time.Before(f.Before),
 			f.Outcome != "" && r.Outcome != f.Outcome,
@@ -68,7 +72,7 @@ func (a *API) matcher(f changeFilter, whole *store.Snapshot) func(audit.Record) 
 			return false
 		}
 		name := nameIn(whole, r.Object)
-		if f.Limited && !seenBy(scope, client.Change{AuditRecord: client.AuditRecord(r), Name: name}) {
+		if f.Limited && !seenBy(scope, written, client.Change{AuditRecord: client.AuditRecord(r), Name: name}) {
 			return false
 		}
 		return text == "" || slices.ContainsFunc(

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/audit"
 )
 
@@ -133,7 +131,7 @@ func page(logs [][]client.Change, n int, filter changeFilter, match func(audit.R
 			continue
 		}
 		if filter.Limited {
-			c.From = "" // only admins and auditors may see client addresses
+			c.AuditRecord = client.AuditRecord(limited(audit.Record(c.AuditRecord)))
 		}
 		list = append(list, c)
 	}
@@ -187,31 +185,6 @@ func nameIn(s *store.Snapshot, id string) string {
 		return n.GetDescription().GetHostname()
 	}
 	return ""
-}
-
-// seenBy reports whether a viewer or an operator may see a change: only completed changes to stacks, services, secrets,
-// configs, networks and volumes are visible, limited to the scope if there is one.
-func seenBy(scope users.Scope, c client.Change) bool {
-	method, pattern, _ := strings.Cut(c.What, " ")
-	if method == http.MethodGet || c.Outcome != audit.Done || c.DryRun || c.Object == "" || strings.HasSuffix(pattern, "/plan") {
-		return false
-	}
-	switch kind, rest, _ := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(pattern, "/skep/v1"), "/"), "/"); kind {
-	case "services", "secrets", "configs":
-	case "networks":
-		if strings.HasPrefix(pattern, "/skep/") {
-			return false
-		}
-	case "stacks":
-		return rest == "{name}/return" && scope.Holds(c.Object+"_x") // a deployment has a record for each service
-	case "volumes":
-		if !slices.Contains([]string{"move", "revert", "restore", "assign", "release", "dismiss"}, rest) {
-			return false
-		}
-	default:
-		return false
-	}
-	return scope.Holds(cmp.Or(c.Name, c.Object))
 }
 
 // merge returns the newest n records of logs in chronological order. Records from one log keep their relative

@@ -69,7 +69,7 @@ func TestSeenBy(t *testing.T) {
 	} {
 		words := strings.Fields(record)
 		change := client.Change{AuditRecord: client.AuditRecord{What: words[0] + " " + words[1], Object: words[2], Outcome: audit.Done}}
-		if seenBy(scope, change) != want {
+		if seenBy(scope, WrittenKinds(), change) != want {
 			t.Errorf("%s: want %v", record, want)
 		}
 	}
