@@ -44,7 +44,7 @@ func (s *Stack) readExtension(p *types.Project, written spellings) error {
 		}
 	}
 	if value, given := settings[envFileKey]; given && value != envFileStored {
-		return fmt.Errorf("x-skep.%s: %v must be %s", envFileKey, value, envFileStored)
+		return fmt.Errorf("x-skep.%s: %q is not a setting: write %q", envFileKey, fmt.Sprint(value), envFileStored)
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		if p.Services[key].Extensions[extensionKey] != nil {

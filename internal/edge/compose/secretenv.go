@@ -51,6 +51,12 @@ func (s *Stack) moveSecretVariables(c *types.ServiceConfig) (refs []*swarm.Secre
 	if len(listed) == 0 {
 		return nil, err
 	}
+	for _, key := range slices.Sorted(maps.Keys(c.Deploy.Labels)) {
+		if _, isVariable := c.Environment[key]; isVariable && c.Deploy.Labels[key] == "" { // as in {skep.secret.env: A, B}
+			return nil, fmt.Errorf("services.%s.deploy.labels: %s is a label of its own, and would stay a plain variable: "+
+				"put the list of %s in quotes", c.Name, key, secretenv.Label)
+		}
+	}
 	c.Environment = maps.Clone(c.Environment)
 	var entries []secretenv.Entry
 	for _, entry := range listed {

@@ -145,7 +145,10 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			files:  []string{plain + secret + "x-skep: {env_file: stored}"},
 			stored: Stored{Values: values("A=1 KEY=k"), HasOldManager: true}, want: "A=1 variable-withheld",
 		},
-		"a wrong setting": {files: []string{"services: {web: {image: a}}\nx-skep: {env_file: yes}"}, said: "must be stored"},
+		"a wrong setting": {files: []string{"services: {web: {image: a}}\nx-skep: {env_file: yes}"}, said: `write "stored"`},
+		"a list without quotes": {
+			files: []string{"services: {web: {image: a, environment: {A: a, B: b}, deploy: {labels: {skep.secret.env: A, B}}}}"}, said: "in quotes",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := loadStored(t, c.o, c.stored, append([]string{"compose.yaml"}, c.files...)...)
