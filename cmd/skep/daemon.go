@@ -198,7 +198,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Hosts:         d.Hosts,
 		Group:         d.Group,
 		DockerSocket:  dockerSocket,
-		PrivatePaths:  []string{d.Config, d.DockerSocket, d.Containerd, d.BackupDir},
+		PrivatePaths:  append([]string{d.Config, d.DockerSocket, d.Containerd, d.BackupDir}, d.CustomPluginDirs()...),
 		TLSCert:       d.TLSCert,
 		TLSKey:        d.TLSKey,
 		TLSCACert:     d.TLSCACert,

@@ -189,7 +189,31 @@ func TestRevokedGrant(t *testing.T) {
 	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "while service shop_web can write to /srv/data")
 	s.want(s.update(anna, forward), "have an admin deploy this change once")
 	s.want(s.update(t.Context(), forward), "")
+	s.setUpdateState(api.UpdateStatus_UPDATING)
+	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "while service shop_web can write to /srv/data") // after a rollback
+	s.setUpdateState(api.UpdateStatus_COMPLETED)
 	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "")
+}
+
+func (s socketSwarm) setUpdateState(state api.UpdateStatus_UpdateState) {
+	s.store(func(tx *store.Tx) error {
+		service := model.Clone(tx.Snapshot().Service(tx.Snapshot().IDByName(model.Services, "shop_web")))
+		service.UpdateStatus = &api.UpdateStatus{State: state}
+		return tx.Update(service)
+	})
+}
+
+// A task with the outer path could replace the inner one with a link to /, which the other service would then mount.
+func TestWritableGrantAboveRevokedMount(t *testing.T) {
+	t.Parallel()
+	s, anna, _ := newTeams(t)
+	s.want(s.grant("shop", "mount", "/srv/app/data"), "")
+	s.want(s.update(anna, forward, mounts("/srv/app/data")), "")
+	s.want(s.revoke("shop", "mount", "/srv/app/data"), "")
+	const refusal = "while service shop_web mounts /srv/app/data"
+	s.want(s.grant("shop", "mount", "/srv/app"), refusal)
+	s.want(s.grant("shop", "mount", "/srv/app:ro"), "")
+	s.want(s.grant("shop", "mount", "/srv/app"), refusal)
 }
 
 func TestDefaultCapabilities(t *testing.T) {

@@ -2,6 +2,7 @@ package swarmpolicy
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 	"strings"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -35,23 +37,24 @@ func checkStackGrants(s *store.Snapshot, owners teams.Owners) error {
 		return err
 	}
 	for _, g := range all {
-		if slices.ContainsFunc(s.Policy().GetGrants(), func(stored *skepv1.StackGrant) bool { return grants.Same(stored, g) }) {
+		isStored := func(stored *skepv1.StackGrant) bool { return grants.Same(stored, g) && grants.List{stored}.Covers(g) }
+		if slices.ContainsFunc(s.Policy().GetGrants(), isStored) {
 			continue
 		}
 		if owners.IsForeignVolume(g) {
 			return model.Invalidf("volume %s cannot be granted to stack %s, because it belongs to stack %s, which has other users: "+
 				"use a volume whose name is in no stack, or put both stacks in one team", g.GetName(), g.GetStack(), owners.Stack(g.GetName()))
 		}
-		if err := cmp.Or(grants.CheckNodes(g, s.Nodes()), checkParents(s, g)); err != nil {
+		if err := cmp.Or(grants.CheckNodes(g, s.Nodes()), checkMounts(s, g)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkParents rejects a path below one that a stack with operators still writes to. Its services keep their mounts when
-// a grant is revoked or made read-only.
-func checkParents(s *store.Snapshot, g *skepv1.StackGrant) error {
+// checkMounts rejects a path that would be nested with one that a stack with operators still mounts, if the outer one is
+// writable. Services keep their mounts when a grant is revoked or made read-only.
+func checkMounts(s *store.Snapshot, g *skepv1.StackGrant) error {
 	if g.GetKind() != grants.Mount {
 		return nil
 	}
@@ -59,36 +62,46 @@ func checkParents(s *store.Snapshot, g *skepv1.StackGrant) error {
 	for _, r := range gitsource.Records().List(s, "") {
 		operated = append(operated, r.GetSource().GetStack())
 	}
-	check := func(service string, task *api.TaskSpec) error {
-		parent := writableParent(task, g)
-		if parent == "" || stackname.Owner(service, operated) == "" {
-			return nil
+	for spec := range SpecsInUse(s) {
+		service := spec.GetAnnotations().GetName()
+		for _, m := range spec.GetTask().GetContainer().GetMounts() {
+			// Only an admin's programs have a source that cannot be granted, such as /.
+			mounted, err := grants.Read(policy.MountGrant(g.GetStack(), m))
+			switch {
+			case m.GetType() != api.Mount_BIND || err != nil || stackname.Owner(service, operated) == "":
+			case canReplace(mounted, g):
+				return model.Errorf(model.Precondition, "%s cannot be granted while service %s can write to %s, and so replace it with a "+
+					"symbolic link: remove that mount, wait until its tasks have stopped, and check that they left no link",
+					g.GetName(), service, mounted.GetName())
+			case canReplace(g, mounted):
+				return model.Errorf(model.Precondition, "%s cannot be granted for writing while service %s mounts %s, which a task could then "+
+					"replace with a symbolic link: remove that mount, and wait until its tasks have stopped", g.GetName(), service, mounted.GetName())
+			}
 		}
-		return model.Errorf(model.Precondition, "%s cannot be granted while service %s can write to %s, and so replace it with a symbolic link: "+
-			"remove that mount, wait until its tasks have stopped, and check that they left no link", g.GetName(), service, parent)
 	}
-	var err error
-	for service := range s.Services() {
-		err = cmp.Or(err, check(model.NameOf(service), service.GetSpec().GetTask()))
-	}
-	for t := range s.Tasks() {
-		if !model.Terminal(t.GetStatus().GetState()) {
-			err = cmp.Or(err, check(t.GetServiceAnnotations().GetName(), t.GetSpec()))
-		}
-	}
-	return err
+	return nil
 }
 
-// writableParent returns the source of a task's writable bind mount that contains the path of a grant, or "". It ignores
-// sources that cannot be granted, such as /, since only an admin's programs have those.
-func writableParent(task *api.TaskSpec, g *skepv1.StackGrant) string {
-	for _, m := range task.GetContainer().GetMounts() {
-		if m.GetType() != api.Mount_BIND || m.GetReadonly() {
-			continue
+// canReplace reports whether a mount of one path can replace the other with a symbolic link.
+func canReplace(outer, inner *skepv1.StackGrant) bool {
+	return !outer.GetReadOnly() && strings.HasPrefix(inner.GetName(), outer.GetName()+"/")
+}
+
+// SpecsInUse yields the specs that tasks have, or can get without a user's request: those of the services, of their
+// automatic rollbacks, and of the tasks that have not ended.
+func SpecsInUse(s *store.Snapshot) iter.Seq[*api.ServiceSpec] {
+	return func(yield func(*api.ServiceSpec) bool) {
+		for service := range s.Services() {
+			mayRollBack := rollout.InProgress(service) && !rollout.ShowsRollback(service)
+			if !yield(service.GetSpec()) || mayRollBack && !yield(service.GetPreviousSpec()) {
+				return
+			}
 		}
-		if outer, err := grants.Read(policy.MountGrant(g.GetStack(), m)); err == nil && strings.HasPrefix(g.GetName(), outer.GetName()+"/") {
-			return outer.GetName()
+		for t := range s.Tasks() {
+			isLive := t.GetServiceId() != "" && !model.Terminal(t.GetStatus().GetState())
+			if isLive && !yield(&api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}) {
+				return
+			}
 		}
 	}
-	return ""
 }

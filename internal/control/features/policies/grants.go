@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/swarmpolicy"
 	"github.com/skep-dev/skep/internal/core/teams"
 )
 
@@ -54,12 +55,12 @@ func changeGrant(p *skepv1.SwarmPolicy, g *skepv1.StackGrant, revoke bool) error
 func grantList(s *store.Snapshot) (list []*skepv1.StackGrantInfo) {
 	for _, g := range s.Policy().GetGrants() {
 		info := &skepv1.StackGrantInfo{Grant: g}
-		for service := range s.Services() {
-			if usesGrant(s, service.GetSpec(), g) {
-				info.Services = append(info.Services, model.NameOf(service))
+		for spec := range swarmpolicy.SpecsInUse(s) {
+			if usesGrant(s, spec, g) {
+				info.Services = append(info.Services, spec.GetAnnotations().GetName())
 			}
 		}
-		slices.Sort(info.GetServices())
+		info.Services = slices.Compact(slices.Sorted(slices.Values(info.GetServices())))
 		list = append(list, info)
 	}
 	return list

@@ -170,7 +170,7 @@ func (d *Daemon) flags(fs *pflag.FlagSet) {
 	fs.StringVar(&d.BridgeIP, "bip", "", "address of the node's own bridge, e.g. 172.30.0.1/16 (default: a free private one)")
 	d.networkFlags(fs)
 	fs.StringVar(&d.CgroupParent, "cgroup-parent", DefaultCgroupParent, "parent cgroup of the containers")
-	fs.StringArrayVar(&d.PluginDirs, "plugin-dir", []string{"/run/docker/plugins", "/etc/docker/plugins", "/usr/lib/docker/plugins"},
+	fs.StringArrayVar(&d.PluginDirs, "plugin-dir", defaultPluginDirs(),
 		"directory with the sockets or spec files of legacy plugins (repeatable)")
 	fs.StringArrayVar(&d.Insecure, "insecure-registry", nil,
 		"registry (HOST[:PORT] or CIDR) allowed without TLS or a valid certificate; loopback registries are always allowed (repeatable)")
@@ -430,4 +430,13 @@ func CheckHost(host string) error {
 		}
 	}
 	return fmt.Errorf("host %q is neither unix:///PATH nor tcp://HOST:PORT", host)
+}
+
+func defaultPluginDirs() []string {
+	return []string{"/run/docker/plugins", "/etc/docker/plugins", "/usr/lib/docker/plugins"}
+}
+
+// CustomPluginDirs returns those of PluginDirs that are not Docker's.
+func (d *Daemon) CustomPluginDirs() []string {
+	return slices.DeleteFunc(slices.Clone(d.PluginDirs), func(dir string) bool { return slices.Contains(defaultPluginDirs(), dir) })
 }
