@@ -69,6 +69,7 @@ func TestPlainVariableBecomesSecret(t *testing.T) {
 	f.Want(t, "PASSWORD=$'two\\n' "+deploy+read, "earlier revisions", "[two\n]")
 	f.Want(t, deploy+read, "keeps the value that the swarm has", "[two\n]")
 	f.Want(t, "echo three | skep secret rotate shop_web.env.PASSWORD"+read, "[three]")
+	f.Want(t, "PASSWORD= skep deploy --name shop --resolve-image never --plan", "gets an empty PASSWORD")
 	f.Write(t, "compose.yaml", file(""))
 	f.Want(t, "PASSWORD=four "+deploy+read, "[four]")
 }

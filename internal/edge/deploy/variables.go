@@ -67,6 +67,13 @@ func (p *Deployment) warnOfVariables() {
 				lost = append(lost, name)
 			}
 		}
+		had, _ := secretenv.Parse(before.Spec.Labels[secretenv.Label])
+		for _, e := range had {
+			if value := plain[e.Name]; value != nil && *value == "" {
+				p.warn(warning.VariableDefault, fmt.Sprintf("note: service %s gets an empty %s in place of its secret: to keep a value, "+
+					"run `skep env set %s NAME=VALUE` for the variable that fills it", s.Spec.Name, e.Name, p.stack.Name))
+			}
+		}
 		if len(moved) > 0 {
 			p.warn(warning.VariableExposed, fmt.Sprintf("warning: service %s gets %s as a secret now, but viewers can still read the plain "+
 				"value in its earlier revisions: change that password", s.Spec.Name, strings.Join(moved, ", ")))
