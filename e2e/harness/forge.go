@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -19,7 +20,7 @@ import (
 	"github.com/skep-dev/skep/e2e/testimage"
 )
 
-// ForgeToken is the token that the HTTPS server of a Forge accepts.
+// ForgeToken is the token that the HTTPS server of a Forge accepts, as the password or as a user name without one.
 const ForgeToken = "glpat-secret-token-4711"
 
 // Forge is a git server outside the swarm, with one repository. The directory of the Example is a clone of that.
@@ -89,10 +90,10 @@ func (f *Forge) ServeHTTPS(t *testing.T) (url, flags string) {
 		Env: []string{"GIT_PROJECT_ROOT=" + f.ServerDir, "GIT_HTTP_EXPORT_ALL=1"},
 	}
 	server := f.Listen(t, func(w http.ResponseWriter, r *http.Request) {
-		switch _, password, _ := r.BasicAuth(); {
+		switch user, password, _ := r.BasicAuth(); {
 		case f.Down.Load():
 			http.Error(w, "maintenance", http.StatusServiceUnavailable)
-		case password != ForgeToken:
+		case cmp.Or(password, user) != ForgeToken:
 			http.Error(w, "who are you", http.StatusUnauthorized)
 		default:
 			backend.ServeHTTP(w, r)

@@ -28,6 +28,7 @@ func TestFromV1(t *testing.T) {
 	scenarios := []v1Scenario{
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
 		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u), secretVariable,
+		newOldTokenURL(t, u, checkout.Host),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}

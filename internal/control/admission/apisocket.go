@@ -18,6 +18,9 @@ import (
 // checkAPISocket keeps users from gaining access through the API socket of a task. Only an admin extends a socket beyond
 // its service's stack, or changes a service whose socket permits more than the user may do.
 func checkAPISocket(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
+	if err := checkGitJob(ctx, s, old, service); err != nil {
+		return err
+	}
 	spec, name := service.GetSpec(), model.NameOf(service)
 	was, wasErr := apigrant.Parse(old.GetSpec().GetAnnotations())
 	is, err := apigrant.Parse(spec.GetAnnotations())

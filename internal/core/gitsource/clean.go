@@ -79,7 +79,7 @@ func Clean(s *skepv1.GitStatus) {
 		CleanCommit(c)
 	}
 	s.Error, s.Output, s.Content = cleanText(s.GetError(), maxError), cleanText(s.GetOutput(), MaxOutput), cleanLine(s.GetContent(), 64)
-	s.FetchError, s.OfferedHostKey = cleanLine(s.GetFetchError(), maxError), cleanLine(s.GetOfferedHostKey(), maxError)
+	s.FetchError, s.OfferedHostKey = cleanLine(HideUsers(s.GetFetchError()), maxError), cleanLine(s.GetOfferedHostKey(), maxError)
 	s.Warnings, s.BlockedBy = cleanWarnings(s.GetWarnings()), cleanLine(s.GetBlockedBy(), maxSubject)
 	if p := s.GetPlan(); p != nil {
 		p.Text, p.Error, p.Warnings = cleanText(p.GetText(), maxPlan), cleanText(p.GetError(), maxError), cleanWarnings(p.GetWarnings())

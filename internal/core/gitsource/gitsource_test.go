@@ -1,6 +1,7 @@
 package gitsource_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -116,5 +117,24 @@ func TestAnyStatusFitsIntoAReport(t *testing.T) {
 	again := proto.CloneOf(s)
 	if gitsource.Clean(again); !proto.Equal(s, again) {
 		t.Error("the leader stores another status than the job has sent")
+	}
+}
+
+func TestHideUsers(t *testing.T) {
+	for text, want := range map[string]string{
+		"https://token@example.com/shop":                 `https://***@example.com/shop`,
+		`get "https://me@corp.com@example.com:8/a@b": x`: `get "https://***@example.com:8/a@b": x`,
+		"https://x-token-auth@bitbucket.org/acme/shop":   "",
+		"https://example.com/@acme/shop":                 "",
+		"ssh://deploy@example.com/shop":                  "",
+		"deploy@example.com:shop":                        "",
+	} {
+		if got := gitsource.HideUsers(text); got != cmp.Or(want, text) {
+			t.Errorf("%s: got %s", text, got)
+		}
+	}
+	err := gitsource.Normalize(&skepv1.GitSource{Stack: "shop", Url: "https://hunter2@example.com/shop", HostKeys: []string{"key"}})
+	if err == nil || strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("got %v", err)
 	}
 }

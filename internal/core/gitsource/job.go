@@ -1,7 +1,9 @@
 package gitsource
 
 import (
+	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -31,7 +33,10 @@ const (
 // JobName returns the name of the service that follows the branch of a stack.
 func JobName(stack string) string { return model.GitJobPrefix + stack }
 
-// JobSpec returns that service. It has no credentials, and gets them with its order.
+// IsJobName reports whether a name of a service is reserved for jobs.
+func IsJobName(name string) bool { return strings.HasPrefix(strings.ToLower(name), model.GitJobPrefix) }
+
+// JobSpec returns the job of a stack. It has no credentials, and gets them with its order.
 func JobSpec(stack string) *api.ServiceSpec {
 	return &api.ServiceSpec{
 		Annotations: &api.Annotations{
@@ -52,12 +57,18 @@ func JobSpec(stack string) *api.ServiceSpec {
 	}
 }
 
-// OfJob returns the record of a stack if a task belongs to its job, and otherwise a Denied error.
+// OfJob returns the record of a stack if a task belongs to its job and runs the job's program, and otherwise a Denied
+// error.
 func OfJob(s *store.Snapshot, stack, taskID string) (*skepv1.GitRecord, error) {
 	r, t := Records().Get(s.Whole(), stack), s.Whole().Task(taskID)
 	if r == nil || t == nil || t.GetServiceId() != r.GetServiceId() || t.GetDesiredState() > api.TaskState_RUNNING {
 		return nil, model.Errorf(model.Denied, "permission denied: only the running task of service %s may call this: see `skep git ls`",
 			JobName(stack))
+	}
+	job := s.Whole().Service(r.GetServiceId()).GetSpec() // its labels also apply to the tasks of earlier revisions
+	ofTask := ChangedProgram(stack, t.GetServiceAnnotations(), t.GetSpec())
+	if changed := cmp.Or(ofTask, ChangedProgram(stack, job.GetAnnotations(), job.GetTask())); changed != "" {
+		return nil, model.Errorf(model.Denied, "permission denied: stack %s: %s", stack, changedJobError(stack, changed))
 	}
 	return r, nil
 }

@@ -38,7 +38,7 @@ func Records() store.Collection[*skepv1.GitRecord] {
 }
 
 // UsesSSH reports whether a valid source is read over SSH, and not over HTTPS.
-func UsesSSH(s *skepv1.GitSource) bool { return !strings.HasPrefix(s.GetUrl(), "https://") }
+func UsesSSH(s *skepv1.GitSource) bool { return !strings.HasPrefix(s.GetUrl(), httpsPrefix) }
 
 // Server returns the host and port of a valid source, with its protocol. It is "" for nil.
 func Server(s *skepv1.GitSource) string {
@@ -82,7 +82,7 @@ func Normalize(s *skepv1.GitSource) error {
 	case UsesSSH(s) && s.GetCaCertificates() != "":
 		return model.Invalidf("root certificates are for https:// URLs, but %s uses SSH: leave them out", s.GetUrl())
 	case !UsesSSH(s) && len(s.GetHostKeys()) > 0:
-		return model.Invalidf("host keys are for SSH, but %s uses HTTPS: leave them out", s.GetUrl())
+		return model.Invalidf("host keys are for SSH, but %s uses HTTPS: leave them out", HideUsers(s.GetUrl()))
 	}
 	return nil
 }

@@ -129,10 +129,13 @@ func Details(status *skepv1.GitStatus) string {
 // JobError says why the job of a record does not run, or is "" if it does or is starting.
 func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
 	s = s.Whole()
-	name, job := JobName(r.GetSource().GetStack()), s.Service(r.GetServiceId())
-	switch {
+	stack, job := r.GetSource().GetStack(), s.Service(r.GetServiceId())
+	name := JobName(stack)
+	switch changed := ChangedProgram(stack, job.GetSpec().GetAnnotations(), job.GetSpec().GetTask()); {
 	case job == nil:
 		return "its job " + name + " has been removed: an admin can run `skep git add` again"
+	case changed != "":
+		return changedJobError(stack, changed)
 	case job.GetSpec().GetReplicated().GetReplicas() == 0:
 		return "its job has no replicas: an admin can run `skep scale " + name + "=1`"
 	}
@@ -153,9 +156,9 @@ func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
 
 // Describe returns what users see of a record, except for its deploy key.
 func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
-	stack, status := r.GetSource().GetStack(), r.GetStatus()
+	stack, status := r.GetSource().GetStack(), PublicStatus(r.GetStatus())
 	info := &skepv1.GitInfo{
-		Source: r.GetSource(), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(), Status: status,
+		Source: PublicSource(r.GetSource()), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(), Status: status,
 		Job: JobName(stack), JobError: JobError(s, r), Running: Message(status.GetDeployed()),
 		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(),
 	}

@@ -23,7 +23,7 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 		case jobError != "":
 			p.Text = "stack " + stack + " does not follow its branch: " + jobError
 		case status.GetFetchError() != "":
-			p.Text = "stack " + stack + " cannot read its branch: " + status.GetFetchError()
+			p.Text = "stack " + stack + " cannot read its branch: " + gitsource.PublicStatus(status).GetFetchError()
 		case status.GetState() == skepv1.GitStatus_HELD:
 			p.Code, p.Text = problemcode.GitCommitHeld, e.commitText(r)+". "+gitsource.AcceptAdvice(stack, status)
 		case e.isCommitWithinGrace(status):

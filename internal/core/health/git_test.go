@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
@@ -34,7 +35,7 @@ func TestStatesOfCommits(t *testing.T) {
 			State: c.state, Error: c.error, ChangedAt: timestamppb.New(at(0)),
 			Warnings: warning.ToProto(warning.List(warning.MountReplaced, "db loses its volume")),
 		}}
-		s, err := fixture.NewState(t, fixture.Service("job", "job")).Update(t.Context(), func(tx *store.Tx) error {
+		s, err := fixture.NewState(t, &api.Service{Id: "job", Spec: gitsource.JobSpec("shop")}).Update(t.Context(), func(tx *store.Tx) error {
 			return errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), gitsource.Records().Put(tx, rand.Reader, "shop", r))
 		})
 		if err != nil {

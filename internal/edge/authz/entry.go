@@ -3,6 +3,7 @@ package authz
 import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/policy"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -14,6 +15,10 @@ import (
 func (v *View) CheckEntry(spec *api.ServiceSpec, name string) error {
 	if by := policy.HostAccess(spec, policy.AllowanceOf(v.State, v.Scope, spec.GetAnnotations().GetName())); len(by) > 0 {
 		return model.Errorf(model.Denied, "permission denied: %s has %s, so entering it needs the role admin", name, by[0])
+	}
+	if gitsource.IsJobName(spec.GetAnnotations().GetName()) {
+		return model.Errorf(model.Denied,
+			"permission denied: %s receives the credentials of a git repository, so entering it needs the role admin", name)
 	}
 	if g := apigrant.Of(spec.GetAnnotations()); !(users.Access{Role: users.Operator, Scope: v.Scope}).Covers(g) {
 		return model.Errorf(model.Denied, "permission denied: the API socket of %s is %s, so entering it needs the role admin", name, g)

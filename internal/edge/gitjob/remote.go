@@ -29,6 +29,9 @@ import (
 // defaultUser is sent with a token if the URL names no user.
 const defaultUser = "x-access-token"
 
+// minTokenLength is the length from which a user name is masked in errors. A shorter one may be a word of their text.
+const minTokenLength = 16
+
 // remote is the server of a repository, with the credentials for it.
 type remote struct {
 	source *skepv1.GitSource
@@ -49,7 +52,7 @@ func newRemote(r *skepv1.GitRecord) *remote {
 		server.auth = &gitssh.PublicKeys{User: user, Signer: signer, HostKeyCallbackHelper: gitssh.HostKeyCallbackHelper{
 			HostKeyCallback: server.checkHostKey, HostKeyAlgorithms: hostKeyAlgorithms(r.GetSource().GetHostKeys()),
 		}}
-	case r.GetToken() != "":
+	case r.GetToken() != "" || user != "": // a user name alone may be a token
 		server.auth = &githttp.BasicAuth{Username: cmp.Or(user, defaultUser), Password: r.GetToken()}
 	}
 	return server
@@ -87,7 +90,32 @@ func (r *remote) checkHostKey(_ string, _ net.Addr, key ssh.PublicKey) error {
 }
 
 func (r *remote) config() *config.RemoteConfig {
-	return &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{r.source.GetUrl()}}
+	return &config.RemoteConfig{Name: git.DefaultRemoteName, URLs: []string{r.url()}}
+}
+
+// url returns the repository's URL without credentials, since errors quote it.
+func (r *remote) url() string { return gitsource.URLWithoutUser(r.source) }
+
+// hasToken reports whether a password is sent.
+func (r *remote) hasToken() bool {
+	basic, ok := r.auth.(*githttp.BasicAuth)
+	return ok && basic.Password != ""
+}
+
+// mask removes the credentials from a text that quotes a response, which could repeat them.
+func (r *remote) mask(text string) string {
+	basic, ok := r.auth.(*githttp.BasicAuth)
+	if !ok {
+		return text
+	}
+	pairs := []string{base64.StdEncoding.EncodeToString([]byte(basic.Username + ":" + basic.Password)), "***"}
+	if basic.Password != "" {
+		pairs = append(pairs, basic.Password, "***")
+	}
+	if len(basic.Username) >= minTokenLength {
+		pairs = append(pairs, basic.Username, "***")
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
 }
 
 func (r *remote) rootCertificates() []byte { return []byte(r.source.GetCaCertificates()) }
@@ -144,7 +172,7 @@ func findBranch(refs []*plumbing.Reference, branch string) (*plumbing.Reference,
 // unreachable explains why the branch cannot be read.
 func (r *remote) unreachable(err error) fetched {
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fetched{Unreachable: "the server did not respond in time: check that the nodes can reach " + r.source.GetUrl()}
+		return fetched{Unreachable: "the server did not respond in time: check that the nodes can reach " + r.url()}
 	}
 	stack := r.source.GetStack()
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
@@ -169,22 +197,19 @@ func (r *remote) unreachable(err error) fetched {
 		text = "Azure DevOps accepts no Ed25519 deploy key: run `skep git add` again with the HTTPS URL and --token-file"
 	case isRefused && gitsource.UsesSSH(r.source):
 		text = "the server refuses the deploy key: add it to the repository; `skep git ls " + stack + "` shows it"
-	case isRefused && r.auth == nil:
+	case isRefused && !r.hasToken():
 		text = "the server requires a token: run `skep git add` again with --token-file"
 	case isRefused:
 		text = "the server refuses the token: run `skep git add` again with a valid one in --token-file" + r.userAdvice()
 	case isHidden:
-		text = "the server has no such repository, or the deploy key or token may not read it: check the URL " + r.source.GetUrl()
+		text = "the server has no such repository, or the deploy key or token may not read it: check the URL " + r.url()
 	case untrusted:
 		text += ": if the server has a private CA, run `skep git add` again with --ca-file"
 	}
 	if reason := serverReason(err); reason != "" {
 		text += ". The server says: " + reason
 	}
-	if basic, ok := r.auth.(*githttp.BasicAuth); ok { // errors quote responses, which could repeat it
-		encoded := base64.StdEncoding.EncodeToString([]byte(basic.Username + ":" + basic.Password))
-		text = strings.NewReplacer(encoded, "***", basic.Password, "***").Replace(text)
-	}
+	text = r.mask(text)
 	return fetched{Unreachable: strings.ToValidUTF8(text[:min(len(text), 1000)], "?")}
 }
 

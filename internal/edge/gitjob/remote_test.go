@@ -2,6 +2,7 @@ package gitjob
 
 import (
 	"bytes"
+	"context"
 	"encoding/pem"
 	"io"
 	"net/http"
@@ -84,5 +85,32 @@ func TestCheckoutOfFolderIcon(t *testing.T) {
 	}
 	if _, _, err := o.checkout(o.dir(".git", o.file(filemode.Regular, "config", ""))); err == nil {
 		t.Error("a directory .git was checked out")
+	}
+}
+
+func TestTokenAsUserName(t *testing.T) {
+	const token = "ghp_0123456789abcdefghij"
+	backend, status := gitBackend(t, "sha1"), http.StatusOK
+	source := serveRemote(t, func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != token || password != "" || status != http.StatusOK {
+			http.Error(w, "no access for "+user+": "+r.Header.Get("Authorization"), max(status, http.StatusBadRequest))
+			return
+		}
+		backend(w, r)
+	}).source
+	source.Url = strings.Replace(source.GetUrl(), "://", "://"+token+"@", 1)
+	server := newRemote(&skepv1.GitRecord{Source: source})
+	if _, err := download(t.Context(), server, plumbing.Main, t.TempDir()); err != nil {
+		t.Fatal(err)
+	}
+	failures := []error{context.DeadlineExceeded}
+	for _, status = range []int{401, 403, 404, 500} {
+		_, err := server.head(t.Context())
+		failures = append(failures, err)
+	}
+	for _, err := range failures {
+		if got := server.unreachable(err).Unreachable; strings.Contains(got, token) || strings.Contains(got, "Basic Z") {
+			t.Errorf("the error shows the token: %s", got)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -20,11 +21,13 @@ func TestPageOfGitStack(t *testing.T) {
 	web := simpleService("shop_web", 1)
 	web.Labels = map[string]string{stackname.Label: "shop"}
 	must[client.ServiceCreateResult](t)(c.ServiceCreate(t.Context(), client.ServiceCreateOptions{Spec: web}))
-	job := must[client.ServiceCreateResult](t)(c.ServiceCreate(t.Context(), client.ServiceCreateOptions{Spec: simpleService("job", 1)}))
 	bad := &skepv1.GitCommit{Id: "77c01de0", Subject: "New theme"}
 	if _, err := b.state.Update(t.Context(), func(tx *store.Tx) error {
+		if err := tx.Create(&api.Service{Id: "job", Spec: gitsource.JobSpec("shop")}); err != nil {
+			return err
+		}
 		return gitsource.Records().Put(tx, rand.Reader, "shop", &skepv1.GitRecord{
-			Source: &skepv1.GitSource{Stack: "shop", Url: "https://git.example/shop", Branch: "main"}, Token: "sesame", ServiceId: job.ID,
+			Source: &skepv1.GitSource{Stack: "shop", Url: "https://sesame@git.example/shop", Branch: "main"}, Token: "sesame", ServiceId: "job",
 			Status: &skepv1.GitStatus{
 				Deployed: &skepv1.GitCommit{Id: "3f2a91c0", Subject: "Fix <script>"}, Head: bad, Attempted: bad,
 				State: skepv1.GitStatus_FAILED, Error: "shop_web did not become ready",
@@ -35,7 +38,7 @@ func TestPageOfGitStack(t *testing.T) {
 	}
 	b.role = "viewer"
 	status, page, _ := b.do("GET", "stack?name=shop", nil)
-	wantAll(t, page, "main of https://git.example/shop", "3f2a91c Fix &lt;script&gt;", "77c01de failed: shop_web did not become ready")
+	wantAll(t, page, "main of https://***@git.example/shop", "3f2a91c Fix &lt;script&gt;", "77c01de failed: shop_web did not become ready")
 	if status != http.StatusOK || strings.Contains(page, "sesame") {
 		t.Errorf("%d %s", status, page)
 	}

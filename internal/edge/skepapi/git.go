@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -33,7 +35,11 @@ func (a *API) gitEndpoints() []Endpoint {
 			authz.SetObject(r, req.GetSource().GetStack())
 			if gitsource.Normalize(req.GetSource()) != nil { // the URL may have a password
 				authz.SetChange(r, "")
+				return
 			}
+			public := proto.CloneOf(req)
+			public.Source = gitsource.PublicSource(req.GetSource())
+			auditBody(r, public)
 		}),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/git/{name}", Role: users.Admin,

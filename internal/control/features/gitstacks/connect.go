@@ -56,6 +56,9 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 
 // change gives a record another source. Its token and what it trusts are kept only for the same server.
 func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token string) error {
+	if err := gitsource.RestoreUser(source, r.GetSource()); err != nil {
+		return err
+	}
 	if was := r.GetSource(); gitsource.Server(was) != gitsource.Server(source) {
 		r.Token = ""
 	} else {
@@ -105,7 +108,7 @@ func publicKey(r *skepv1.GitRecord) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))) + " " + gitsource.JobName(r.GetSource().GetStack())
 }
 
-// ensureJob returns the ID of the job of a stack, which it creates if necessary.
+// ensureJob returns the ID of the job of a stack, which it creates if that is missing or runs another program.
 func (o *Server) ensureJob(ctx context.Context, stack string) (string, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
@@ -114,10 +117,12 @@ func (o *Server) ensureJob(ctx context.Context, stack string) (string, error) {
 	if err := featurelevel.Require(s, feature.LevelReleases, "deployments from git"); err != nil {
 		return "", err
 	}
-	if id := gitsource.Records().Get(s, stack).GetServiceId(); s.Service(id) != nil {
-		return id, nil
+	job := s.Service(gitsource.Records().Get(s, stack).GetServiceId())
+	if job != nil && gitsource.ChangedProgram(stack, job.GetSpec().GetAnnotations(), job.GetSpec().GetTask()) == "" {
+		return job.GetId(), nil
 	}
-	if err := o.removeJob(ctx, s, stack); err != nil { // that of an interrupted request
+	// A changed job is replaced and not updated, so that no rollback returns to it. An interrupted request also leaves one.
+	if err := o.removeJob(ctx, s, stack); err != nil {
 		return "", err
 	}
 	made, err := o.services.CreateService(ctx, &api.CreateServiceRequest{Spec: gitsource.JobSpec(stack)})

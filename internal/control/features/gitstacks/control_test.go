@@ -19,7 +19,8 @@ import (
 func TestJobOnOldNode(t *testing.T) {
 	task := fixture.Task("t", "job", 1, api.TaskState_RUNNING, api.TaskState_RUNNING)
 	task.NodeId = "w1"
-	state := fixture.NewState(t, fixture.Service("job", "job"), fixture.SkepNode("w1", api.NodeRole_WORKER, "1.0.0", "20"), task)
+	job := &api.Service{Id: "job", Spec: gitsource.JobSpec("shop")}
+	state := fixture.NewState(t, job, fixture.SkepNode("w1", api.NodeRole_WORKER, "1.0.0", "20"), task)
 	fixture.RaiseLevel(t, state, feature.LevelNewest)
 	source := &skepv1.GitSource{Stack: "shop", Url: "https://git.example/shop"}
 	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {

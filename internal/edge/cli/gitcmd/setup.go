@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -17,10 +18,10 @@ import (
 // add connects a stack, and leads the user through its first plan and check. While a user can still decline, the stack
 // is paused.
 func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, yes bool) error {
-	stack, followed := req.GetSource().GetStack(), req.GetSource().GetUrl()
+	stack, followed := req.GetSource().GetStack(), gitsource.HideUsers(req.GetSource().GetUrl())
 	before, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, stack)) // none for a new one
 	for _, was := range before.GetStacks() {
-		if url := was.GetSource().GetUrl(); url != followed {
+		if url := gitsource.HideUsers(was.GetSource().GetUrl()); url != followed {
 			followed += ", in place of " + url
 		}
 	}
