@@ -131,8 +131,9 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	if cfg.MetricsAddr != "" {
+		const maxScrapes = 16 // each holds all metrics in memory; further ones get the status 503
 		mux := http.NewServeMux()
-		mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer{cfg.Registry, swarm}, promhttp.HandlerOpts{}))
+		mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer{cfg.Registry, swarm}, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
 		if err := cfg.server.StartPlain(ctx, group, cfg.MetricsAddr, mux); err != nil {
 			return err
 		}

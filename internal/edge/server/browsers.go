@@ -55,8 +55,14 @@ func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler htt
 			return b.users.certificate(hello)
 		},
 	}
-	return serveTCP(ctx, group, cfg, cfg.UIAddr, func(l net.Listener) net.Listener { return tls.NewListener(l, config) },
-		uigate.Team(b, handler))
+	protect := func(l net.Listener) net.Listener { return tls.NewListener(limitAnonymous(l), config) }
+	return serveTCP(ctx, group, cfg, cfg.UIAddr, protect, identifying(b.hasSession, uigate.Team(b, handler)))
+}
+
+// hasSession reports whether a request belongs to a valid session.
+func (b *browsers) hasSession(r *http.Request) bool {
+	u, _ := b.find(uigate.SessionOf(r), (*skepv1.UserCertificate).GetDigest)
+	return u != nil
 }
 
 // read loads the configured certificate.

@@ -52,7 +52,7 @@ func serveTCP(
 	return nil
 }
 
-// listenTCP listens on an address. protect wraps the listener in TLS; nil leaves it unencrypted.
+// listenTCP listens on an address. protect adds TLS and limits to the listener; nil leaves it as it is.
 func listenTCP(ctx context.Context, cfg *Config, addr string, protect func(net.Listener) net.Listener) (net.Listener, error) {
 	listen, err := cfg.Listen(ctx, addr)
 	if err != nil {
@@ -140,13 +140,13 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 	// Streaming requests are canceled at shutdown, instead of running until their clients disconnect.
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 10 * time.Minute,
+		Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return base },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if who := localPeer(c); who != "" {
 				return authz.WithPeer(ctx, who)
 			}
-			return withUserConn(ctx, c)
+			return withConn(ctx, c)
 		},
 	}
 	acceptSessions(ctx, server)
@@ -168,6 +168,14 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 		return nil
 	})
 }
+
+// withConn stores the layers of a TCP connection in the context of its requests.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return withAnonymousConn(withUserConn(ctx, c), c)
+}
+
+// idleTimeout closes a connection without a request.
+const idleTimeout = 10 * time.Minute
 
 // shutdownTimeout limits how long requests may take to finish when the daemon stops.
 const shutdownTimeout = 3 * time.Second

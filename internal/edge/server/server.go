@@ -97,16 +97,17 @@ func (s *Server) Start(ctx context.Context, group *errgroup.Group, api http.Hand
 	s.api.Store(&api)
 	close(s.started)
 	handler := s.users.watched(api)
-	if err := s.serveHosts(ctx, group, handler); err != nil {
+	forClients := identifying(isAdmitted, handler)
+	if err := s.serveHosts(ctx, group, forClients); err != nil {
 		return err
 	}
-	group.Go(func() error { return s.users.run(ctx, group, handler) })
+	group.Go(func() error { return s.users.run(ctx, group, forClients) })
 	return s.browsers.serve(ctx, group, handler)
 }
 
 // StartPlain serves another handler, such as that of the metrics, over plain HTTP in group until ctx ends.
 func (s *Server) StartPlain(ctx context.Context, group *errgroup.Group, addr string, handler http.Handler) error {
-	return serveTCP(ctx, group, s.cfg, addr, nil, handler)
+	return serveTCP(ctx, group, s.cfg, addr, limitAnonymous, limitingEachRequest(handler))
 }
 
 // serveHosts opens the configured listeners.

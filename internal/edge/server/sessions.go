@@ -23,7 +23,7 @@ func acceptSessions(ctx context.Context, server *http.Server) {
 		// This handler gives each request the TLS state of conn. A revocation closes conn, and so all of its streams.
 		multiplex.Protocol: func(_ *http.Server, conn *tls.Conn, handler http.Handler) {
 			multiplex.Serve(ctx, conn, isAuthenticated(conn), func(streams net.Listener) {
-				group, serving := errgroup.WithContext(withUserConn(ctx, conn))
+				group, serving := errgroup.WithContext(withConn(ctx, conn))
 				serveListener(serving, group, streams, handler)
 				_ = group.Wait() // the end of the session
 			})
@@ -34,13 +34,5 @@ func acceptSessions(ctx context.Context, server *http.Server) {
 // isAuthenticated reports whether the client of a connection may use the API.
 func isAuthenticated(conn *tls.Conn) bool {
 	c, ok := conn.NetConn().(*userConn)
-	if !ok || !c.forUsers { // the handshake has admitted it
-		return true
-	}
-	certs := conn.ConnectionState().PeerCertificates
-	if len(certs) == 0 {
-		return false
-	}
-	user, isUser := c.users.Identify(certs[0])
-	return isUser && user.Err == nil
+	return !ok || c.admits(conn.ConnectionState().PeerCertificates)
 }

@@ -38,26 +38,51 @@ func (c *userConn) Close() error {
 	return c.Conn.Close()
 }
 
-// userListener wraps accepted connections in userConn.
+// admits reports whether the client may use the API, given the certificates of its completed handshake.
+func (c *userConn) admits(certs []*x509.Certificate) bool {
+	if len(certs) > 0 {
+		if user, isUser := c.users.Identify(certs[0]); isUser {
+			return user.Err == nil
+		}
+	}
+	return !c.forUsers
+}
+
+// userListener wraps the connections of an anonymousListener in userConn and TLS.
 type userListener struct {
 	net.Listener
 
 	users    *userServer
+	config   *tls.Config
 	forUsers bool
 }
 
 // Accept waits for the next connection.
 func (l userListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
+	raw, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &userConn{Conn: conn, users: l.users, forUsers: l.forUsers}, nil
+	conn := tls.Server(&userConn{Conn: raw, users: l.users, forUsers: l.forUsers}, l.config)
+	if limited, ok := raw.(*anonymousConn); ok {
+		go func() { // the headers of the first request may already exceed the limits
+			if conn.Handshake() == nil && isAuthenticated(conn) { //nolint:noctx // it ends with the connection
+				limited.release()
+			}
+		}()
+	}
+	return conn, nil
 }
 
-// protect returns a function that wraps a listener in user connection tracking and TLS.
+// protect returns a function that wraps a listener in the limits for anonymous clients, user connection tracking and TLS.
 func (u *userServer) protect(config func() *tls.Config, forUsers bool) func(net.Listener) net.Listener {
-	return func(l net.Listener) net.Listener { return tls.NewListener(userListener{l, u, forUsers}, config()) }
+	return func(l net.Listener) net.Listener { return userListener{limitAnonymous(l), u, config(), forUsers} }
+}
+
+// isAdmitted reports whether the client of a request on such a listener may use the API.
+func isAdmitted(r *http.Request) bool {
+	c, ok := r.Context().Value(userConnKey{}).(*userConn)
+	return ok && r.TLS != nil && c.admits(r.TLS.PeerCertificates)
 }
 
 type userConnKey struct{}

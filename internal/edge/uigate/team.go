@@ -31,7 +31,7 @@ func Team(door Door, next http.Handler) http.Handler {
 	return &rules{
 		names: door.Foreign, pages: pages,
 		enter: func(w http.ResponseWriter, r *http.Request) {
-			session, refusal := door.Enter(r.Context(), r.FormValue("code"), sessionOf(r))
+			session, refusal := door.Enter(r.Context(), r.FormValue("code"), SessionOf(r))
 			if refusal != "" {
 				http.Error(w, refusal, http.StatusForbidden)
 				return
@@ -43,7 +43,7 @@ func Team(door Door, next http.Handler) http.Handler {
 			_, _ = w.Write([]byte(pages + "overview")) // the browser is gone if it cannot be written
 		},
 		leave: func(w http.ResponseWriter, r *http.Request) {
-			if err := door.Leave(r.Context(), sessionOf(r)); err != nil {
+			if err := door.Leave(r.Context(), SessionOf(r)); err != nil {
 				http.Error(w, "You are still signed in: "+err.Error(), http.StatusServiceUnavailable)
 				return
 			}
@@ -51,7 +51,7 @@ func Team(door Door, next http.Handler) http.Handler {
 			_, _ = w.Write([]byte("You have signed out. Ask an administrator for another link.")) // the browser may be gone
 		},
 		serve: func(w http.ResponseWriter, r *http.Request) {
-			authenticated, done, refusal := door.Session(r, sessionOf(r))
+			authenticated, done, refusal := door.Session(r, SessionOf(r))
 			if refusal == NoManager {
 				w.Header().Set("Retry-After", "1") // open pages keep reconnecting
 			}
@@ -66,7 +66,8 @@ func Team(door Door, next http.Handler) http.Handler {
 	}
 }
 
-func sessionOf(r *http.Request) string {
+// SessionOf returns the session that a browser has sent to a team gate, or "".
+func SessionOf(r *http.Request) string {
 	cookie, err := r.Cookie(teamCookie)
 	if err != nil {
 		return ""

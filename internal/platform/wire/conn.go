@@ -23,6 +23,8 @@ import (
 // Server limits. gRPC rejects messages and connections that exceed them.
 const (
 	maxReceive = 4 << 20
+	// maxHeaders bounds the metadata of a call, which is read before its caller is authorized.
+	maxHeaders = 256 << 10
 	// maxStreams bounds the calls in flight on one connection.
 	maxStreams = 1 << 16
 	// readBuffer is the read buffer size per connection. TLS has its own buffer underneath, so a larger one would save
@@ -45,6 +47,7 @@ func NewServer(guard *Guard) *grpc.Server {
 	return grpc.NewServer(append(guard.ServerOptions(),
 		grpc.Creds(guard.Conns.track(newBounded(transport(guard.Credentials.ServerTLS())))),
 		grpc.MaxRecvMsgSize(maxReceive),
+		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		// A leader has a connection to each node, and most are idle at any moment.

@@ -162,35 +162,6 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-func TestPoolClosesTheOldest(t *testing.T) {
-	p := &pool{max: 2}
-	ends := make([]net.Conn, 4)
-	leave := make([]func(), 4)
-	for i := range ends {
-		var mine net.Conn
-		ends[i], mine = net.Pipe()
-		defer ends[i].Close()
-		defer mine.Close()
-		leave[i] = p.enter(mine)
-		if i == 1 {
-			leave[1]()
-			leave[1]()
-		}
-	}
-	// 1 has left, so 0 was the oldest of three.
-	for i, want := range []bool{true, false, false, false} {
-		_ = ends[i].SetReadDeadline(time.Now().Add(10 * time.Millisecond))
-		_, err := ends[i].Read(make([]byte, 1))
-		if closed := err != nil && err.Error() == "EOF"; closed != want {
-			t.Errorf("connection %d: %v", i, err)
-		}
-	}
-	leave[0]()
-	if p.size() != 2 {
-		t.Errorf("%d are left", p.size())
-	}
-}
-
 // FuzzHello gives a manager's listener what a stranger may send first.
 func FuzzHello(f *testing.F) {
 	root, err := pki.NewRoot(rand.Reader, time.Now())
@@ -239,7 +210,7 @@ func FuzzHello(f *testing.F) {
 		}
 		_ = theirs.Close()
 		<-done
-		if n := server.handshakes.size() + server.strangers.size(); n != 0 {
+		if n := server.handshakes.Len() + server.strangers.Len(); n != 0 {
 			t.Errorf("%d connections are left", n)
 		}
 	})
