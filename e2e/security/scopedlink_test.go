@@ -3,6 +3,8 @@ package security
 import (
 	"crypto/tls"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/cookiejar"
@@ -119,11 +121,37 @@ func TestTeamLink(t *testing.T) {
 		t.Errorf("create a secret: %d %s", status, text)
 	}
 
+	container := ""
+	harness.Eventually(t, time.Minute, "a task runs", func() error {
+		if container = d.Docker(t, "ps", "--quiet", "--no-trunc", "--filter", "name=shop_web.1"); container == "" {
+			return errors.New("it has no container")
+		}
+		return harness.Contains(d.Docker(t, "service", "ls", "--filter", "name=shop_web"), "2/2")
+	})
+	const line = `["/bin/testapp", "pause"]`
+	command := url.Values{"action": {"exec"}, "service": {"shop_web"}, "line": {line}, "seen": {container + " " + line}}
+	go func() { // the revocation ends the request
+		if resp, err := browser.PostForm("https://"+page+pages+"apply", command); err == nil {
+			resp.Body.Close()
+		}
+	}()
+	wantCommands := func(want int) {
+		t.Helper()
+		harness.Eventually(t, 20*time.Second, fmt.Sprintf("the task has %d commands", want), func() error {
+			if out := d.Docker(t, "top", container); strings.Count(out, "pause") != want {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	wantCommands(1)
+
 	site := &url.URL{Scheme: "https", Host: page, Path: "/"}
 	session := cookies.Cookies(site)
 	if status, text := ask("POST", pages+"signout", nil); status != http.StatusOK {
 		t.Fatalf("sign out: %d %s", status, text)
 	}
+	wantCommands(0)
 	cookies.SetCookies(site, session)
 	harness.Eventually(t, 10*time.Second, "a copy of the cookie is refused", func() error {
 		if status, text := ask("GET", pages+"wrong", nil); status != http.StatusForbidden || !strings.Contains(text, "You have no access") {

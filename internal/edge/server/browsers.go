@@ -253,7 +253,7 @@ func (b *browsers) Session(r *http.Request, session string) (authorized *http.Re
 	ctx, cancel := context.WithCancel(authz.WithSession(r.Context(), who))
 	revoked, unwatch := b.users.streams.watch(s, had, who.Ends.Sub(b.users.cfg.Now()))
 	context.AfterFunc(revoked, cancel)
-	return r.WithContext(ctx), func() {
+	return r.WithContext(authz.WithRevoked(ctx, revoked)), func() {
 		unwatch()
 		cancel()
 	}, ""
