@@ -16,7 +16,10 @@ const pullRequestTarget = "pull_request_target"
 
 // isPublicEvent reports whether someone without access to a repository can cause an event of GitHub there.
 func isPublicEvent(event string) bool {
-	return slices.Contains([]string{"workflow_run", "issues", "issue_comment", "discussion", "discussion_comment", "fork", "watch"}, event)
+	return slices.Contains([]string{
+		"workflow_run", "issues", "issue_comment", "pull_request_review", "pull_request_review_comment", "discussion",
+		"discussion_comment", "fork", "watch", "gollum",
+	}, event)
 }
 
 // Claims are the members of a token's payload.

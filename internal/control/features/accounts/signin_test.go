@@ -120,6 +120,8 @@ func TestTokensOfJobs(t *testing.T) {
 		{"ci", gitHub(claims{"event_name": "pull_request_target"}), "forks start them"},
 		{"ci", gitHub(claims{"event_name": "workflow_run"}), "outsiders can cause"},
 		{"ci", gitHub(claims{"event_name": "issue_comment"}), "outsiders can cause"},
+		{"ci", gitHub(claims{"event_name": "pull_request_review"}), "outsiders can cause"},
+		{"ci", gitHub(claims{"event_name": "pull_request_review_comment"}), "outsiders can cause"},
 		{"ci", gitHub(claims{"aud": "skep:another"}), "request one only for " + s.audience},
 		{"ci", gitHub(claims{"aud": []string{s.audience, "vault"}}), "request one only for"},
 		{"ci", gitHub(claims{"aud": nil}), "request one only for"},
