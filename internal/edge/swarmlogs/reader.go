@@ -370,6 +370,9 @@ func (n *nodeLog) got(m *skepv1.LogLines) error {
 	if m.GetCompleteSince() != nil {
 		n.gaps.addDeleted(m.GetCompleteSince().AsTime())
 	}
+	if err := n.dropForeign(m); err != nil {
+		return err
+	}
 	n.live = n.live || m.GetLive()
 	for _, p := range m.GetPlaces() {
 		n.places[p.GetTaskId()] = p
@@ -384,6 +387,26 @@ func (n *nodeLog) got(m *skepv1.LogLines) error {
 		return n.send(nil)
 	}
 	return n.send(m)
+}
+
+// dropForeign removes the lines that a node has sent for the tasks of other nodes, and attributes the rest to it. Access
+// logs are exempt from the first, since a router logs the requests for the tasks of all nodes.
+func (n *nodeLog) dropForeign(m *skepv1.LogLines) error {
+	if len(m.GetLines()) == 0 {
+		return nil
+	}
+	now, err := n.manager.Follow()
+	if err != nil {
+		return err
+	}
+	m.Lines = slices.DeleteFunc(m.GetLines(), func(l *skepv1.LogLine) bool {
+		home := now.Snapshot().Task(l.GetTaskId()).GetNodeId() // unknown for a removed task
+		return home != "" && home != n.id && !n.query.GetHttps()
+	})
+	for _, l := range m.GetLines() {
+		l.NodeId = n.id
+	}
+	return nil
 }
 
 // behind returns the resume position after a line, given its task's previous position.

@@ -302,3 +302,21 @@ func TestOlderNode(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestLinesForTasksOfOtherNodes(t *testing.T) {
+	sending := func(m ...*skepv1.LogLines) []script {
+		return []script{func(_ context.Context, _ *skepv1.LogQuery, send func(*skepv1.LogLines)) error {
+			for _, one := range m {
+				send(one)
+			}
+			return nil
+		}}
+	}
+	got, _, err := read(t, map[string][]script{
+		"n1": sending(lines("t1", "1own")),
+		"n2": sending(lines("t1", "2forged"), lines("t2", "3own"), lines("t9", "4removed")),
+	}, nil, new(skepv1.LogQuery), time.Minute)
+	if got != "1own 3own 4removed" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
