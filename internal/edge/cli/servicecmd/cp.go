@@ -33,6 +33,9 @@ links are copied as links. With - as the local side, the command reads or writes
 Extended attributes other than capabilities are not copied, and the holes of sparse files take up space on
 this computer.
 
+A copy to this computer omits devices, capabilities, and the setuid and setgid bits of files. Its
+DESTINATION may be a symbolic link only to a directory.
+
 Files in a volume get the owner of their directory, and others the user of the task. The command needs
 the permission of skep exec, on every service that mounts the volume.`,
 		Example: `  skep cp shop_web:/srv/uploads/logo.png .

@@ -3,7 +3,9 @@ package servicecmd
 import (
 	"archive/tar"
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -13,9 +15,13 @@ import (
 // unpackComplete unpacks a downloaded archive to a local path. Each file is first received into a temporary file, so that
 // an interrupted download leaves no partial file and replaces none.
 func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error {
-	dir := to
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		dir = filepath.Dir(filepath.Clean(to))
+	dir, check := to, func(*tar.Header) error { return nil }
+	if !isDirectory(to) {
+		// The library follows such a link, which an earlier copy from the same task may have created.
+		if info, err := os.Lstat(filepath.Clean(to)); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			return fmt.Errorf("%s is a symbolic link: remove it, or name the file that it points to", to)
+		}
+		dir, check = filepath.Dir(filepath.Clean(to)), refuseDirectoryLink(to)
 	}
 	spool, err := os.CreateTemp(dir, ".skep-")
 	if err != nil {
@@ -24,7 +30,7 @@ func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error
 	_ = os.Remove(spool.Name()) // at once, where the system allows it
 	complete, pipe := io.Pipe()
 	go func() { // ends when either side is closed
-		err := passComplete(tar.NewWriter(pipe), tar.NewReader(content), spool)
+		err := passComplete(tar.NewWriter(pipe), tar.NewReader(content), spool, check)
 		_ = spool.Close() // its content is no longer needed
 		_ = os.Remove(spool.Name())
 		pipe.CloseWithError(err)
@@ -37,15 +43,54 @@ func unpackComplete(content io.Reader, source archive.CopyInfo, to string) error
 	return err
 }
 
-// passComplete copies the entries of an archive, each once spool has all of its content.
-func passComplete(to *tar.Writer, from *tar.Reader, spool *os.File) error {
-	for {
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// refuseDirectoryLink returns a check that keeps a destination from becoming a link to a local directory. The same command
+// would then copy into that directory.
+func refuseDirectoryLink(to string) func(*tar.Header) error {
+	return func(h *tar.Header) error {
+		target := filepath.FromSlash(h.Linkname)
+		if !filepath.IsAbs(target) {
+			parent, _ := filepath.Split(to)
+			target = parent + target // not cleaned, since the system resolves links before ".."
+		}
+		if h.Typeflag == tar.TypeSymlink && isDirectory(target) {
+			return fmt.Errorf("the source is a symbolic link to %s, which is a directory on this computer: copy what it points to", h.Linkname)
+		}
+		return nil
+	}
+}
+
+// dropPrivileges removes what would give a copied file privileges on this computer. It reports false for a device.
+func dropPrivileges(h *tar.Header) (keep bool) {
+	const setuid, setgid, capabilities = 0o4000, 0o2000, "security.capability"
+	if h.Typeflag != tar.TypeDir {
+		h.Mode &^= setuid | setgid
+	}
+	delete(h.PAXRecords, "SCHILY.xattr."+capabilities)
+	delete(h.Xattrs, capabilities) //nolint:staticcheck // the reader still fills it, and the writer uses it
+	return h.Typeflag != tar.TypeBlock && h.Typeflag != tar.TypeChar
+}
+
+// passComplete copies the entries of an archive without their privileges, each once spool has all of its content. It
+// applies checkFirst to the first one, which is the source itself.
+func passComplete(to *tar.Writer, from *tar.Reader, spool *os.File, checkFirst func(*tar.Header) error) error {
+	for isFirst := true; ; isFirst = false {
 		h, err := from.Next()
 		if errors.Is(err, io.EOF) {
 			return to.Close()
 		}
+		if err == nil && isFirst {
+			err = checkFirst(h)
+		}
 		if err != nil {
 			return err
+		}
+		if !dropPrivileges(h) {
+			continue
 		}
 		size, err := io.Copy(io.NewOffsetWriter(spool, 0), from)
 		if err != nil {
