@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -99,7 +100,7 @@ func exitCode(ctx context.Context, command *cobra.Command, err error) int {
 		if toJournal() {
 			priority = "<3>" // syslog priority err
 		}
-		fmt.Fprintln(os.Stderr, priority+"skep: "+cmdutil.ErrorText(err.Error()))
+		fmt.Fprintln(os.Stderr, priority+"skep: "+printable.Text(cmdutil.ErrorText(err.Error())))
 		return 1
 	}
 }

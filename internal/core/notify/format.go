@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // message and item are the body of the format json.
@@ -146,7 +147,7 @@ func Summary(t *skepv1.NotifyTarget, n *skepv1.Notification) string {
 		if i.GetCommand() != "" && !strings.Contains(i.GetText(), i.GetCommand()) {
 			line += ". Run `" + i.GetCommand() + "`"
 		}
-		lines = append(lines, line)
+		lines = append(lines, printable.Text(line))
 	}
 	return strings.Join(lines, "\n")
 }

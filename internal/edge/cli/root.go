@@ -25,6 +25,7 @@ import (
 
 // New returns the root command.
 func New(env cmdutil.Env) *cobra.Command {
+	env.Out, env.Err = cmdutil.Escaping(env.Out), cmdutil.Escaping(env.Err)
 	a := &cmdutil.App{Env: env, ClientOnly: clientOnly}
 	root := &cobra.Command{
 		Use:   "skep",

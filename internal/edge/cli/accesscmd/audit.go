@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -95,17 +95,7 @@ func auditRow(r skepclient.AuditRecord, object string) string {
 		change = "service: " + r.Service + cmdutil.Prefixed("; ", change)
 	}
 	return fmt.Sprintf("%s\t%q\t%s\t%s\t%s\t%q\t%s", r.Time.Local().Format("2006-01-02 15:04:05"), r.Who, r.Role, r.From,
-		r.What, object, printable(outcome+cmdutil.Prefixed(" | ", change)))
-}
-
-// printable replaces the control characters in a text that a caller chose, so that it cannot forge rows.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return ' '
-	}, text)
+		r.What, object, printable.Line(outcome+cmdutil.Prefixed(" | ", change)))
 }
 
 // auditOfAll prints the records of all managers.

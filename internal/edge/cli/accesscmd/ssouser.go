@@ -112,7 +112,7 @@ func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req
 		return err
 	}
 	if localfile.IsStdout(out) {
-		_, err := a.Out.Write(data)
+		_, err := cmdutil.Raw(a.Out).Write(data)
 		return err
 	}
 	if _, err := localfile.Write(out, 0o644, true, bytes.NewReader(data)); err != nil {

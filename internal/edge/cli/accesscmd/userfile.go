@@ -103,7 +103,7 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	}
 	printWarnings(a, answer.GetWarnings())
 	if localfile.IsStdout(out) {
-		if _, err := a.Out.Write(data); err != nil {
+		if _, err := cmdutil.Raw(a.Out).Write(data); err != nil {
 			return fmt.Errorf("write the file of user %s: %w: `skep user renew %s` makes another", name, err, name)
 		}
 		return nil

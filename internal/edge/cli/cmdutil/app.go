@@ -15,7 +15,8 @@ import (
 
 // Env is what the commands need of the process that runs them.
 type Env struct {
-	In       io.Reader
+	In io.Reader
+	// Out and Err escape control characters once a command gets them: see Escaping and Raw.
 	Out, Err io.Writer
 	// Getenv looks an environment variable up; Environ lists all.
 	Getenv  func(string) string

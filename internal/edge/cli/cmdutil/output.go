@@ -9,11 +9,13 @@ import (
 	"text/tabwriter"
 
 	"golang.org/x/term"
+
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // PrintJSON prints a value for scripts.
 func (a *App) PrintJSON(v any) error {
-	e := json.NewEncoder(a.Out)
+	e := json.NewEncoder(Raw(a.Out))
 	e.SetIndent("", "  ")
 	e.SetEscapeHTML(false)
 	if err := e.Encode(v); err != nil {
@@ -37,7 +39,11 @@ func (a *App) Table(header []string, rows [][]string) error {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, row := range append([][]string{header}, rows...) {
-		if _, err := fmt.Fprintln(w, strings.Join(row, "\t")); err != nil {
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = printable.Line(cell)
+		}
+		if _, err := fmt.Fprintln(w, strings.Join(cells, "\t")); err != nil {
 			return fmt.Errorf("print: %w", err)
 		}
 	}
@@ -61,7 +67,7 @@ func (a *App) Infof(format string, values ...any) {
 
 // TerminalWidth returns the width of w, or 0 if it is not a terminal.
 func TerminalWidth(w io.Writer) int {
-	f, ok := w.(*os.File)
+	f, ok := Raw(w).(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return 0
 	}
@@ -74,7 +80,7 @@ func TerminalWidth(w io.Writer) int {
 
 // TerminalHeight returns the height of w in lines, or 0 if it is not a terminal.
 func TerminalHeight(w io.Writer) int {
-	f, ok := w.(*os.File)
+	f, ok := Raw(w).(*os.File)
 	if !ok {
 		return 0
 	}
@@ -97,7 +103,7 @@ func (a *App) Live() *Live {
 	if a.JSON {
 		return &Live{w: io.Discard}
 	}
-	return &Live{w: a.Out, Width: TerminalWidth(a.Out)}
+	return &Live{w: Raw(a.Out), Width: TerminalWidth(a.Out)}
 }
 
 // Show replaces the lines.
@@ -109,9 +115,9 @@ func (l *Live) Show(lines []string) {
 	for i, line := range lines {
 		switch {
 		case l.Width > 0:
-			fmt.Fprintf(&b, "\x1b[2K%s\n", Truncate(line, l.Width-1))
+			fmt.Fprintf(&b, "\x1b[2K%s\n", Truncate(printable.Line(line), l.Width-1))
 		case i >= len(l.shown) || l.shown[i] != line:
-			fmt.Fprintln(&b, line)
+			fmt.Fprintln(&b, printable.Text(line))
 		}
 	}
 	for i := len(lines); l.Width > 0 && i < len(l.shown); i++ {

@@ -40,7 +40,7 @@ func (a *App) askPassword(prompt string) (string, error) {
 	password, err := term.NewTerminal(struct {
 		io.Reader
 		io.Writer
-	}{tty, a.Err}, "").ReadPassword(prompt + " ")
+	}{tty, Raw(a.Err)}, "").ReadPassword(prompt + " ")
 	if err != nil {
 		return "", errors.New("no password was given")
 	}

@@ -56,7 +56,7 @@ name, and is unrelated to the authority that certifies nodes.`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return cmdutil.Show(c.Context(), a, (*skepclient.Client).LocalRoot, func(r *skepv1.GetLocalRootResponse) error {
-				_, err := io.WriteString(a.Out, r.GetCertificate())
+				_, err := io.WriteString(cmdutil.Raw(a.Out), r.GetCertificate())
 				return err
 			})
 		},

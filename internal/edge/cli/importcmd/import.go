@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
@@ -130,7 +131,8 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	}
 	progress := func(text string) {
 		if width > 0 {
-			_, _ = fmt.Fprint(a.Out, "\r\x1b[2K"+cmdutil.Truncate(text, width-1)) // a write error cannot be reported
+			line := cmdutil.Truncate(printable.Line(text), width-1)
+			_, _ = fmt.Fprint(cmdutil.Raw(a.Out), "\r\x1b[2K"+line) // a write error cannot be reported
 		}
 	}
 	o.Progress = func(format string, values ...any) { progress(fmt.Sprintf(format, values...)) }

@@ -25,7 +25,7 @@ func printValidated(a *cmdutil.App, d *daemonconfig.Daemon) error {
 	if err != nil {
 		return err
 	}
-	_, err = a.Out.Write(data)
+	_, err = cmdutil.Raw(a.Out).Write(data)
 	return err
 }
 

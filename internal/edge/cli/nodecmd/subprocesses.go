@@ -28,7 +28,7 @@ func readComposeCommand(a *cmdutil.App) *cobra.Command {
 		Hidden: true,
 		Args:   cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			return compose.ServeSandbox(c.Context(), given[0], a.Out)
+			return compose.ServeSandbox(c.Context(), given[0], cmdutil.Raw(a.Out))
 		},
 	}
 }

@@ -37,7 +37,7 @@ applies it to a swarm.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if all {
 				return cmdutil.Show(c.Context(), a, (*skepclient.Client).GetPolicy, func(r *skepv1.GetPolicyResponse) error {
-					return policyfile.Write(a.Out, r.GetPolicy())
+					return policyfile.Write(cmdutil.Raw(a.Out), r.GetPolicy())
 				})
 			}
 			return showRules(c.Context(), a, nil, func(list []*skepv1.PolicyInfo) error {

@@ -103,7 +103,7 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 	if path.Clean(from) == "/" {
 		source.Path = "/."
 	}
-	if to == "-" && (a.JSON || terminalOf(a.Out) != nil) {
+	if to == "-" && (a.JSON || terminalOf(cmdutil.Raw(a.Out)) != nil) {
 		return errors.New("- writes a tar archive: redirect it to a file or a pipe, without --json")
 	}
 	content, err := remote.read(ctx, source.Path)
@@ -113,7 +113,7 @@ func download(ctx context.Context, a *cmdutil.App, name, from, to string, o copy
 	defer content.Close() //nolint:errcheck // only read
 	counted := &countingReader{Reader: content}
 	if to == "-" {
-		_, err = io.Copy(a.Out, counted)
+		_, err = io.Copy(cmdutil.Raw(a.Out), counted)
 	} else if err = unpackComplete(counted, source, to); err == nil {
 		_, err = io.Copy(io.Discard, counted) // an archive that is cut between two files looks complete
 	}

@@ -60,7 +60,7 @@ command.`,
 			if len(o.Cmd) == 0 {
 				o.Cmd = []string{"sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"}
 			}
-			screen, stdin := terminalOf(a.Out), terminalOf(a.In)
+			screen, stdin := terminalOf(cmdutil.Raw(a.Out)), terminalOf(a.In)
 			if !c.Flags().Changed("tty") {
 				o.TTY = screen != nil && stdin != nil
 			}
@@ -177,7 +177,7 @@ func hasContainer(t swarm.Task) bool {
 // ExitError.
 func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container string, o client.ExecCreateOptions) error {
 	o.AttachStdout, o.AttachStderr = true, true
-	screen := terminalOf(a.Out)
+	screen := terminalOf(cmdutil.Raw(a.Out))
 	if o.TTY {
 		o.ConsoleSize = sizeOf(screen)
 	}
@@ -209,9 +209,9 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 		}()
 	}
 	if o.TTY {
-		_, err = io.Copy(a.Out, stream.Reader)
+		_, err = io.Copy(cmdutil.Raw(a.Out), stream.Reader)
 	} else {
-		_, err = stdcopy.StdCopy(a.Out, a.Err, stream.Reader)
+		_, err = stdcopy.StdCopy(cmdutil.Raw(a.Out), cmdutil.Raw(a.Err), stream.Reader)
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -42,13 +42,13 @@ func printLegacyLogs(ctx context.Context, a *cmdutil.App, d *client.Client, name
 	}
 	defer stream.Close() //nolint:errcheck // only read
 	if source.tty {
-		_, err = io.Copy(a.Out, stream)
+		_, err = io.Copy(cmdutil.Raw(a.Out), stream)
 	} else {
 		p := &prefixer{
 			timestamps: o.Timestamps, raw: raw, json: a.JSON,
 			lookup: func(task, node string) string { return taskName(ctx, d, source.service, task, node) }, known: map[string]string{},
 		}
-		_, err = stdcopy.StdCopy(p.to(a.Out, "stdout"), p.to(a.Err, "stderr"), stream)
+		_, err = stdcopy.StdCopy(p.to(cmdutil.Raw(a.Out), "stdout"), p.to(cmdutil.Raw(a.Err), "stderr"), stream)
 	}
 	if ctx.Err() != nil { // regardless of the stream's error
 		return ctx.Err()

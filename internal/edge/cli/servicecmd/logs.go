@@ -136,7 +136,7 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 			if l.Stream == "stderr" {
 				to = a.Err
 			}
-			if _, err := to.Write(formatLine(l, a.JSON, o)); err != nil {
+			if _, err := cmdutil.Raw(to).Write(formatLine(l, a.JSON, o)); err != nil {
 				return fmt.Errorf("print: %w", err)
 			}
 		}

@@ -230,7 +230,7 @@ func (w *runWatch) print(ctx context.Context, id string, out *taskOutput, follow
 			to = w.app.Err
 		}
 		w.mu.Lock()
-		_, err = to.Write(formatLine(l, w.app.JSON, &logsFlags{raw: true}))
+		_, err = cmdutil.Raw(to).Write(formatLine(l, w.app.JSON, &logsFlags{raw: true}))
 		w.mu.Unlock()
 		if err != nil {
 			return fmt.Errorf("print: %w", err)

@@ -159,7 +159,7 @@ it to the application's own tool. The command fails if the dump could not be rea
 		}
 		defer dump.Close() //nolint:errcheck // only read from
 		if localfile.IsStdout(*out) {
-			_, err = io.Copy(a.Out, dump)
+			_, err = io.Copy(cmdutil.Raw(a.Out), dump)
 		} else {
 			_, err = localfile.Write(*out, 0o600, false, dump)
 		}

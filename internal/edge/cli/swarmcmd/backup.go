@@ -77,7 +77,7 @@ An existing FILE is replaced only when the whole backup is written.`,
 				if cmdutil.TerminalWidth(a.Out) > 0 {
 					return errors.New("a backup is not text and would garble the terminal: name a file with -o, or redirect the output")
 				}
-				if _, err := io.Copy(a.Out, data); err != nil {
+				if _, err := io.Copy(cmdutil.Raw(a.Out), data); err != nil {
 					return fmt.Errorf("write backup: %w", err)
 				}
 				return nil
@@ -235,7 +235,7 @@ read every backup.`,
 			}
 			text := fmt.Sprintf("# created: %s\n# public key: %s\n%s\n", time.Now().UTC().Format(time.RFC3339), identity.Recipient(), identity)
 			if localfile.IsStdout(out) {
-				_, err := io.WriteString(a.Out, text)
+				_, err := io.WriteString(cmdutil.Raw(a.Out), text)
 				return err
 			}
 			if _, err := localfile.Write(out, 0o600, true, strings.NewReader(text)); err != nil {

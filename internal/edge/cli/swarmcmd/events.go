@@ -104,7 +104,7 @@ func printEvent(a *cmdutil.App, e *skepv1.Event) error {
 	if a.JSON {
 		data, err := skepclient.Marshal(e)
 		if err == nil {
-			_, err = a.Out.Write(cmdutil.JSONLine(json.RawMessage(data)))
+			_, err = cmdutil.Raw(a.Out).Write(cmdutil.JSONLine(json.RawMessage(data)))
 		}
 		return err
 	}

@@ -37,7 +37,7 @@ directory on the PATH of SSH users.`,
 			if err != nil {
 				return err
 			}
-			if err := sshconn.Serve(c.Context(), a.In, a.Out, d.Dialer()); err != nil {
+			if err := sshconn.Serve(c.Context(), a.In, cmdutil.Raw(a.Out), d.Dialer()); err != nil {
 				return cmdutil.Unreachable(d, err)
 			}
 			return nil
