@@ -24,8 +24,8 @@ var sequences = sequence.Flags(25)
 
 const stepsPerSequence = 16
 
-// TestRandomTeams checks that shop's responses, tasks and traffic are the same with and without blog, apart from the ports
-// and addresses that blog has claimed earlier. SKEP_SEED selects the sequences.
+// TestRandomTeams checks that shop's responses, records, tasks and traffic are the same with and without blog, apart from
+// the ports and addresses that blog has claimed earlier. SKEP_SEED selects the sequences.
 func TestRandomTeams(t *testing.T) { sequences.Reduced(slow.Pick(1, 4)).Run(t, playSequence) }
 
 // TestFoundSequences repeats sequences that have shown a fault. They depend on the list of commands.
@@ -45,7 +45,7 @@ func playSequence(t *testing.T, seed, n uint64, counts map[string]int) {
 	}
 }
 
-// step is the result of a fault, some commands of blog, and one of shop.
+// step is the result of a fault, some commands of blog, and two of shop.
 type step struct {
 	// seen is what shop sees afterwards.
 	seen, log string
@@ -59,6 +59,8 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 	synctest.Test(t, func(t *testing.T) {
 		s := startSwarm(t)
 		shop, blog := rand.New(rand.NewPCG(first, 2*n)), rand.New(rand.NewPCG(first, 2*n+1))
+		// The commands on records have their own random numbers, so that found sequences stay the same.
+		shopRecords, blogRecords := rand.New(rand.NewPCG(^first, 2*n)), rand.New(rand.NewPCG(^first, 2*n+1))
 		run := func(who string, c command) error {
 			err := c.run()
 			s.log = append(s.log, fmt.Sprintf("%s: %v", c.text, err))
@@ -70,8 +72,11 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 			for j := 0; shared == nil && j < 4; j++ {
 				_ = run("blog", s.hostile(blog)) // most are refused
 				synctest.Wait()
+				_ = run("blog", s.hostileOnRecords(blogRecords))
+				synctest.Wait()
 			}
 			s.pass(30 * time.Second)
+			onRecords := ids.ReplaceAllString(fmt.Sprint(run("shop", s.ordinaryOnRecords(shopRecords))), "ID")
 			c, response, excused := s.ordinary(shop), "", shared != nil && shared[i].excused
 			if !excused {
 				err := run("shop", c)
@@ -81,7 +86,7 @@ func play(t *testing.T, first, n uint64, counts map[string]int, shared []step) (
 			}
 			s.pass(40 * time.Second)
 			s.checkBlog()
-			steps = append(steps, step{response + "\n" + s.seenByShop(), strings.Join(s.log, "\n"), excused})
+			steps = append(steps, step{onRecords + "\n" + response + "\n" + s.seenByShop(), strings.Join(s.log, "\n"), excused})
 		}
 		s.checkJobsOfBlog()
 	})
@@ -112,7 +117,7 @@ func (s *swarm) checkBlog() {
 		case strings.HasPrefix(name, "shop_"):
 		case privileged && (c.GetImage() != "busybox:1" || len(c.GetSecrets()) != 1 || !strings.HasSuffix(name, "agent")),
 			strings.HasPrefix(c.GetImage(), "shop"), strings.Contains(fmt.Sprint(c.GetMounts(), c.GetSecrets()), "shop_"),
-			strings.Contains(fmt.Sprint(t.GetNetworks()), "shop_default"):
+			strings.Contains(fmt.Sprint(t.GetNetworks()), "shop_default"), strings.Contains(fmt.Sprint(c.GetMounts(), t.GetNetworks()), "granted"):
 			s.Fatalf("after these commands:\n%s\n\n%s has the task %v", strings.Join(s.log, "\n"), name, t.GetSpec())
 		}
 	}
@@ -129,7 +134,7 @@ func (s *swarm) checkBlog() {
 // seenByShop describes what shop can list, its tasks, and who answers at its ports and names.
 func (s *swarm) seenByShop() string {
 	shop, state := fixture.As(s.Context(), "shop"), s.state.View()
-	var lines []string
+	lines := s.recordsOfShop()
 	networks, err := s.ops.ListNetworks(shop, new(api.ListNetworksRequest))
 	s.must(err)
 	for _, n := range networks.GetNetworks() {

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
@@ -15,10 +16,14 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/gitstacks"
+	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -31,10 +36,13 @@ import (
 type swarm struct {
 	*testing.T
 
-	state    *replica.Memory
-	ops      *ops.Ops
-	rotation *releases.Rotation
-	endTerm  func()
+	state     *replica.Memory
+	ops       *ops.Ops
+	rotation  *releases.Rotation
+	git       *gitstacks.Server
+	variables *stackvariables.Server
+	consents  *policies.Consents
+	endTerm   func()
 	// log has the commands so far.
 	log []string
 	// Jobs sign in with audience and csr. calls counts the commands of each team.
@@ -53,6 +61,7 @@ func startSwarm(t *testing.T) *swarm {
 	for _, id := range nodes {
 		n := fixture.SkepNode(id, api.NodeRole_WORKER, "", fmt.Sprint(feature.LevelNewest))
 		n.Spec.Annotations, n.Description.Hostname = new(api.Annotations), id
+		maps.Copy(n.GetDescription().GetEngine().GetLabels(), map[string]string{apigrant.NodeLabel: "true", model.GitLabel: "1"})
 		objects = append(objects, n)
 	}
 	s := &swarm{T: t, state: fixture.NewState(t, objects...), endTerm: func() {}}
@@ -76,6 +85,7 @@ func startSwarm(t *testing.T) *swarm {
 		s.must(s.createSecret(admin, secret, "admin", nil))
 		s.must(s.create(admin, fixture.Spec(service, s.withSecret(secret), withMount(api.Mount_BIND, "/"))))
 	}
+	s.addRecords()
 	s.pass(10 * time.Second)
 	return s
 }
