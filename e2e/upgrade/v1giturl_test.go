@@ -40,7 +40,8 @@ func (c oldTokenURL) release(t *testing.T, subject string) {
 	t.Helper()
 	c.Down.Store(true)
 	shown := c.WantFailure(t, "skep git sync wiki", "503")
-	shown += c.Want(t, "skep git ls wiki; skep --json git ls; skep status || true; docker service inspect skep-git_wiki", "https://***@")
+	shown += c.Want(t, `skep git ls wiki; skep --json git ls; skep status || true; docker service inspect skep-git_wiki
+		skep --json audit ls --tail 10000 | grep wiki; skep --json audit ls --all --tail 10000 | grep wiki`, "https://***@")
 	c.Down.Store(false)
 	if strings.Contains(shown, harness.ForgeToken) {
 		t.Errorf("the token is shown:\n%s", shown)

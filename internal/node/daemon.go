@@ -131,7 +131,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	if cfg.MetricsAddr != "" {
-		const maxScrapes = 16 // each holds all metrics in memory; further ones get the status 503
+		const maxScrapes = 32 // each holds all metrics in memory, also for a moment after the server has ended it
 		mux := http.NewServeMux()
 		mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer{cfg.Registry, swarm}, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
 		if err := cfg.server.StartPlain(ctx, group, cfg.MetricsAddr, mux); err != nil {

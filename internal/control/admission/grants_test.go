@@ -195,10 +195,12 @@ func TestRevokedGrant(t *testing.T) {
 	s.want(s.grant("shop", "mount", "/srv/data/uploads"), "")
 }
 
+// setUpdateState gives shop_web an update from a spec that mounts /srv/data.
 func (s socketSwarm) setUpdateState(state api.UpdateStatus_UpdateState) {
 	s.store(func(tx *store.Tx) error {
 		service := model.Clone(tx.Snapshot().Service(tx.Snapshot().IDByName(model.Services, "shop_web")))
-		service.UpdateStatus = &api.UpdateStatus{State: state}
+		service.UpdateStatus, service.PreviousSpec = &api.UpdateStatus{State: state}, model.Clone(service.GetSpec())
+		mounts("/srv/data")(service.GetPreviousSpec())
 		return tx.Update(service)
 	})
 }

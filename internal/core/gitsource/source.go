@@ -91,7 +91,7 @@ func Normalize(s *skepv1.GitSource) error {
 func CheckStack(stack string) error {
 	switch {
 	case !projectPattern.MatchString(stack) || !stackname.Valid(stack):
-		return model.Invalidf("%.80q is not a valid name of a stack: use only a-z, 0-9, _ and -", stack)
+		return model.Invalidf("%.80q is not a valid name of a stack: use only a-z, 0-9, _ and -", HideUsers(stack))
 	case strings.HasPrefix(stack+"_", model.GitJobPrefix):
 		return model.Invalidf("the name %s is reserved for the jobs of `skep git`: choose another", stack)
 	}

@@ -35,7 +35,9 @@ type Pattern struct {
 func NewMask(values map[string]string, public string) (m Mask) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		quoted := strconv.Quote(values[name])
-		texts := []string{strings.TrimSpace(values[name]), quoted[1 : len(quoted)-1]}
+		trimmed := strings.TrimSpace(values[name])
+		// Messages also show paths and names in their normal forms.
+		texts := []string{trimmed, quoted[1 : len(quoted)-1], strings.TrimRight(trimmed, "/"), strings.ToLower(trimmed)}
 		for line := range strings.Lines(values[name]) {
 			if line = strings.TrimSpace(line); len(line) >= longValue {
 				texts = append(texts, line)

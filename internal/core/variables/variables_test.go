@@ -83,7 +83,7 @@ func TestMask(t *testing.T) {
 	long := strings.Repeat("0123456789abcdef", 4)
 	mask := variables.NewMask(map[string]string{
 		"PASSWORD": "s3cret", "TOKEN": long, "URL": "https://x:s3cret@db", "KEY": "line-one\nline-\"two\"\n", "DEBUG": "1", "LEVEL": "error",
-		"EMPTY": "", "DATABASE": "shop_data",
+		"EMPTY": "", "DIR": "/srv/Data/", "DATABASE": "shop_data",
 	}, "volumes: {shop_data: {}}")
 	for message, want := range map[string]string{
 		`replicas: "s3cret" is not a number`:       `replicas: "<PASSWORD>" is not a number`,
@@ -95,6 +95,7 @@ func TestMask(t *testing.T) {
 		"#3 line-one\n#3 line-\"two\"":             "#3 <KEY>\n#3 <KEY>",
 		"error: 1 of 3 tasks exited with code 1.":  "error: 1 of 3 tasks exited with code 1.",
 		"\"1\" must be true\ninvalid level: error": "\"<DEBUG>\" must be true\ninvalid level: <LEVEL>",
+		"allow mount /srv/Data --stack a":          "allow mount <DIR> --stack a",
 		"run `skep volume rm shop_data`":           "run `skep volume rm shop_data`",
 	} {
 		if got := mask.Text(message); got != want || mask.Text(got) != got {

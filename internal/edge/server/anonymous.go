@@ -24,6 +24,10 @@ const (
 	maxAnonymousBytes = 64 << 10
 	// maxAnonymousRequests bounds the parallel requests of a multiplexed connection, which ends after its first responses.
 	maxAnonymousRequests = 16
+	// maxBrowserHeaderBytes applies to all requests of the web UI. With HTTP/2, a few bytes can expand to large headers.
+	maxBrowserHeaderBytes = 16 << 10
+	// maxScrapes bounds the responses of the metrics that are sent at once. The oldest is ended first.
+	maxScrapes = 16
 	// anonymousTimeout bounds the life of a connection. It exceeds the time that a sign-in waits for the leader.
 	anonymousTimeout = 30 * time.Second
 	// identifyTimeout is how long a read beyond maxAnonymousBytes waits, since what has arrived may identify the client.
@@ -183,10 +187,12 @@ func identifying(isIdentified func(*http.Request) bool, next http.Handler) http.
 // limitingEachRequest is for a listener that never identifies its clients. It applies the limits to each request, so
 // that a scraper can keep its connection.
 func limitingEachRequest(next http.Handler) http.Handler {
+	scrapes := connlimit.NewPool(maxScrapes)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c, isLimited := r.Context().Value(anonymousConnKey{}).(*anonymousConn); isLimited {
 			c.restart(scrapeTimeout)
 			defer c.restart(idleTimeout)
+			defer scrapes.Add(c)()
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -2,11 +2,17 @@ package server
 
 import (
 	"bufio"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -119,4 +125,52 @@ func TestScraperKeepsItsConnection(t *testing.T) {
 			t.Error("a scraper sends large headers")
 		}
 	})
+}
+
+func TestSlowScrapersDoNotLockOutOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := serveLimited(t, limitingEachRequest)
+		var slow []limitedClient
+		for range maxScrapes {
+			slow = append(slow, dial().send("POST / HTTP/1.1\r\nHost: skep\r\nContent-Length: 1\r\n\r\n"))
+		}
+		if !dial().get("Accept: */*") || slow[0].isOpen() || !slow[1].isOpen() {
+			t.Error("the new scrape has not replaced the oldest")
+		}
+	})
+}
+
+// HTTP/2 sends a repeated header as one byte, so the limit on the connection's bytes does not bound the headers.
+func TestCompressedHeadersAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		listener, group := bufconn.Listen(maxAnonymousBytes), new(errgroup.Group)
+		certificate := selfSigned(t)
+		secure := tls.NewListener(limitAnonymous(listener), &tls.Config{Certificates: []tls.Certificate{certificate}, NextProtos: []string{"h2"}})
+		serveListener(t.Context(), group, secure, withHeaderLimit{http.NotFoundHandler(), maxBrowserHeaderBytes})
+		t.Cleanup(func() { _ = group.Wait() })
+		for repeats, wantServed := range map[int]bool{2: true, 250: false} {
+			transport := &http.Transport{
+				DialContext:     func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
+				TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, ForceAttemptHTTP2: true,
+			}
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://skep/", nil)
+			req.Header["Padding"] = slices.Repeat([]string{strings.Repeat("x", 3000)}, repeats)
+			resp, err := transport.RoundTrip(req)
+			isServed := err == nil && resp.Body.Close() == nil && resp.ProtoMajor == 2 && resp.StatusCode == http.StatusNotFound
+			if isServed != wantServed {
+				t.Errorf("%d headers: %v, %v", repeats, resp, err)
+			}
+			transport.CloseIdleConnections()
+		}
+	})
+}
+
+func selfSigned(t *testing.T) tls.Certificate {
+	t.Helper()
+	public, key, _ := ed25519.GenerateKey(nil)
+	der, err := x509.CreateCertificate(rand.Reader, new(x509.Certificate), new(x509.Certificate), public, key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }

@@ -149,6 +149,9 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 			return withConn(ctx, c)
 		},
 	}
+	if limited, ok := handler.(withHeaderLimit); ok {
+		server.MaxHeaderBytes, server.HTTP2 = limited.bytes, &http.HTTP2Config{MaxReadFrameSize: limited.bytes}
+	}
 	acceptSessions(ctx, server)
 	group.Go(func() error {
 		defer cancel()
@@ -167,6 +170,13 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 		}
 		return nil
 	})
+}
+
+// withHeaderLimit is a handler whose server accepts smaller headers and HTTP/2 frames than the default of 1 MiB.
+type withHeaderLimit struct {
+	http.Handler
+
+	bytes int
 }
 
 // withConn stores the layers of a TCP connection in the context of its requests.

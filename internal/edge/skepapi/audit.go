@@ -48,7 +48,7 @@ func (a *API) auditLog(r *http.Request, _ *noBody) ([]client.AuditRecord, error)
 	records, err := audit.Read(a.Audit.Dir(), n)
 	list := make([]client.AuditRecord, len(records))
 	for i, record := range records {
-		list[i] = client.AuditRecord(record)
+		list[i] = client.AuditRecord(withoutToken(record))
 	}
 	return list, err
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/kinds"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -73,7 +74,15 @@ func seenBy(scope users.Scope, written map[string]string, c client.Change) bool 
 func limited(r audit.Record) audit.Record {
 	r.From = ""
 	if r.What == putGit {
-		r.Change = "" // version 1.0.0 recorded a token that was the user name of the URL
+		r.Change = ""
+	}
+	return r
+}
+
+// withoutToken hides the token that version 1.0.0 has recorded if it was the user name of a git URL.
+func withoutToken(r audit.Record) audit.Record {
+	if r.What == putGit {
+		r.Object, r.Change, r.Reason = gitsource.HideUsers(r.Object), gitsource.HideUsers(r.Change), gitsource.HideUsers(r.Reason)
 	}
 	return r
 }

@@ -127,6 +127,7 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 func page(logs [][]client.Change, n int, filter changeFilter, match func(audit.Record) bool) []client.Change {
 	list := []client.Change{}
 	for _, c := range slices.Concat(logs...) {
+		c.AuditRecord = client.AuditRecord(withoutToken(audit.Record(c.AuditRecord)))
 		if !match(audit.Record(c.AuditRecord)) {
 			continue
 		}

@@ -32,8 +32,8 @@ func (a *API) gitEndpoints() []Endpoint {
 			Summary: "set the git branch of stack",
 			Doc:     "Connects a stack to a git branch, or changes that connection, and requests a check.",
 		}, skepv1.NewGitClient, skepv1.GitClient.PutGit, func(r *http.Request, req *skepv1.PutGitRequest) {
-			authz.SetObject(r, req.GetSource().GetStack())
-			if gitsource.Normalize(req.GetSource()) != nil { // the URL may have a password
+			authz.SetObject(r, gitsource.HideUsers(req.GetSource().GetStack())) // the arguments may be swapped
+			if gitsource.Normalize(req.GetSource()) != nil {                    // the URL may have a password
 				authz.SetChange(r, "")
 				return
 			}

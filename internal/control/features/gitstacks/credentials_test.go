@@ -201,3 +201,20 @@ func TestTokenInURLIsHidden(t *testing.T) {
 		t.Error("the user name is sent to another server")
 	}
 }
+
+// The name of a missing grant may be the value of a stored variable.
+func TestViewerSeesNoMissingGrants(t *testing.T) {
+	s := newSwarm(t, "https://git.example/shop")
+	r := s.record()
+	s.write(func(tx *store.Tx) error {
+		r.Status = &skepv1.GitStatus{Plan: &skepv1.GitPlan{MissingGrants: []*skepv1.StackGrant{{Stack: "shop", Kind: "mount", Name: "/srv/a"}}}}
+		viewer := &skepv1.User{Name: "vic", Role: "viewer", Certificates: []*skepv1.UserCertificate{{Digest: "vic"}}}
+		return errors.Join(gitsource.Records().Put(tx, rand.Reader, "shop", r), users.Put(tx, rand.Reader, viewer))
+	})
+	for user, want := range map[string]int{"vic": 0, "olga": 1} {
+		list, err := s.git.ListGit(fixture.As(t.Context(), user), new(skepv1.ListGitRequest))
+		if err != nil || len(list.GetStacks()[0].GetStatus().GetPlan().GetMissingGrants()) != want {
+			t.Errorf("%s gets %v, %v", user, list, err)
+		}
+	}
+}

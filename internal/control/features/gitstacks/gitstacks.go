@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -58,9 +59,17 @@ func (o *Server) ListGit(ctx context.Context, req *skepv1.ListGitRequest) (*skep
 	} else if records[0] == nil {
 		return nil, wire.ToStatus(notFound(req.GetStack()))
 	}
+	access, err := users.AccessOf(s, wire.PrincipalOf(ctx))
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
 	resp := new(skepv1.ListGitResponse)
 	for _, r := range records {
-		resp.Stacks = append(resp.Stacks, describe(s, r))
+		info := describe(s, r)
+		if plan := info.GetStatus().GetPlan(); plan != nil && access.Role < users.Operator {
+			plan.MissingGrants = nil // their names may be the values of stored variables
+		}
+		resp.Stacks = append(resp.Stacks, info)
 	}
 	return resp, nil
 }

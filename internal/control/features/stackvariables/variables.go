@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -96,7 +97,10 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:
 			return tx.Remove(model.Resources, variables.Records().Resource(s, stack).GetId())
 		}
-		return variables.Records().Put(tx, o.random, stack, after)
+		if err := variables.Records().Put(tx, o.random, stack, after); err != nil || len(req.GetSet()) == 0 {
+			return err
+		}
+		return limits.CheckRecords(tx.Snapshot(), model.VariablesKind, stack, "stored variables")
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
