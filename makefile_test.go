@@ -37,7 +37,7 @@ func TestE2EPackages(t *testing.T) {
 
 // TestFullTargets checks that exactly one target of `make full` runs each test that depends on SKEP_FULL.
 func TestFullTargets(t *testing.T) {
-	command := regexp.MustCompile(`(?m)^SKEP_FULL=1 .*?(?:-run '(.*)' )?\./(\S+)$`)
+	command := regexp.MustCompile(`(?m)^SKEP_FULL=1 .*?(?:-(run|skip) '(.*)' )?\./(\S+)$`)
 	tests := fullTests(t)
 	if len(tests) == 0 {
 		t.Fatal("found no test that depends on SKEP_FULL")
@@ -52,7 +52,7 @@ func TestFullTargets(t *testing.T) {
 		}
 		for _, m := range command.FindAllStringSubmatch(strings.ReplaceAll(string(out), "\\\n", ""), -1) {
 			for _, test := range tests {
-				if test.dir == m[2] && regexp.MustCompile(m[1]).MatchString(test.name) {
+				if test.dir == m[3] && regexp.MustCompile(m[2]).MatchString(test.name) != (m[1] == "skip") {
 					targets[test] = append(targets[test], target)
 				}
 			}
