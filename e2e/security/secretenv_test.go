@@ -179,6 +179,7 @@ func (e *secretEnv) wantHidden(t *testing.T, what, text string, control bool) {
 // wantUnusableValueRejected rotates a secret to a value that no variable can have.
 func (e *secretEnv) wantUnusableValueRejected(t *testing.T) {
 	t.Helper()
+	e.Docker(t, "m1", "service", "update", "--detach", "--no-resolve-image", "--update-order", "stop-first", "wp_web")
 	task := e.TaskID(t, "web")
 	_, _ = e.Skep(t, e.named+"\x00", "secret", "rotate", "wp_named") // it may wait for the update, which fails
 	harness.Eventually(t, 30*time.Second, "the new task is rejected", func() error {
