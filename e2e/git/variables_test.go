@@ -71,7 +71,7 @@ func TestPlainVariableBecomesSecret(t *testing.T) {
 	f.Want(t, "echo three | skep secret rotate shop_web.env.PASSWORD"+read, "[three]")
 	f.Want(t, "PASSWORD= skep deploy --name shop --resolve-image never --plan", "gets an empty PASSWORD")
 	f.Write(t, "compose.yaml", file(""))
-	f.Want(t, "PASSWORD=four "+deploy+read, "[four]")
+	f.Want(t, "PASSWORD=four "+deploy+read, "no longer lists PASSWORD", "[four]")
 }
 
 const withHostAccess = `

@@ -47,7 +47,7 @@ func (v *oldVariables) wantUnchanged(t *testing.T, texts ...string) {
 	t.Helper()
 	const specs = "docker service inspect vars_web vars_agent -f '{{json .Spec}}'"
 	v.want(t, "before=$("+specs+"); skep"+deployOldVariables+`; test "$before" = "$(`+specs+`)"; `+specs,
-		append(texts, "API_KEY=live", "KEY=k", "not the stored ones of API_KEY", "keeps KEY as a plain variable")...)
+		append(texts, "API_KEY=live", "KEY=k", "not the stored ones of API_KEY", "in the plain variable KEY")...)
 }
 
 func (v *oldVariables) mixed(t *testing.T) {

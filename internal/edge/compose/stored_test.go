@@ -118,6 +118,14 @@ func TestStoredVariablesInEnvFiles(t *testing.T) {
 			files:  []string{"services: {web: {image: a, environment: {P: $KEY}}}\n" + secret},
 			stored: Stored{Values: values("KEY=k"), Services: deployed(false, "P=k")}, want: "P=k variable-exposed",
 		},
+		"a stored URL has the password": {
+			files:  []string{"services: {web: {image: a, env_file: .env, deploy: {labels: {skep.secret.env: KEY}}}}"},
+			stored: Stored{Values: values("KEY=s3cret URL=a:s3cret@b")}, want: "URL=a:s3cret@b variable-exposed",
+		},
+		"nothing is stored": {
+			files: []string{"services: {web: {image: a, env_file: .env}, x: {image: a, env_file: .env, deploy: {labels: {skep.secret.env: KEY}}}}", ".env", "KEY=s3cret"},
+			want:  "KEY=s3cret variable-exposed",
+		},
 		"the label overrides the file": {
 			files:  []string{"services: {web: {image: a, env_file: .env, secrets: [key], deploy: {labels: {skep.secret.env: KEY=key}}}}\n" + secret},
 			stored: Stored{Values: values("A=1 KEY=k")}, want: "A=1",

@@ -55,10 +55,29 @@ func (e *environments) secrecies() map[string]secrecy {
 	return found
 }
 
+// minComparedSecret is the length from which plain variables are searched for the value of a secret.
+const minComparedSecret = 6
+
+// secretValues returns the values of the secrets that variables fill, wherever those come from.
+func (e *environments) secretValues() (list []string) {
+	for _, secret := range e.project.Secrets {
+		list = append(list, secret.Content)
+	}
+	for _, one := range e.services {
+		for _, name := range one.secret {
+			if value := one.values[name]; value != nil {
+				list = append(list, *value)
+			}
+		}
+	}
+	return slices.DeleteFunc(list, func(value string) bool { return len(value) < minComparedSecret })
+}
+
 // withholdSecrets removes the plain variables that contain the stored value of a secret, and those of env files that
 // contain a part of one. A service that has such a variable keeps it, if the files name it or the service is an older one.
+// Any other variable with the value of a secret gets a warning.
 func (e *environments) withholdSecrets() {
-	secrecies := e.secrecies()
+	secrecies, secrets := e.secrecies(), e.secretValues()
 	for key, one := range e.services {
 		var withheld, exposed []string
 		for _, name := range slices.Sorted(maps.Keys(one.values)) {
@@ -68,7 +87,14 @@ func (e *environments) withholdSecrets() {
 				isSecret := secrecies[stored] == wholeSecret || secrecies[stored] == partOfSecret && !isDeclared
 				return isSecret && e.stored.Values[stored] != "" && strings.Contains(*value, e.stored.Values[stored])
 			}
-			if value == nil || slices.Contains(one.secret, name) || !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
+			if value == nil || slices.Contains(one.secret, name) {
+				continue
+			}
+			if !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
+				// An equal text may be a coincidence, as with a password that is also the user's name, so it stays.
+				if slices.ContainsFunc(secrets, func(secret string) bool { return strings.Contains(*value, secret) }) {
+					exposed = append(exposed, name)
+				}
 				continue
 			}
 			_, isDeployed := e.stored.Services[one.name].Env[name]
@@ -81,11 +107,11 @@ func (e *environments) withholdSecrets() {
 			delete(e.trace.uses, at)
 		}
 		if len(withheld) > 0 {
-			one.warn(warning.VariableWithheld, "service %s does not get %s, because a secret has that stored value: "+
+			one.warn(warning.VariableWithheld, "service %s does not get %s, which would show the stored value of a secret: "+
 				"if the service needs it, %s", one.name, some(withheld), labelAdvice(withheld))
 		}
 		if len(exposed) > 0 {
-			one.warn(warning.VariableExposed, "service %s keeps %s as a plain variable, so viewers can read the value of a secret: "+
+			one.warn(warning.VariableExposed, "service %s has the value of a secret in the plain variable %s, which viewers can read: "+
 				"%s", one.name, some(exposed), labelAdvice(exposed))
 		}
 	}

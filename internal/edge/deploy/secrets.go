@@ -174,7 +174,7 @@ func (p *Deployment) afterNewSecrets(err error) error {
 	if err == nil || len(p.newSecrets) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file and deploy again",
+	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file or variable, and deploy again",
 		err, strings.Join(p.newSecrets, ", "))
 }
 

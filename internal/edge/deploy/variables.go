@@ -69,7 +69,12 @@ func (p *Deployment) warnOfVariables() {
 		}
 		had, _ := secretenv.Parse(before.Spec.Labels[secretenv.Label])
 		for _, e := range had {
-			if value := plain[e.Name]; value != nil && *value == "" {
+			switch value := plain[e.Name]; {
+			case value == nil:
+			case *value != "":
+				p.warn(warning.VariableExposed, fmt.Sprintf("warning: service %s no longer lists %s in the label %s, so viewers can read "+
+					"its value", s.Spec.Name, e.Name, secretenv.Label))
+			default:
 				p.warn(warning.VariableDefault, fmt.Sprintf("note: service %s gets an empty %s in place of its secret: to keep a value, "+
 					"run `skep env set %s NAME=VALUE` for the variable that fills it", s.Spec.Name, e.Name, p.stack.Name))
 			}

@@ -108,8 +108,8 @@ func envSetCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "set STACK [NAME[=VALUE]…]",
 		Short: "Store variables for a stack",
 		Long: `Store variables for a stack, which need not exist yet. A name without a value takes that of your
-environment, which keeps it out of the shell's history. Running services get new values with the next
-deployment.`,
+environment, which keeps it out of the shell's history. References in an --env-file, such as ${HOST},
+are resolved before its values are stored. Running services get new values with the next deployment.`,
 		Example: `  skep env set shop DOMAIN=shop.example.com REPLICAS=3
   skep env set shop --env-file .env`,
 		Args: cmdutil.Args(1, -1),
