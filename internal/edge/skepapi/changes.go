@@ -107,6 +107,7 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 			}
 			list := make([]client.Change, len(records))
 			for i, record := range records {
+				record = withoutToken(record)
 				list[i] = client.Change{AuditRecord: client.AuditRecord(record), Node: name, Name: nameIn(whole, record.Object)}
 			}
 			logs = append(logs, list)
@@ -127,7 +128,6 @@ func (a *API) changes(r *http.Request, _ *noBody) (*client.Changes, error) {
 func page(logs [][]client.Change, n int, filter changeFilter, match func(audit.Record) bool) []client.Change {
 	list := []client.Change{}
 	for _, c := range slices.Concat(logs...) {
-		c.AuditRecord = client.AuditRecord(withoutToken(audit.Record(c.AuditRecord)))
 		if !match(audit.Record(c.AuditRecord)) {
 			continue
 		}
