@@ -97,11 +97,11 @@ func TestOperatorVariables(t *testing.T) {
 	)
 	f.Sh(t, "skep env set shop DATA_DIR=/opt PASSWORD=first")
 	f.Sh(t, ola+"skep env set shop GREETING=hello DATA_DIR=/opt")
-	f.Want(t, deploy+state+"; skep env ls shop", "/opt.\nfirstlicensedhello", "ola (operator)")
+	f.Want(t, deploy+state+"; skep env ls shop", "/opt.\nfirstlicensedhello", "operator: user ola")
 
 	for _, c := range [][3]string{
-		{"set shop DATA_DIR=/srv", "services.agent.volumes./host.source uses the stored variable DATA_DIR, which ola has set", "set shop DATA_DIR=/opt"},
-		{"rm shop DATA_DIR", "DATA_DIR, which ola has removed", "set shop DATA_DIR=/opt"},
+		{"set shop DATA_DIR=/srv", "services.agent.volumes./host.source uses the stored variable DATA_DIR, which user ola has set", "set shop DATA_DIR=/opt"},
+		{"rm shop DATA_DIR", "DATA_DIR, which user ola has removed", "set shop DATA_DIR=/opt"},
 		{"set shop PASSWORD=second", "secrets.password uses the stored variable PASSWORD", "set shop PASSWORD=first"},
 		{"set shop LICENSE=private.txt", "selects a path on this computer", "rm shop LICENSE"},
 	} {

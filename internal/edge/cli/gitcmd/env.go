@@ -97,9 +97,9 @@ func describeAuthor(a *variables.Author) string {
 	case a == nil:
 		return "not recorded"
 	case variables.IsOperator(a):
-		return a.GetUser() + " (operator)"
+		return "operator: " + a.GetUser()
 	}
-	return strings.TrimSpace(a.GetUser() + " (admin)")
+	return "admin: " + a.GetUser()
 }
 
 func envSetCommand(a *cmdutil.App) *cobra.Command {
