@@ -66,6 +66,8 @@ type anonymousConn struct {
 	net.Conn
 
 	listener *anonymousListener
+	// isIdentified, if not nil, reports whether the handshake has identified the client. It waits for that handshake.
+	isIdentified func() bool
 	// released is closed once the client is identified, or the connection is closed.
 	released           chan struct{}
 	received, requests atomic.Int64
@@ -82,6 +84,11 @@ func (c *anonymousConn) Read(p []byte) (int, error) {
 	}
 	left := maxAnonymousBytes - c.received.Load()
 	if left <= 0 {
+		go func() { // the headers of a user's first request may exceed the limit, but so may a handshake that calls Read
+			if c.isIdentified != nil && c.isIdentified() {
+				c.release()
+			}
+		}()
 		select {
 		case <-c.released:
 			return c.Conn.Read(p)

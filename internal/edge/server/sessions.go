@@ -22,8 +22,12 @@ func acceptSessions(ctx context.Context, server *http.Server) {
 	server.TLSNextProto = map[string]func(*http.Server, *tls.Conn, http.Handler){
 		// This handler gives each request the TLS state of conn. A revocation closes conn, and so all of its streams.
 		multiplex.Protocol: func(_ *http.Server, conn *tls.Conn, handler http.Handler) {
-			multiplex.Serve(ctx, conn, isAuthenticated(conn), func(streams net.Listener) {
-				group, serving := errgroup.WithContext(withConn(ctx, conn))
+			session, isUser := withConn(ctx, conn), isAuthenticated(conn)
+			if limited, ok := session.Value(anonymousConnKey{}).(*anonymousConn); ok && isUser {
+				limited.release() // it may open streams long before it sends a request
+			}
+			multiplex.Serve(ctx, conn, isUser, func(streams net.Listener) {
+				group, serving := errgroup.WithContext(session)
 				serveListener(serving, group, streams, handler)
 				_ = group.Wait() // the end of the session
 			})

@@ -65,11 +65,7 @@ func (l userListener) Accept() (net.Conn, error) {
 	}
 	conn := tls.Server(&userConn{Conn: raw, users: l.users, forUsers: l.forUsers}, l.config)
 	if limited, ok := raw.(*anonymousConn); ok {
-		go func() { // the headers of the first request may already exceed the limits
-			if conn.Handshake() == nil && isAuthenticated(conn) { //nolint:noctx // it ends with the connection
-				limited.release()
-			}
-		}()
+		limited.isIdentified = func() bool { return conn.ConnectionState().HandshakeComplete && isAuthenticated(conn) }
 	}
 	return conn, nil
 }
