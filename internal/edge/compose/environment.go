@@ -76,7 +76,8 @@ func (e *environments) resolve(c types.ServiceConfig) error {
 	if err != nil {
 		return err
 	}
-	one := &serviceEnvironment{name: e.project.Name + "_" + withoutDots(c.Name), declared: c.Environment.Resolve(e.project.Environment.Resolve)}
+	one := &serviceEnvironment{name: e.project.Name + "_" + withoutDots(c.Name)}
+	one.declared = c.Environment.Resolve(e.project.Environment.Resolve)
 	e.services[c.Name] = one
 	settings, _ := e.project.Extensions[extensionKey].(map[string]any)
 	one.keepsValues = (e.stored.HasOldManager || e.stored.Services[one.name].IsOld) && settings[envFileKey] != envFileStored

@@ -27,7 +27,8 @@ var plainSecretName = regexp.MustCompile(`\.env\.[-\w]*[A-Za-z0-9]$`)
 // secretEntries returns the entries of a service's label.
 func secretEntries(c types.ServiceConfig) ([]secretenv.Entry, error) {
 	if _, isMisplaced := c.Labels[secretenv.Label]; isMisplaced {
-		return nil, fmt.Errorf("services.%s.labels: %s works only as a label of the service: move it below deploy.labels", c.Name, secretenv.Label)
+		return nil, fmt.Errorf("services.%s.labels: %s works only as a label of the service: move it below deploy.labels",
+			c.Name, secretenv.Label)
 	}
 	if c.Deploy == nil || c.Deploy.Labels[secretenv.Label] == "" {
 		return nil, nil

@@ -10,13 +10,12 @@ import (
 
 // This file keeps the stored values of secrets out of plain variables.
 
-// secrecy says how much of a secret a stored variable is.
+// secrecy says how much of a secret a stored variable is. It is zero for most.
 type secrecy int
 
 const (
-	notSecret secrecy = iota
 	// partOfSecret may be the password in a URL, but also its host name.
-	partOfSecret
+	partOfSecret secrecy = iota + 1
 	wholeSecret
 )
 

@@ -14,7 +14,7 @@ import (
 )
 
 // The limits of each TCP listener for clients that are not identified yet. They apply below TLS, since those of
-// http.Server would also apply to the large headers and long requests of identified clients.
+// [http.Server] would also apply to the large headers and long requests of identified clients.
 const (
 	// maxAnonymous bounds their connections. The oldest is closed first.
 	maxAnonymous = 512

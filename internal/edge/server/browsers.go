@@ -56,7 +56,8 @@ func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler htt
 		},
 	}
 	protect := func(l net.Listener) net.Listener { return tls.NewListener(limitAnonymous(l), config) }
-	return serveTCP(ctx, group, cfg, cfg.UIAddr, protect, withHeaderLimit{identifying(b.hasSession, uigate.Team(b, handler)), maxBrowserHeaderBytes})
+	handler = identifying(b.hasSession, uigate.Team(b, handler))
+	return serveTCP(ctx, group, cfg, cfg.UIAddr, protect, withHeaderLimit{handler, maxBrowserHeaderBytes})
 }
 
 // hasSession reports whether a request belongs to a valid session.
