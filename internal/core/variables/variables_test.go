@@ -15,23 +15,23 @@ import (
 func TestAuthors(t *testing.T) {
 	// A step is "USER=VALUE" or "USER-". The user "old" changes the variable while no authors are recorded.
 	for steps, want := range map[string]string{
-		"old=1":                     "1 by nobody",
+		"old=1":                     "1 by none",
 		"ola=1":                     "1 by ola",
-		"old=1 ola=1":               "1 by nobody",
+		"old=1 ola=1":               "1 by none",
 		"old=1 admin=1":             "1 by admin, adopted",
 		"admin=1 ola=1":             "1 by admin",
 		"admin=1 ola=2":             "2 by ola",
 		"admin=1 ola=2 ola=1":       "1 by ola",
 		"ola=1 admin=1":             "1 by admin, adopted",
 		"admin=1 ola=1 admin=1":     "1 by admin",
-		"ola=1 ola-":                "unset by nobody",
-		"admin=1 admin-":            "unset by nobody",
+		"ola=1 ola-":                "unset by none",
+		"admin=1 admin-":            "unset by none",
 		"admin=1 ola-":              "unset by ola",
 		"old=1 ola-":                "unset by ola",
 		"admin=1 ola=2 ola-":        "unset by ola",
 		"admin=1 ola- bob-":         "unset by ola",
 		"admin=1 ola- ola=2 ola-":   "unset by ola",
-		"admin=1 ola- admin-":       "unset by nobody, adopted",
+		"admin=1 ola- admin-":       "unset by none, adopted",
 		"admin=1 ola- admin= ola=1": "1 by ola",
 	} {
 		var stored *skepv1.StackVariables
@@ -51,7 +51,7 @@ func TestAuthors(t *testing.T) {
 				t.Fatalf("%s: %v", steps, err)
 			}
 		}
-		got, author := "unset", "nobody"
+		got, author := "unset", "none"
 		if value, isSet := stored.GetValues()["A"]; isSet {
 			got = value
 		}
