@@ -589,7 +589,9 @@ type NeededImagesResponse struct {
 	// The requested digests that services need.
 	Digests []string `protobuf:"bytes,1,rep,name=digests,proto3" json:"digests,omitempty"`
 	// As in the request. Older leaders ignore it there, and leave it false.
-	Referenced    bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
+	Referenced bool `protobuf:"varint,2,opt,name=referenced,proto3" json:"referenced,omitempty"`
+	// The swarm's AutoPrune.on. It is set only with referenced.
+	AutoPrune     bool `protobuf:"varint,3,opt,name=auto_prune,json=autoPrune,proto3" json:"auto_prune,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -634,6 +636,13 @@ func (x *NeededImagesResponse) GetDigests() []string {
 func (x *NeededImagesResponse) GetReferenced() bool {
 	if x != nil {
 		return x.Referenced
+	}
+	return false
+}
+
+func (x *NeededImagesResponse) GetAutoPrune() bool {
+	if x != nil {
+		return x.AutoPrune
 	}
 	return false
 }
@@ -1015,12 +1024,14 @@ const file_skep_v1_images_proto_rawDesc = "" +
 	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
 	"\n" +
 	"referenced\x18\x02 \x01(\bR\n" +
-	"referenced\"P\n" +
+	"referenced\"o\n" +
 	"\x14NeededImagesResponse\x12\x18\n" +
 	"\adigests\x18\x01 \x03(\tR\adigests\x12\x1e\n" +
 	"\n" +
 	"referenced\x18\x02 \x01(\bR\n" +
-	"referenced\"u\n" +
+	"referenced\x12\x1d\n" +
+	"\n" +
+	"auto_prune\x18\x03 \x01(\bR\tautoPrune\"u\n" +
 	"\x14OpenImageFileRequest\x12\x14\n" +
 	"\x05image\x18\x01 \x01(\tR\x05image\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +

@@ -124,7 +124,8 @@ func (c *Copier) Needed(ctx context.Context, req *skepv1.NeededImagesRequest) (*
 		return nil, err
 	}
 	if req.GetReferenced() {
-		return &skepv1.NeededImagesResponse{Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true}, nil
+		autoPrune, _ := imagecopies.AutoPrune(s)
+		return &skepv1.NeededImagesResponse{Digests: imagecopies.Referenced(s, req.GetDigests()), Referenced: true, AutoPrune: autoPrune}, nil
 	}
 	resp := new(skepv1.NeededImagesResponse)
 	for _, i := range imagecopies.Look(s, new(history.Images)).Images {

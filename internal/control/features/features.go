@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
+	"github.com/skep-dev/skep/internal/control/features/disks"
 	"github.com/skep-dev/skep/internal/control/features/gitstacks"
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
@@ -55,6 +56,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
+	skepv1.RegisterDisksServer(s, disks.New(state, rand.Reader))
 	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))

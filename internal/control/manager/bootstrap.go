@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/alloc"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -89,6 +90,11 @@ func (m *Manager) found(tx *store.Tx) error {
 	}
 	if !restored && m.level >= feature.LevelHomes {
 		if err := volumes.SetWaitAfterNodeRemoval(tx, m.random, true); err != nil {
+			return err
+		}
+	}
+	if !restored && m.level >= feature.LevelSafeguards {
+		if err := imagecopies.SetAutoPrune(tx, m.random, true); err != nil {
 			return err
 		}
 	}

@@ -106,6 +106,7 @@ func Levels() []LevelSpec {
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			model.RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
 			model.EndedDeploymentsKind, model.VolumeSettingsKind, model.DismissedPathsKind, model.RestoredStateKind,
+			model.AutoPruneKind, // a new swarm stores it before it has a level; its content needs LevelSafeguards
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{model.LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{model.ConsentKind, "skep.images", "skep.registry-login"}},
@@ -168,6 +169,7 @@ func Levels() []LevelSpec {
 			"skep.v1.SlotSelector.ignore_standby", "skep.v1.Standby.checked_files", "skep.v1.VolumeRecord.predecessors",
 			"skep.v1.BackupTarget.swarm_requests", "skep.v1.SwarmPolicy.grants",
 			"skep.v1.StackVariables.authors", "skep.v1.ServiceRollouts.created_level", "skep.v1.PlanStackRequest.only_privileges",
+			"skep.v1.AutoPrune.on",
 		}},
 	}
 }

@@ -72,6 +72,7 @@ func All() []Kind {
 		// Images.
 		{logins.Kind, Swarm, NoUser, AdminsWrite, Unlisted, nil},
 		{imagecopies.Kind, Swarm, Everyone, SpecAdmitted, Unlisted, nil},
+		{model.AutoPruneKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.SignaturesKind, Swarm, Everyone, NoInput, Unlisted, nil},
 
 		// HTTPS.

@@ -40,6 +40,8 @@ const (
 	HostDirKind = "skep.host-dir"
 	// BindUsesKind is the kind of the resources that name the nodes on which a service has used its bind mounts.
 	BindUsesKind = "skep.bind-uses"
+	// AutoPruneKind is the kind and name of the resource that says whether nodes remove images when space is low.
+	AutoPruneKind = "skep.auto-prune"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.

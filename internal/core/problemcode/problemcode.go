@@ -174,4 +174,6 @@ const (
 	GitPaused           = "git-paused"
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
+	NodeRepaired        = "node-repaired"
+	AutoPruneOff        = "auto-prune-off"
 )

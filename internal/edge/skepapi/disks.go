@@ -10,12 +10,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/cluster"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
 // diskNodes is the number of nodes that measure or prune their disks at once.
@@ -36,6 +38,23 @@ func (a *API) diskEndpoints() []Endpoint {
 		}, func(r *http.Request, _ *noBody) ([]client.NodeDisk, error) {
 			authz.SetObject(r, cmp.Or(strings.Join(r.URL.Query()["node"], ", "), "all nodes"))
 			return a.onDisks(r, (*client.Client).PruneDisks)
+		}),
+		handle(Endpoint{
+			Pattern: "DELETE /skep/v1/disks/damaged", Role: users.Admin, Query: query, Summary: "removed the damaged files of",
+			Doc: "Removes the damaged files that nodes have set aside, and returns their disk usage.",
+		}, func(r *http.Request, _ *noBody) ([]client.NodeDisk, error) {
+			authz.SetObject(r, cmp.Or(strings.Join(r.URL.Query()["node"], ", "), "all nodes"))
+			return a.onDisks(r, (*client.Client).RemoveDamagedFiles)
+		}),
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/disks/auto-prune", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
+			Doc: "Says whether nodes that are low on space remove unneeded pulled images.",
+		}, skepv1.NewDisksClient, skepv1.DisksClient.GetAutoPrune, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/disks/auto-prune", Role: users.Admin, Summary: "set the automatic pruning of images",
+			Doc: "Sets whether nodes that are low on space remove unneeded pulled images.",
+		}, skepv1.NewDisksClient, skepv1.DisksClient.SetAutoPrune, func(r *http.Request, req *skepv1.AutoPrune) {
+			authz.SetObject(r, map[bool]string{true: "on", false: "off"}[req.GetOn()])
 		}),
 	}
 }

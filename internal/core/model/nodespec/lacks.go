@@ -22,6 +22,7 @@ const (
 	LacksPids     = "pids"
 	LacksFirewall = "firewall" // the firewall blocks required traffic
 	LacksPorts    = "ports"    // ports that the routing mesh needs are unavailable
+	LacksSpace    = "space"    // the disk of the data root is full, or nearly
 )
 
 // Lack is a feature that a node's host is missing.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
@@ -15,9 +16,10 @@ func diskCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "disk [NODE…]",
 		Short: "Show and free the disk space of nodes",
-		Long: `Show the size and the free space of the file system of each node's data root, and what uses it. CONTAINERS
-includes their logs. RECLAIMABLE estimates what skep disk prune would free. skep volume ls shows the
-size of each volume, and the old copies that moves and restores have kept, which VOLUMES omits.`,
+		Long: `Show the size and the free space of the file system of each node's data root, and what uses it. IMAGES
+includes their compressed layers, and CONTAINERS their logs. RECLAIMABLE estimates what skep disk prune
+would free. skep volume ls shows the size of each volume, and the old copies that moves and restores have
+kept, which VOLUMES omits.`,
 		Example: `  skep disk
   skep disk prune`,
 		Args: cmdutil.Args(0, -1),
@@ -27,24 +29,33 @@ size of each volume, and the old copies that moves and restores have kept, which
 			})
 		},
 	}
-	c.AddCommand(diskPruneCommand(a))
+	c.AddCommand(diskPruneCommand(a), diskAutoPruneCommand(a))
 	return c
 }
 
 func diskPruneCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var damaged bool
+	c := &cobra.Command{
 		Use:   "prune [NODE…]",
 		Short: "Remove unneeded images and the build cache",
 		Long: `Remove the build cache from all nodes, or from the named ones, and the images that were pulled, copied
 from another node or built by a deployment.
 
 It keeps each image that a container uses, or that a service or one of its revisions names, so rollbacks
-still work. It never removes volumes, logs, or the images that you have loaded or built by hand.`,
+still work. It never removes volumes, logs, or the images that you have loaded or built by hand.
+
+With --damaged, it instead removes the damaged files that nodes have set aside in a repair. They may
+include the file systems of standalone containers. Raft logs and audit logs are kept.`,
 		Example: `  skep disk prune
-  skep disk prune w1`,
+  skep disk prune w1
+  skep disk prune --damaged w1`,
 		Args: cmdutil.Args(0, -1),
 		RunE: func(c *cobra.Command, nodes []string) error {
-			disks, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).PruneDisks, nodes))
+			prune := (*skepclient.Client).PruneDisks
+			if damaged {
+				prune = (*skepclient.Client).RemoveDamagedFiles
+			}
+			disks, err := cmdutil.Call(c.Context(), a, cmdutil.With(prune, nodes))
 			if err != nil {
 				return err
 			}
@@ -54,11 +65,55 @@ still work. It never removes volumes, logs, or the images that you have loaded o
 					failures = append(failures, fmt.Errorf("not pruned: %s", d.Error))
 					continue
 				}
-				a.Infof("%s: removed %s, freed about %s, %s free", d.Hostname, planfmt.Plural(d.RemovedImages, "image"),
-					cmdutil.ByteSize(d.Freed), cmdutil.ByteSize(d.Free))
+				removed := "removed " + planfmt.Plural(d.RemovedImages, "image") + ", "
+				if damaged {
+					removed = ""
+				}
+				a.Infof("%s: %sfreed about %s, %s free", d.Hostname, removed, cmdutil.ByteSize(d.Freed), cmdutil.ByteSize(d.Free))
+				printDamaged(a, d)
 			}
 			return errors.Join(append(failures, a.PrintResponse(disks, nil))...)
 		},
+	}
+	c.Flags().BoolVar(&damaged, "damaged", false, "remove the damaged files that were set aside, and nothing else")
+	return c
+}
+
+func diskAutoPruneCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "auto-prune [on|off]",
+		Short: "Show or set whether nodes remove images when space is low",
+		Long: `Show or set whether nodes that are low on space remove pulled images, the oldest first, until they have
+enough. They keep each image that a container uses, or that a service or one of its revisions names, and
+all images that were loaded or built. Each removal is in the node's log.
+
+It is on in swarms that Skep 1.1.0 or later has created.`,
+		Example:   `  skep disk auto-prune on`,
+		ValidArgs: []string{"on", "off"},
+		Args:      cmdutil.Args(0, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			call := (*skepclient.Client).AutoPrune
+			if len(given) > 0 {
+				if given[0] != "on" && given[0] != "off" {
+					return fmt.Errorf("%q is neither on nor off", given[0])
+				}
+				call = cmdutil.With((*skepclient.Client).SetAutoPrune, &skepv1.AutoPrune{On: given[0] == "on"})
+			}
+			return cmdutil.Show(c.Context(), a, call, func(setting *skepv1.AutoPrune) error {
+				if setting.GetOn() {
+					a.Infof("Auto-prune is on: nodes that are low on space remove the pulled images that nothing needs.")
+				} else {
+					a.Infof("Auto-prune is off: nodes keep their images when space is low.")
+				}
+				return nil
+			})
+		},
+	}
+}
+
+func printDamaged(a *cmdutil.App, d skepclient.NodeDisk) {
+	if d.Damaged > 0 {
+		a.Infof("%s: %s of damaged files were set aside; `skep disk prune --damaged %[1]s` removes them", d.Hostname, cmdutil.ByteSize(d.Damaged))
 	}
 }
 
@@ -83,6 +138,7 @@ func printDisks(a *cmdutil.App, disks []skepclient.NodeDisk) error {
 		if d.Error != "" {
 			a.Infof("warning: %s", d.Error)
 		}
+		printDamaged(a, d)
 		if d.VolumeDiskSize > 0 {
 			a.Infof("%s: the volumes are on a separate disk of %s, with %s free", d.Hostname, cmdutil.ByteSize(d.VolumeDiskSize),
 				cmdutil.ByteSize(d.VolumeDiskFree))
