@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"slices"
@@ -215,7 +216,7 @@ func textSize(m *skepv1.LogLines) (size int) {
 }
 
 func (t *taskLog) read(ctx context.Context, tail bool) error {
-	from, last := runtime.LogPlace{}, -1
+	from, last, backlog := runtime.LogPlace{}, -1, t.next(ctx)
 	for _, p := range t.query.GetPlaces() {
 		if p.GetTaskId() == t.task.GetId() {
 			from, tail = runtime.LogPlace{File: p.GetFile(), Offset: p.GetOffset()}, false
@@ -227,10 +228,12 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 		if from, last, err = t.start(ctx, int(t.query.GetTail())); err != nil {
 			return err
 		}
-		t.place = from
+		if t.place = from; !t.query.GetFollow() {
+			backlog = t.atMost(t.earlier+int(t.query.GetTail()), backlog)
+		}
 	}
 	// Read the existing lines first, so that the end of the backlog can be signaled.
-	if err := t.pass(ctx, runtime.LogOptions{From: from, Tail: last}, t.next(ctx)); err != nil {
+	if err := t.pass(ctx, runtime.LogOptions{From: from, Tail: last}, backlog); err != nil && !errors.Is(err, errTailEnded) {
 		return err
 	}
 	t.earlier = 0
@@ -252,6 +255,21 @@ func (t *taskLog) read(ctx context.Context, tail bool) error {
 		return ctx.Err()
 	}
 	return err
+}
+
+var errTailEnded = errors.New("the tail has ended")
+
+// atMost wraps each so that it ends with errTailEnded at the first match beyond a number. A busy log grows after start has
+// found its tail.
+func (t *taskLog) atMost(matches int, each func(runtime.LogLine) error) func(runtime.LogLine) error {
+	return func(l runtime.LogLine) error {
+		if t.found(l) {
+			if matches--; matches < 0 {
+				return errTailEnded
+			}
+		}
+		return each(l)
+	}
 }
 
 // start returns where the requested tail begins, either as a position or as a number of lines from the end.

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +24,8 @@ type logEngine struct {
 	Engine
 
 	lines map[string][]string
+	// later are lines that a log has only when it is read from a position.
+	later []string
 }
 
 // logTime is when line n of t1 was written; t2 wrote its own half a second later.
@@ -36,7 +39,11 @@ func (e logEngine) Logs(_ context.Context, id string, o runtime.LogOptions, writ
 	if o.Tail >= 0 && begin == 0 {
 		begin = max(0, len(e.lines[id])-o.Tail)
 	}
-	for i, text := range e.lines[id][begin:] {
+	lines := e.lines[id]
+	if o.From.Offset > 0 {
+		lines = slices.Concat(lines, e.later)
+	}
+	for i, text := range lines[begin:] {
 		n := begin + i
 		stderr := strings.HasPrefix(text, "err")
 		if stderr && !o.Stderr || !stderr && !o.Stdout {
@@ -173,4 +180,17 @@ func TestLogsOfTaskThatIsNotReadyYet(t *testing.T) {
 		}
 		r.want("t1", api.TaskState_STARTING, 1, 1)
 	})
+}
+
+func TestTailOfBusyLog(t *testing.T) {
+	for want, query := range map[string]*skepv1.LogQuery{
+		"a1 a2": {Tail: new(uint32(2)), Pattern: &skepv1.LogPattern{Text: "a"}},
+		"":      {Tail: new(uint32(0))},
+	} {
+		query.Stdout, query.Stderr = true, true
+		e := logEngine{lines: map[string][]string{"t1": {"a0", "a1", "a2"}}, later: []string{"a3", "a4"}}
+		if got, _ := readLogs(t, e, query); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }

@@ -119,6 +119,26 @@ func lines(t *testing.T, path string, opts jsonlog.Options) string {
 	return strings.ReplaceAll(strings.TrimSpace(b.String()), "\n", " ")
 }
 
+func TestTailOmitsWhatIsWrittenMeanwhile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	w, err := jsonlog.Open(jsonlog.Config{Path: path, MaxSize: 1 << 20, MaxFiles: 3})
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, w, 0, 8)
+	got := ""
+	err = jsonlog.Read(t.Context(), path, jsonlog.Options{Tail: 2}, func(e jsonlog.Entry) error {
+		if got == "" {
+			write(t, w, 8, 20)
+		}
+		got += string(e.Data)
+		return nil
+	})
+	if err != nil || got != "line 6\nline 7\n" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 func TestReadSelects(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	w, err := jsonlog.Open(jsonlog.Config{Path: path, MaxSize: 210, MaxFiles: 3})

@@ -74,6 +74,9 @@ type reader struct {
 	path string
 	opts Options
 	each func(Entry) error
+	// left is the number of lines of the tail that are still to be read, or negative for no limit. What is written after they
+	// were counted is not part of it.
+	left int
 
 	// For Resume: place is the position after the current entry, and gap is called when entries were lost.
 	slow  bool // poll less often, down to once a second, while the log is idle
@@ -104,9 +107,13 @@ func (r *reader) read() error {
 	defer func() { closeAll(files) }()
 	files, offset := r.resume(files)
 	skip := 0
-	if r.opts.Tail >= 0 {
-		if skip, err = r.countBefore(files); err != nil {
+	if r.left = -1; r.opts.Tail >= 0 {
+		count, err := countLines(files)
+		if err != nil {
 			return err
+		}
+		if skip = max(0, count-r.opts.Tail); r.opts.Follow == nil {
+			r.left = count - skip
 		}
 	}
 	var last *tailFile
@@ -231,8 +238,8 @@ func (r *reader) numbers() ([]int, error) {
 	return out, nil
 }
 
-// countBefore returns how many entries come before the last Tail ones.
-func (r *reader) countBefore(files []part) (int, error) {
+// countLines returns how many whole lines some files have.
+func countLines(files []part) (int, error) {
 	n := 0
 	chunk := make([]byte, 64<<10)
 	for _, f := range files {
@@ -251,7 +258,7 @@ func (r *reader) countBefore(files []part) (int, error) {
 			}
 		}
 	}
-	return max(0, n-r.opts.Tail), nil
+	return n, nil
 }
 
 // tailFile is one file being read; partial keeps a line whose end is not there yet.
@@ -286,9 +293,9 @@ func (p part) id() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// drain reads to the end of what is there now.
+// drain reads to the end of what is there now, or of the tail.
 func (r *reader) drain(t *tailFile, skip *int) error {
-	for {
+	for r.left != 0 {
 		if err := r.ctx.Err(); err != nil {
 			return err
 		}
@@ -314,6 +321,9 @@ func (r *reader) drain(t *tailFile, skip *int) error {
 			*skip--
 			continue
 		}
+		if r.left > 0 {
+			r.left--
+		}
 		if r.gap != nil {
 			if t.name == "" {
 				t.name = t.id()
@@ -324,6 +334,7 @@ func (r *reader) drain(t *tailFile, skip *int) error {
 			return err
 		}
 	}
+	return nil
 }
 
 func (r *reader) line(line []byte) error {
