@@ -101,7 +101,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
-		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes,
+		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, autoPruneNotes,
 	}
 }
 

@@ -143,7 +143,7 @@ func machineProblems(e *evaluation) []*skepv1.Problem {
 	for n := range e.State.Nodes() {
 		for _, l := range nodespec.Lacks(n.GetDescription()) {
 			if l.Name != backups.LacksRestic || len(backups.Targets(e.State)) > 0 {
-				lacks.Add(l.Text, model.NodeName(n), time.Time{})
+				lacks.Add(l.Text+e.autoPruneAdvice(l), model.NodeName(n), time.Time{})
 			}
 		}
 	}

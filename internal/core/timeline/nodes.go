@@ -37,6 +37,7 @@ func (d *deriver) node(old, n *api.Node) {
 	case was == api.NodeStatus_DOWN:
 		add(n, "node-back", Info, "came back")
 	}
+	d.incidents(old, n)
 	if orch.Lost(n) && !orch.Lost(old) {
 		d.lostTasks(n)
 	}
