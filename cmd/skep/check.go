@@ -24,7 +24,7 @@ func machineChecks(s checks.System, dataRoot string) []checks.Check {
 		own = programs.New(executable, "").Dirs
 	}
 	return slices.Concat(checks.Machine(s, dataRoot), []checks.Check{
-		checks.Space(dataRoot, slog.New(slog.DiscardHandler)),
+		checks.Space(dataRoot, nil, slog.New(slog.DiscardHandler)),
 		dataplane.ClientAddressCheck(),
 	}, dataplane.FirewallChecks(filepath.Join(dataRoot, "network")), checks.Before(s, own...))
 }

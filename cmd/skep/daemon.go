@@ -23,11 +23,13 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/node"
 	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/checks"
+	"github.com/skep-dev/skep/internal/platform/dataroot"
 	"github.com/skep-dev/skep/internal/platform/memory"
 	"github.com/skep-dev/skep/internal/platform/programs"
 	"github.com/skep-dev/skep/internal/platform/systemd"
@@ -41,25 +43,16 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd"
 )
 
-// runDaemon is `skep daemon`: it builds the parts that are chosen by flags and runs the
-// node until ctx ends.
+// runDaemon is `skep daemon`: it takes its directories, and runs the node until ctx ends.
 func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 	level := new(slog.LevelVar)
 	log, err := logger(d, level)
 	if err != nil {
 		return err
 	}
-	unit := systemd.Find(os.Getenv(notifySocket))
-	if err := os.Unsetenv(notifySocket); err != nil {
-		return fmt.Errorf("unset systemd's notification socket: %w", err)
-	}
 	// Process memory holds keys and secrets: disable core dumps, and let only root inspect it.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return fmt.Errorf("disable core dumps: %w", err)
-	}
-	hostname, err := os.Hostname()
-	if err != nil {
-		return fmt.Errorf("find host name: %w", err)
 	}
 	executable, err := os.Executable()
 	if err != nil {
@@ -73,7 +66,6 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		log.Warn("the configuration file has Docker settings that Skep ignores", slog.String("file", d.Config),
 			slog.String("settings", strings.Join(d.Unused, "; ")))
 	}
-	bridge, _ := netip.ParsePrefix(d.BridgeIP) // validated by judgeSettings; empty gives the zero prefix
 	// containerd's client logs every registry attempt; errors are returned to us anyway.
 	if err := ctdlog.SetLevel("warn"); err != nil {
 		return fmt.Errorf("set log level: %w", err)
@@ -83,6 +75,41 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		return err
 	}
 	defer release()
+	if dataroot.ReleaseReserve(d.DataRoot) {
+		log.Error("the disk is full: the daemon starts on its reserved space. Make room", slog.String("data_root", d.DataRoot))
+	}
+	crash, err := dataroot.MarkRunning(d.DataRoot, time.Now())
+	if err != nil {
+		log.Warn("a crash of this daemon may go unnoticed", slog.Any("error", err))
+	}
+	err = runNode(ctx, d, daemonProcess{log: log, level: level, executable: executable, companions: companions, crash: crash})
+	if err := dataroot.MarkStopped(d.DataRoot); err != nil { // not deferred, because a panic is a crash
+		log.Warn("the next daemon will report this stop as a crash", slog.Any("error", err))
+	}
+	return err
+}
+
+// daemonProcess is what runDaemon has set up.
+type daemonProcess struct {
+	log        *slog.Logger
+	level      *slog.LevelVar
+	executable string
+	companions programs.Finder
+	crash      nodespec.Incident
+}
+
+// runNode builds the parts that are chosen by flags, and runs the node until ctx ends.
+func runNode(ctx context.Context, d daemonconfig.Daemon, p daemonProcess) error {
+	log, executable, companions := p.log, p.executable, p.companions
+	unit := systemd.Find(os.Getenv(notifySocket))
+	if err := os.Unsetenv(notifySocket); err != nil {
+		return fmt.Errorf("unset systemd's notification socket: %w", err)
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		return fmt.Errorf("find host name: %w", err)
+	}
+	bridge, _ := netip.ParsePrefix(d.BridgeIP) // validated by judgeSettings; empty gives the zero prefix
 	registry := prometheus.NewRegistry()
 	keep, err := keeper.New(keeper.Config{
 		Program: outliving(companions, executable, keeper.Command),
@@ -190,6 +217,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Commit:     built.commit,
 		BuildTime:  built.time,
 		Machine:    machine,
+		Crash:      p.crash,
 		Executable: executable,
 		GitImage:   &gitimage.Provider{Images: engine, Programs: companions, Executable: executable, Version: built.version},
 		// Settings from flags.
@@ -231,7 +259,7 @@ func runDaemon(ctx context.Context, d daemonconfig.Daemon) error {
 		Debug:          d.LogLevel == "debug",
 		Backups:        recovery.BackupConfig{Keys: d.BackupKeys, Dir: d.BackupDir, Keep: d.BackupKeep},
 		Reload:         reload,
-		Reread:         reread(&d, level, engine, network, log),
+		Reread:         reread(&d, p.level, engine, network, log),
 		Log:            log,
 		Registry:       registry,
 		// The worker's parts.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/dockerapi"
 	"github.com/skep-dev/skep/internal/edge/server"
 	"github.com/skep-dev/skep/internal/node/recovery"
@@ -65,6 +66,8 @@ type Config struct {
 	AbilitiesChanged <-chan struct{}
 	// Machine holds the host checks; nil for none.
 	Machine *checks.List
+	// Crash is the last start that followed no clean stop; zero if there was none.
+	Crash nodespec.Incident
 	// MetricsAddr serves /metrics over plain HTTP; empty disables it.
 	MetricsAddr string
 	// UIAddr serves the web UI over TLS, with TLSCert if it is set; empty disables it.

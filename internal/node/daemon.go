@@ -76,7 +76,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer stopAudit()
 	if cfg.Machine != nil {
-		cfg.Machine.Add(checks.Space(cfg.DataRoot, cfg.Log))
+		usage, _ := cfg.Engine.(checks.SpaceUsage)
+		cfg.Machine.Add(checks.Space(cfg.DataRoot, usage, cfg.Log))
 		cfg.Machine.Add(volumeChecks(&cfg)...)
 		group.Go(func() error { return cfg.Machine.Run(ctx) })
 	}
@@ -112,6 +113,7 @@ func Run(ctx context.Context, cfg Config) error {
 	cfg.Engine.KeepImages(swarm.neededImages)
 	if cleaner, ok := cfg.Engine.(runtime.ImageCleaner); ok {
 		cleaner.KeepReferencedImages(swarm.referencedImages)
+		cleaner.KeepFromAutoPrune(swarm.imagesKeptWhenLow)
 	}
 	cfg.Registry.MustRegister(newNodeFacts(swarm))
 	if cfg.Machine != nil {
@@ -253,12 +255,12 @@ func (d *daemonFacts) Facts() dockerapi.Facts {
 	}
 }
 
-// warnings returns the problems found by the host checks.
+// warnings returns the problems found by the host checks, and the recent repairs.
 func (d *daemonFacts) warnings() (texts []string) {
 	for _, f := range d.cfg.Machine.Findings() {
 		texts = append(texts, f.Text)
 	}
-	return texts
+	return append(texts, d.cfg.repairWarnings()...)
 }
 
 // daemonID returns the daemon's own id, made at its first start.

@@ -476,6 +476,7 @@ func (m *member) describe(ctx context.Context) (*api.NodeDescription, error) {
 	announcePorts(labels, ports.ManagerLabel, m.saved.ListenAddr, m.saved.AdvertiseAddr)
 	announcePorts(labels, ports.DaemonLabel, m.cfg.UIAddr, m.cfg.MetricsAddr)
 	announcePaths(labels, m.cfg.daemonPaths())
+	m.cfg.announceIncidents(labels)
 	m.peers.announce(labels)
 	labels[feature.LevelLabel] = strconv.FormatUint(uint64(cmp.Or(m.cfg.Level, feature.LevelNewest)), 10)
 	return agent.Describe(info, m.cfg.Hostname, m.cfg.Version, labels, m.cfg.now().Generic, m.tlsInfo()), nil

@@ -225,6 +225,15 @@ func (s *membership) referencedImages(ctx context.Context, names []string) ([]st
 	return m.agent.ReferencedImages(ctx, names)
 }
 
+// imagesKeptWhenLow returns which of its images this node must keep although it is low on space.
+func (s *membership) imagesKeptWhenLow(ctx context.Context, names []string) ([]string, error) {
+	m := s.current()
+	if m == nil {
+		return names, nil
+	}
+	return m.agent.ImagesKeptWhenLow(ctx, names)
+}
+
 // Reach implements cluster.Manager.
 func (s *membership) Reach(ctx context.Context, nodeID, name string) (net.Conn, error) {
 	role, err := s.role()

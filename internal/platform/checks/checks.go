@@ -82,6 +82,7 @@ type entry struct {
 	Check
 	failed  string    // reason for the failure; empty if it passed
 	remedy  string    // remedy for that failure
+	lost    string    // impact of that failure
 	due     time.Time // of the next probe; zero is never
 	probing bool
 }
@@ -176,13 +177,13 @@ func (l *List) probe(ctx context.Context, e *entry) {
 }
 
 func (l *List) note(e *entry, err error) {
-	why, remedy := "", ""
+	why, remedy, lost := "", "", ""
 	if err != nil {
-		why, remedy = err.Error(), e.remedyFor(err)
+		why, remedy, lost = err.Error(), e.remedyFor(err), e.lostFor(err)
 	}
 	l.mu.Lock()
 	news := e.failed != why
-	e.failed, e.remedy = why, remedy
+	e.failed, e.remedy, e.lost = why, remedy, lost
 	l.mu.Unlock()
 	if news && (!e.Minor || e.Reported) {
 		notify(l.changed)
@@ -199,7 +200,7 @@ func (l *List) Findings() []Finding {
 	var out []Finding
 	for _, e := range l.entries {
 		if e.failed != "" {
-			text := fmt.Sprintf("%s: %s; %s", e.Lost, e.failed, e.remedy)
+			text := fmt.Sprintf("%s: %s; %s", e.lost, e.failed, e.remedy)
 			if e.Minor {
 				text = warningPrefix + text
 			}

@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/containerd/containerd/v2/plugins/snapshots/overlay/overlayutils"
 	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // Disk space is low when it is below both a fraction of the file system and littleBytes, or below leastBytes:
@@ -21,35 +24,88 @@ const (
 	leastBytes  = 512 << 20
 )
 
-// Space returns the check for free space in a node's data directory. The exact figures are written to log.
-func Space(dir string, log *slog.Logger) Check {
+// A disk is full below fullBytes. Root may still write to the blocks that ext4 reserves for it, unless fewer than
+// fullBytesForRoot are free: the file system keeps up to half of those to itself.
+const (
+	fullBytes        = 1 << 20
+	fullBytesForRoot = 32 << 20
+)
+
+// SpaceUsage explains a shortage of space. Its methods do not block, and return "" while they do not know.
+type SpaceUsage interface {
+	// SpaceUsers describes the largest users of the file system.
+	SpaceUsers() string
+	// SpaceRemedy says how to free the space of the largest.
+	SpaceRemedy() string
+}
+
+// Space returns the check for free space in a node's data directory. The exact figures are written to log. usage may be
+// nil.
+func Space(dir string, usage SpaceUsage, log *slog.Logger) Check {
+	const writes = "writes of images, logs and the swarm's state "
+	const remedy = "free space: `skep disk` shows what uses it"
 	warned := false
 	return Check{
-		Name: "space", Lost: "writes of images, logs and the swarm's state will soon fail",
-		Remedy: "free space, for example with `skep disk prune`", Fresh: 30 * time.Second,
+		Name: nodespec.LacksSpace, Lost: writes + "will soon fail",
+		Remedy: remedy, Fresh: 30 * time.Second, Retry: 10 * time.Second,
 		Seen: func() string { return describeSpace(dir) },
 		Probe: func(context.Context) error {
 			var fs unix.Statfs_t
 			if err := unix.Statfs(existing(dir), &fs); err != nil {
 				return fmt.Errorf("check free space in %s: %w", dir, err)
 			}
-			few := fs.Files > 0 && fs.Ffree < fs.Files/littlePart // some file systems allocate inodes dynamically
-			if !few && !isLittle(fs.Bavail*uint64(fs.Bsize), fs.Blocks*uint64(fs.Bsize)) {
+			text, full := shortage(&fs, dir)
+			if text == "" {
 				warned = false
 				return nil
-			}
-			err := errors.New("little space is left on the disk of " + dir)
-			if few {
-				err = errors.New("few inodes are left on the disk of " + dir + ": it has too many small files")
 			}
 			if !warned {
 				warned = true
 				log.Warn("little disk space is left for this node's data", slog.String("dir", dir),
 					slog.Uint64("free_bytes", fs.Bavail*uint64(fs.Bsize)), slog.Uint64("free_inodes", fs.Ffree))
 			}
+			err := errors.New(text)
+			if usage != nil && !hasFewInodes(&fs) {
+				if users := usage.SpaceUsers(); users != "" {
+					err = WithRemedy(errors.New(text+" ("+users+")"), cmp.Or(usage.SpaceRemedy(), remedy))
+				}
+			}
+			if full {
+				return &lostError{err, writes + "fail"}
+			}
 			return err
 		},
 	}
+}
+
+// shortage describes what the file system of dir is short of, if anything, and reports whether none of it is left.
+func shortage(fs *unix.Statfs_t, dir string) (text string, full bool) {
+	free := fs.Bavail * uint64(fs.Bsize)
+	switch {
+	case hasFewInodes(fs) && fs.Ffree == 0:
+		return "no inodes are left on the disk of " + dir + ": it has too many small files", true
+	case hasFewInodes(fs):
+		return "few inodes are left on the disk of " + dir + ": it has too many small files", false
+	case free < fullBytes && fs.Bfree*uint64(fs.Bsize) < fullBytesForRoot:
+		return "the disk of " + dir + " is full", true
+	case isLittle(free, fs.Blocks*uint64(fs.Bsize)):
+		return "little space is left on the disk of " + dir, false
+	default:
+		return "", false
+	}
+}
+
+// hasFewInodes is false for file systems that allocate inodes dynamically.
+func hasFewInodes(fs *unix.Statfs_t) bool { return fs.Files > 0 && fs.Ffree < fs.Files/littlePart }
+
+// LowSpace reports whether the check Space fails for dir, and returns the bytes that are used on its file system.
+func LowSpace(dir string) (low bool, used int64) {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil {
+		return false, 0
+	}
+	text, _ := shortage(&fs, dir)
+	return text != "", int64(fs.Blocks-fs.Bfree) * fs.Bsize
 }
 
 func isLittle(free, size uint64) bool {

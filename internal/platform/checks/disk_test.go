@@ -1,6 +1,12 @@
 package checks
 
-import "testing"
+import (
+	"log/slog"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
 
 func TestIsLittle(t *testing.T) {
 	const mega, giga = uint64(1) << 20, uint64(1) << 30
@@ -18,4 +24,33 @@ func TestIsLittle(t *testing.T) {
 			t.Errorf("%s: little is %v", name, got)
 		}
 	}
+}
+
+type largeVolume struct{}
+
+func (largeVolume) SpaceUsers() string  { return "volumes 1MB" }
+func (largeVolume) SpaceRemedy() string { return "delete files" }
+
+func TestFullDiskNamesWhatTakesTheSpace(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	dir := t.TempDir()
+	if err := unix.Mount("disk", dir, "tmpfs", 0, "size=2m"); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Unmount(dir, 0)
+	want := func(usage SpaceUsage, text string) {
+		t.Helper()
+		l := New(Space(dir, usage, slog.New(slog.DiscardHandler)))
+		l.probe(t.Context(), l.entries[0])
+		if got := l.Findings(); len(got) != 1 || got[0].Text != "writes of images, logs and the swarm's state "+text {
+			t.Errorf("got %+v, want %s", got, text)
+		}
+	}
+	want(nil, "will soon fail: little space is left on the disk of "+dir+"; free space: `skep disk` shows what uses it")
+	if err := os.WriteFile(dir+"/big", make([]byte, 2<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want(largeVolume{}, "fail: the disk of "+dir+" is full (volumes 1MB); delete files")
 }

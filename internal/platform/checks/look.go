@@ -68,7 +68,7 @@ func (c *Check) result(err error) Result {
 	default:
 		r.State = Missing
 	}
-	r.Text, r.Remedy = c.Lost+": "+err.Error(), c.remedyFor(err)
+	r.Text, r.Remedy = c.lostFor(err)+": "+err.Error(), c.remedyFor(err)
 	return r
 }
 
@@ -90,4 +90,21 @@ func (c *Check) remedyFor(err error) string {
 		return m.remedy
 	}
 	return c.Remedy
+}
+
+// lostError is an error that overrides the impact of its check.
+type lostError struct {
+	error
+
+	lost string
+}
+
+func (m *lostError) Unwrap() error { return m.error }
+
+// lostFor returns the impact of err.
+func (c *Check) lostFor(err error) string {
+	if m, ok := errors.AsType[*lostError](err); ok {
+		return m.lost
+	}
+	return c.Lost
 }

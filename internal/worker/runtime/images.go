@@ -96,6 +96,10 @@ type ImageCleaner interface {
 	KeepReferencedImages(referenced NeededImages)
 	// CleanImages returns the number and the size of the images that it has removed, or with dryRun would remove.
 	CleanImages(ctx context.Context, dryRun bool) (count int, bytes uint64, _ error)
+	// KeepFromAutoPrune is like KeepReferencedImages, for the pulled images that are removed while space is low.
+	KeepFromAutoPrune(kept NeededImages)
+	// CompressedSize returns the size of the compressed layers, which images keep beside their unpacked files.
+	CompressedSize(ctx context.Context) (bytes uint64, _ error)
 }
 
 // LayerSharer is the part of an ImageSharer that lets nodes download layers from each other.

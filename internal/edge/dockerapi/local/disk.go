@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
+	"github.com/skep-dev/skep/internal/platform/dataroot"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
@@ -23,16 +25,28 @@ func (a *API) describeDisk(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) pruneDisk(w http.ResponseWriter, r *http.Request) error {
 	var disk client.NodeDisk
-	var err error
-	if disk.Freed, err = a.pruneBuildCache(r); err != nil { // first, as it holds on to the layers of images
-		return fmt.Errorf("remove the build cache: %w", err)
-	}
+	var cacheErr error
+	// Removing something is a write too.
+	dataroot.ReleaseReserve(a.cfg.DataRoot)
+	// The cache goes first, as it holds on to the layers of images. They are removed even if the builder cannot start.
+	disk.Freed, cacheErr = a.pruneBuildCache(r)
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
 		count, bytes, err := cleaner.CleanImages(r.Context(), false)
 		if err != nil {
 			return err
 		}
 		disk.RemovedImages, disk.Freed = count, disk.Freed+int64(bytes)
+	}
+	if cacheErr != nil {
+		return fmt.Errorf("unneeded images were removed, but not the build cache: %w", cacheErr)
+	}
+	return a.respondWithDisk(w, r, disk)
+}
+
+func (a *API) removeDamaged(w http.ResponseWriter, r *http.Request) error {
+	disk := client.NodeDisk{Freed: dataroot.DamagedSize(r.Context(), a.cfg.DataRoot)}
+	if err := dataroot.RemoveDamaged(a.cfg.DataRoot); err != nil {
+		return err
 	}
 	return a.respondWithDisk(w, r, disk)
 }
@@ -81,9 +95,10 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 		return err
 	}
 	records, err := a.buildCache(r)
-	if err != nil {
-		return err
+	if err != nil { // the builder may not start on a full disk
+		a.log.LogAttrs(r.Context(), slog.LevelWarn, "the size of the build cache is not known", slog.Any("error", err))
 	}
+	disk.Damaged = dataroot.DamagedSize(r.Context(), a.cfg.DataRoot)
 	if disk.Containers, err = a.containerBytes(r); err != nil {
 		return err
 	}
@@ -92,6 +107,10 @@ func (a *API) respondWithDisk(w http.ResponseWriter, r *http.Request, disk clien
 	if cleaner, ok := a.cfg.Engine.(runtime.ImageCleaner); ok {
 		_, bytes, _ := cleaner.CleanImages(r.Context(), true) // after an error, a prune would remove none
 		disk.Reclaimable += int64(bytes)
+		if bytes, err = cleaner.CompressedSize(r.Context()); err != nil {
+			return err
+		}
+		disk.Images += int64(bytes)
 	}
 	return httpapi.WriteJSON(w, http.StatusOK, []client.NodeDisk{disk})
 }

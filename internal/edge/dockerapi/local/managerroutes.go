@@ -22,6 +22,7 @@ func (a *API) ManagerRoutes() []httpapi.Route {
 		{Pattern: "POST /skep/v1/volumes/archive", Role: users.Admin, Handler: a.inVolume(writeVolume)},
 		{Pattern: "GET /skep/v1/disks", Role: users.Admin, Handler: a.describeDisk},
 		{Pattern: "POST /skep/v1/disks/prune", Role: users.Admin, Handler: a.pruneDisk},
+		{Pattern: "DELETE /skep/v1/disks/damaged", Role: users.Admin, Handler: a.removeDamaged},
 	}
 }
 

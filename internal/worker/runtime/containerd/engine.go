@@ -158,6 +158,8 @@ type Engine struct {
 	// capabilities returns those of this process, which never changes them.
 	capabilities func() ([]string, error)
 
+	space atomic.Pointer[spaceUsage] // nil unless space is low
+
 	profileReplaced atomic.Bool // this process has loaded the default AppArmor profile
 
 	idRanges      userns.Pool
@@ -437,6 +439,7 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return e.groups.reap(ctx) })
 	g.Go(func() error { return e.keepClean(ctx) })
 	g.Go(func() error { return e.freeSpace(ctx) })
+	g.Go(func() error { return e.watchSpace(ctx) })
 	g.Go(func() error { return e.images.RemoveUnused(ctx) })
 	g.Go(func() error { return e.images.KeepInventory(ctx) })
 	g.Go(func() error { return e.volumes.ScrubStandbys(ctx) })

@@ -11,6 +11,9 @@ import (
 // root file system.
 func (e *Engine) ContainerUsage(ctx context.Context, id string) (written, all int64, err error) {
 	sizes, err := e.chain(ctx, id)
+	if errdefs.IsNotFound(err) { // it was set aside with containerd's database
+		return 0, 0, nil
+	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("measure container %s: %w", id, err)
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -41,6 +43,11 @@ func (s *Store) unreferenced(ctx context.Context, list []*namedImage) ([]*namedI
 	s.mu.Lock()
 	ask := s.referenced
 	s.mu.Unlock()
+	return unselected(ctx, ask, list)
+}
+
+// unselected returns those of some images of which ask selects no reference. It returns none if ask is nil.
+func unselected(ctx context.Context, ask runtime.NeededImages, list []*namedImage) ([]*namedImage, error) {
 	if ask == nil || len(list) == 0 {
 		return nil, nil
 	}
@@ -82,9 +89,9 @@ func (s *Store) CleanImages(ctx context.Context, dryRun bool) (count int, bytes 
 	if err != nil {
 		return 0, 0, err
 	}
-	holders := layerHolders(all)
+	holders, blobs := layerHolders(all), blobHolders(all)
 	for _, n := range unused {
-		size := s.releaseLayers(ctx, holders, n)
+		size := s.releaseLayers(ctx, holders, n) + s.releaseBlobs(ctx, blobs, n)
 		if !dryRun {
 			if _, err := s.RemoveImage(ctx, n.ID, true); model.KindOf(err) == model.Conflict { // a container uses it now
 				continue
@@ -95,4 +102,39 @@ func (s *Store) CleanImages(ctx context.Context, dryRun bool) (count int, bytes 
 		count, bytes = count+1, bytes+size
 	}
 	return count, bytes, nil
+}
+
+// CompressedSize implements runtime.ImageCleaner.
+func (s *Store) CompressedSize(ctx context.Context) (bytes uint64, _ error) {
+	ctx = s.ns(ctx)
+	all, err := s.all(ctx)
+	blobs := blobHolders(all)
+	for _, n := range all {
+		bytes += s.releaseBlobs(ctx, blobs, n)
+	}
+	return bytes, err
+}
+
+// blobHolders counts the images that have each compressed layer.
+func blobHolders(all map[string]*namedImage) map[digest.Digest]int {
+	holders := map[digest.Digest]int{}
+	for _, n := range all {
+		for _, layer := range n.manifest.Layers {
+			holders[layer.Digest]++
+		}
+	}
+	return holders
+}
+
+// releaseBlobs is releaseLayers for compressed layers.
+func (s *Store) releaseBlobs(ctx context.Context, holders map[digest.Digest]int, n *namedImage) (size uint64) {
+	for _, layer := range n.manifest.Layers {
+		if holders[layer.Digest]--; holders[layer.Digest] > 0 {
+			continue
+		}
+		if info, err := s.cfg.Client.ContentStore().Info(ctx, layer.Digest); err == nil { // else not downloaded
+			size += uint64(max(0, info.Size))
+		}
+	}
+	return size
 }

@@ -92,6 +92,7 @@ type namedImage struct {
 // and runtime.ImageSharer.
 type Store struct {
 	cfg     Config
+	now     func() time.Time
 	pulls   *pulls
 	changed chan struct{} // signaled when the inventory is out of date
 	// repairing has a value while EnsureUnpacked unpacks an image.
@@ -103,8 +104,10 @@ type Store struct {
 	needed runtime.NeededImages     // nil until KeepImages sets it
 	// referenced is nil until KeepReferencedImages sets it.
 	referenced runtime.NeededImages
-	waste      time.Time // when the last transfer failed, which may have left something; zero once that is removed
-	leases     []string  // to be ended
+	// keptWhenLow is nil until KeepFromAutoPrune sets it.
+	keptWhenLow runtime.NeededImages
+	waste       time.Time // when the last transfer failed, which may have left something; zero once that is removed
+	leases      []string  // to be ended
 	// incoming are the layers of the images that are being downloaded.
 	incoming map[layerOf]*incoming
 }
@@ -118,7 +121,7 @@ var (
 // New returns the images of a containerd.
 func New(cfg Config) *Store {
 	return &Store{
-		cfg: cfg, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
+		cfg: cfg, now: time.Now, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
 		known: map[digest.Digest]*Image{}, sizes: map[string]int64{}, incoming: map[layerOf]*incoming{},
 	}
 }

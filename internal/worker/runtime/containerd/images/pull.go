@@ -81,13 +81,17 @@ func (s *Store) pull(
 	}
 	defer func() { done(err) }()
 
-	if _, err := s.all(ctx); err != nil { // removes corrupt images, which would count as present
+	here, err := s.all(ctx) // removes corrupt images, which would count as present
+	if err != nil {
 		return fmt.Errorf("pull %s: %w", ref, err)
 	}
 	resolver := s.cfg.Registries.Resolver(ctx, named, auth)
 	_, target, err := resolver.Resolve(ctx, named.String())
 	if err != nil {
 		return RegistryError(named, err)
+	}
+	if err := s.markOwnBeforePull(ctx, here, target.Digest); err != nil {
+		return fmt.Errorf("pull %s: %w", ref, err)
 	}
 	r := &download{Resolver: resolver, store: s, image: target.Digest, via: via}
 	defer func() { r.end(ctx, err) }()

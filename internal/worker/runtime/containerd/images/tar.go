@@ -84,6 +84,9 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		if err != nil {
 			return refs, fmt.Errorf("load %s: %w", img.Name, err)
 		}
+		if err := s.markOwn(ctx, img.Target.Digest, true); err != nil {
+			return refs, fmt.Errorf("load %s: %w", img.Name, err)
+		}
 		name := i.ID
 		if named, err := reference.ParseNormalizedNamed(img.Name); err == nil && named.Name() != danglingName {
 			name = reference.FamiliarString(named)

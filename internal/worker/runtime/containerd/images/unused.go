@@ -123,12 +123,7 @@ func (s *Store) isNeeded(ctx context.Context, n *namedImage) bool {
 // exists nowhere else.
 func (s *Store) pulled(ctx context.Context, n *namedImage) bool {
 	labels := s.labels(ctx, n)
-	for label := range labels {
-		if strings.HasPrefix(label, sourceLabel) {
-			return labels[copyLabel] == ""
-		}
-	}
-	return false
+	return hasSource(labels) && labels[copyLabel] == ""
 }
 
 // copied reports whether an image came from another node.
