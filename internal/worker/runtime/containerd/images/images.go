@@ -95,7 +95,7 @@ type Store struct {
 	now     func() time.Time
 	pulls   *pulls
 	changed chan struct{} // signaled when the inventory is out of date
-	// repairing has a value while EnsureUnpacked unpacks an image.
+	// repairing has a value while an image is unpacked again, or a layer is checked.
 	repairing chan struct{}
 
 	mu     sync.Mutex               // guards what follows
@@ -108,6 +108,8 @@ type Store struct {
 	keptWhenLow runtime.NeededImages
 	waste       time.Time // when the last transfer failed, which may have left something; zero once that is removed
 	leases      []string  // to be ended
+	// checked are the last checks of layers, by chain.
+	checked map[string]layerCheck
 	// incoming are the layers of the images that are being downloaded.
 	incoming map[layerOf]*incoming
 }
@@ -123,6 +125,7 @@ func New(cfg Config) *Store {
 	return &Store{
 		cfg: cfg, now: time.Now, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
 		known: map[digest.Digest]*Image{}, sizes: map[string]int64{}, incoming: map[layerOf]*incoming{},
+		checked: map[string]layerCheck{},
 	}
 }
 
@@ -316,4 +319,7 @@ func (s *Store) drop(i *Image) {
 	defer s.mu.Unlock()
 	delete(s.known, i.target.Digest)
 	delete(s.sizes, i.Chain)
+	for _, layer := range (&namedImage{Image: i}).layers() {
+		delete(s.checked, layer.String())
+	}
 }

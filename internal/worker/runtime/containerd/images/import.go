@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/pkg/archive"
@@ -30,6 +31,7 @@ const importLevel = 5
 // Import makes an image of one layer from an archive of a file system, compressed or not, and returns its id. m.Base
 // must be nil.
 func (s *Store) Import(ctx context.Context, r io.Reader, m Made) (id string, err error) {
+	began := time.Now()
 	ctx, done, err := s.lease(s.ns(ctx))
 	if err != nil {
 		return "", err
@@ -62,7 +64,13 @@ func (s *Store) Import(ctx context.Context, r io.Reader, m Made) (id string, err
 	if err != nil && !errdefs.IsAlreadyExists(err) {
 		return "", fmt.Errorf("write layer: %w", err)
 	}
-	return s.assemble(ctx, m, layer, diff)
+	if id, err = s.assemble(ctx, m, layer, diff); err != nil {
+		return "", err
+	}
+	if i, err := s.Resolve(ctx, id); err == nil { // else it is for another platform
+		s.repairLayers(ctx, i, began, recheckOnRequest)
+	}
+	return id, nil
 }
 
 // receiveLayer unpacks an archive as a first layer while it writes it to blob, compressed with gzip. Unpacking the

@@ -63,7 +63,7 @@ func (s *Store) pull(
 	ctx context.Context, named reference.Named, platform string, auth *registry.AuthConfig, via runtime.LayerSource,
 	progress func(runtime.Progress),
 ) (err error) {
-	ref := reference.FamiliarString(named)
+	ref, began := reference.FamiliarString(named), time.Now()
 	matcher := platforms.Default()
 	if platform != "" {
 		p, err := wantedPlatform(platform)
@@ -134,6 +134,11 @@ func (s *Store) pull(
 	i, err := s.info(ctx, pulled)
 	if err != nil {
 		return fmt.Errorf("pull %s: %w", ref, err)
+	}
+	if via == nil {
+		s.repairLayers(ctx, i, began, recheckOnRequest)
+	} else {
+		s.repairLayers(ctx, i, began, recheckForSwarm)
 	}
 	s.event(events.ActionPull, ref, reference.FamiliarName(named), i.Config.Config.Labels)
 	progress(runtime.Progress{Status: "Digest: " + target.Digest.String()})

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/containerd/containerd/v2/core/content"
 	"github.com/containerd/containerd/v2/core/images"
@@ -165,6 +166,7 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
+	began := time.Now()
 	source := &neighbour{ref: named.String(), image: named.Digest(), open: from}
 	r := &download{Resolver: source, store: s, image: named.Digest(), via: via}
 	defer func() { r.end(ctx, err) }()
@@ -187,6 +189,7 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
+	s.repairLayers(ctx, i, began, recheckForSwarm)
 	s.event(events.ActionPull, reference.FamiliarString(named), reference.FamiliarName(named), i.Config.Config.Labels)
 	s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "image copied from another node", slog.String("image", reference.FamiliarString(named)))
 	return nil

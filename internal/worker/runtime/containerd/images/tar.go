@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"strings"
+	"time"
 
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
@@ -39,6 +40,7 @@ func (p packed) Read(b []byte) (int, error) {
 // Load implements runtime.Images.
 func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 	ctx = s.ns(ctx)
+	began := time.Now()
 	plain, err := files.Decompress(r)
 	if err != nil {
 		return nil, err
@@ -87,6 +89,7 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		if err := s.markOwn(ctx, img.Target.Digest, true); err != nil {
 			return refs, fmt.Errorf("load %s: %w", img.Name, err)
 		}
+		s.repairLayers(ctx, i, began, recheckOnRequest)
 		name := i.ID
 		if named, err := reference.ParseNormalizedNamed(img.Name); err == nil && named.Name() != danglingName {
 			name = reference.FamiliarString(named)
