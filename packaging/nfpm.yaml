@@ -28,7 +28,8 @@ scripts:
   postremove: packaging/scripts/postremove.sh
 overrides:
   deb:
-    depends: [crun | runc, passwd]
+    # Not runc: Docker's containerd.io provides it, and takes it away when it is removed.
+    depends: [crun, passwd]
     recommends: [ca-certificates, restic]
     suggests: [docker-cli]
   rpm:

@@ -19,8 +19,8 @@ import (
 )
 
 // A build changes the cache's records dozens of times. While builds run, these changes are not flushed to disk, and a
-// marker says so. A power failure can then damage the records, so the next boot starts with an empty cache. Images are
-// stored by containerd, which flushes every change.
+// marker says so. A power failure can then damage the records, so the next boot starts with an empty cache. Images and
+// layers are stored by containerd, and are always flushed.
 
 const (
 	recordsFile = "metadata.db"

@@ -112,7 +112,7 @@ func newWorker(ctx context.Context, cfg *config, d *daemon, uploads *uploads) (*
 		Platforms: archutil.SupportedPlatforms(true), GCPolicy: limits(cfg.Root),
 		BuildkitVersion:  client.BuildkitVersion{Package: version.Package, Version: version.Version, Revision: version.Revision},
 		NetworkProviders: nets, Executor: &steps{runc, cfg.CgroupParent},
-		Snapshotter:  containerd.NewSnapshotter(cfg.Snapshotter, c.SnapshotService(cfg.Snapshotter), cfg.Namespace, nil),
+		Snapshotter:  containerd.NewSnapshotter(cfg.Snapshotter, durableLayers{c.SnapshotService(cfg.Snapshotter)}, cfg.Namespace, nil),
 		ContentStore: blobs, Applier: c.DiffService(), Differ: c.DiffService(),
 		ImageStore: nodeImages{c.ImageService(), d}, RegistryHosts: d.registry,
 		LeaseManager: held, GarbageCollect: collect(held), MetadataStore: records, MountPoolRoot: filepath.Join(cfg.State, "mounts"),

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
 )
 
 // TestFullDisk fills the disk of the leader's raft log. Another manager takes over, and the first one rejoins
@@ -87,4 +88,45 @@ func TestFullDisk(t *testing.T) {
 	if n := strings.Count(s.Docker(t, full, "config", "ls", "-q"), "\n") + 1; n < written {
 		t.Errorf("%d configs of %d are left", n, written)
 	}
+}
+
+// TestBootOnFullDisk reboots a worker with a damaged database, and then with a full disk. It runs the commands that status
+// advises.
+func TestBootOnFullDisk(t *testing.T) {
+	t.Parallel()
+	s := harness.NewSwarm(t, 1, 1)
+	want := func(command string, words ...string) {
+		t.Helper()
+		harness.Eventually(t, time.Minute, command, func() error {
+			out, err := s.Skep(t, "m1", strings.Fields(command)...)
+			for _, word := range words {
+				err = errors.Join(err, harness.Contains(out, word))
+			}
+			return err
+		})
+	}
+	data, reboot := s.UseSmallDisk(t, "w1")
+	s.Docker(t, "w1", "load", "-i", harness.Images(t))
+	s.Docker(t, "w1", "create", testimage.V1)
+	reboot(func() {
+		harness.Run(t, "truncate", "-s", "5000", filepath.Join(data, "containerd/root/io.containerd.metadata.v1.bolt/meta.db"))
+	})
+	want("events w1", "its daemon crashed", "set aside what was damaged: containerd's database")
+	want("status", "node w1 recently set aside")
+	s.Docker(t, "w1", "system", "df")
+
+	s.Docker(t, "w1", "volume", "create", "uploads")
+	reboot(func() {
+		_, _ = harness.Try(t, time.Minute, "dd", "if=/dev/zero", "bs=1M", "of="+filepath.Join(data, "volumes/uploads/_data/big")) // until ENOSPC
+	})
+	want("status", data+" ", "(volumes 2", "damaged files", "`skep volume ls`")
+	want("disk prune w1", "removed 0 images", "`skep disk prune --damaged w1`")
+	want("disk prune --damaged w1", "w1: freed about")
+	if _, err := os.Stat(filepath.Join(data, "containerd/root.damaged")); err == nil {
+		t.Error("the damaged files are still there")
+	}
+	want("disk auto-prune", "is on")
+	want("disk auto-prune off", "is off")
+	want("status", "`skep disk auto-prune on`")
+	want("disk auto-prune on", "is on")
 }

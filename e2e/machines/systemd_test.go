@@ -192,15 +192,20 @@ func (m *debian) back(t *testing.T) {
 		docker inspect --format '{{.State.Running}}' no stopped | xargs | grep '^false false$'`)
 }
 
-// powerCut simulates a power loss, after which the clock is wrong by more than the lifetime of certificates.
+// powerCut simulates a power loss right after a pull. Afterwards the clock is wrong by more than the lifetime of certificates.
 func (m *debian) powerCut(t *testing.T) {
-	date := m.run(t, `date +%s`)
+	registry, image := servePulledImage(t)
+	m.run(t, `echo 'insecure-registry: ["`+registry+`"]' >>/etc/skep/skep.yaml; systemctl restart skep; sync`)
+	date := m.run(t, `docker pull -q `+image+` >/dev/null; date +%s`)
 	m.cut()
 	m.start(t, "-rtc", "base=2040-01-01T00:00:00")
 	m.run(t, `systemctl start skep; docker ps; date --set @`+date)
 	m.back(t)
 	if got := m.run(t, `ls -d /var/lib/skep/*damaged* /var/lib/skep/*/*damaged* 2>/dev/null || true; systemctl --failed --quiet`); got != "" {
 		t.Errorf("the power loss caused damage:\n%s", got)
+	}
+	if got := m.run(t, `docker run --rm --pull never --entrypoint /bin/sh `+image+` -c 'cat /pulled'`); got != pulledText {
+		t.Errorf("the file of the pulled image has %q", got)
 	}
 }
 

@@ -143,14 +143,9 @@ func (m *member) run(ctx context.Context) error {
 	if m.cfg.Gossip != nil {
 		defer m.cfg.Gossip.SetSession(gossip.Session{})
 	}
-	if engine, ok := m.cfg.Engine.(runtime.Sealer); ok {
-		if err := engine.Unseal(ctx, m.keys); err != nil {
-			return err
-		}
-	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return m.renewer.Run(ctx) })
-	group.Go(func() error { return m.agent.Run(ctx) })
+	group.Go(func() error { return m.runAgent(ctx) })
 	group.Go(func() error { return m.watchAddresses(ctx) })
 	group.Go(func() error {
 		m.findRoot(ctx)
@@ -179,6 +174,16 @@ func (m *member) run(ctx context.Context) error {
 		}
 	})
 	return group.Wait()
+}
+
+// runAgent runs the node's tasks. Nothing else in a member waits for the container runtime.
+func (m *member) runAgent(ctx context.Context) error {
+	if engine, ok := m.cfg.Engine.(runtime.Sealer); ok {
+		if err := engine.Unseal(ctx, m.keys); err != nil {
+			return err
+		}
+	}
+	return m.agent.Run(ctx)
 }
 
 // runRoles runs a manager as long as the certificate has the manager role. Failures are
@@ -312,6 +317,11 @@ func (m *member) isManager() bool {
 	}
 	role := m.manager.Load()
 	return role != nil && role.isReady() && role.replica.Votes()
+}
+
+// awaitsManager reports whether this node has a manager's certificate and state, but has not started that role.
+func (m *member) awaitsManager() bool {
+	return m.creds.Role() == pki.ManagerRole && m.manager.Load() == nil && m.hasRaft()
 }
 
 // joinAgainAfter is how long a manager that was removed from raft waits before it rejoins.

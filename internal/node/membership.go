@@ -171,6 +171,9 @@ func (s *membership) Status() swarm.Info {
 		if err := m.agent.SessionError(); err != nil && info.Error == "" && !info.ControlAvailable {
 			info.Error = err.Error()
 		}
+		if !info.ControlAvailable && info.Error == "" && m.awaitsManager() {
+			info.Error = "this node is a manager, but that role has not started: read the daemon's log, and run `skep restart` if it lasts"
+		}
 		for _, r := range m.remotes.List() {
 			info.RemoteManagers = append(info.RemoteManagers, swarm.Peer{NodeID: r.NodeID, Addr: r.Addr})
 		}

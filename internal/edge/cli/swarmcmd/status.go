@@ -43,6 +43,7 @@ type status struct {
 
 	overview *skepv1.OverviewResponse
 	cutOff   bool // the node reports a membership error
+	listed   bool // the node is among the managers that it knows
 }
 
 type nodeStatus struct {
@@ -198,6 +199,7 @@ func newStatus(host string, i system.Info) status {
 	if s.Node.State == "" {
 		s.Node.State = string(swarm.LocalNodeStateInactive)
 	}
+	s.listed = slices.ContainsFunc(i.Swarm.RemoteManagers, func(p swarm.Peer) bool { return p.NodeID != "" && p.NodeID == i.Swarm.NodeID })
 	s.Managers = quorum{Total: i.Swarm.Managers, Needed: i.Swarm.Managers/2 + 1}
 	switch i.Swarm.LocalNodeState {
 	case swarm.LocalNodeStateActive:
@@ -214,8 +216,9 @@ func newStatus(host string, i system.Info) status {
 		s.Problems, s.cutOff = append(s.Problems, i.Swarm.Error), true
 	}
 	for _, w := range i.Warnings {
-		// Docker's own hints, as about cgroup v1, are for `docker info`: nothing is wrong.
-		if !strings.HasPrefix(w, "WARNING:") {
+		// Docker's own hints, as about cgroup v1, are for `docker info`: nothing is wrong. Nor is it if version 1.0.0
+		// says why it has chosen the other runtime.
+		if !strings.HasPrefix(w, "WARNING:") && !strings.HasPrefix(w, "OCI runtime ") {
 			s.Problems = append(s.Problems, w)
 		}
 	}
@@ -264,6 +267,8 @@ func printStatus(a *cmdutil.App, s status) error {
 		what = "manager, leader"
 	case s.Node.Manager:
 		what = "manager"
+	case s.listed && s.cutOff:
+		what = "manager, not started"
 	}
 	if name := s.overview.GetName(); name != "" {
 		a.Infof("Name       %s", name)

@@ -24,6 +24,9 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
+// listTimeout is how long Info waits for the number of images.
+const listTimeout = 5 * time.Second
+
 // Info fills in what `docker info` says about containers, images and the machine.
 func (a *API) Info(ctx context.Context, info *system.Info) error {
 	facts, err := a.engine.Info(ctx)
@@ -45,8 +48,10 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 			info.ContainersStopped++
 		}
 	}
-	// Listing fails without containerd; the rest of the info explains why.
-	if images, err := a.engine.ListImages(ctx); err == nil {
+	// Listing fails or hangs without containerd; the rest of the info explains why.
+	listing, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	if images, err := a.engine.ListImages(listing); err == nil {
 		info.Images = len(images)
 	}
 	info.Driver = facts.StorageDriver
@@ -74,7 +79,7 @@ func (a *API) Info(ctx context.Context, info *system.Info) error {
 	info.Architecture, info.NCPU, info.MemTotal = facts.Architecture, facts.NCPU, facts.MemTotal
 	info.IndexServerAddress = "https://index.docker.io/v1/"
 	info.Runtimes = map[string]system.RuntimeWithStatus{}
-	for _, name := range []string{facts.RuntimeName, docker.DefaultRuntime} {
+	for _, name := range []string{cmp.Or(facts.RuntimeName, docker.DefaultRuntime), docker.DefaultRuntime} {
 		info.Runtimes[name] = system.RuntimeWithStatus{Runtime: system.Runtime{Path: name}}
 	}
 	info.DefaultRuntime = facts.RuntimeName

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/build"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/ocispec"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
 
 var _ runtime.Builder = (*Engine)(nil)
@@ -20,14 +21,23 @@ var _ runtime.Builder = (*Engine)(nil)
 // newBuilder returns what builds images on this engine's containerd.
 func newBuilder(e *Engine, address string) *build.Builder {
 	return build.New(build.Config{
-		Program: e.cfg.Programs.FindBuilder, Command: e.oci.InMountNamespace,
-		Dir: filepath.Join(e.cfg.Root, "buildkit"), State: e.stateDir(buildDir),
+		Program: e.cfg.Programs.FindBuilder,
+		Dir:     filepath.Join(e.cfg.Root, "buildkit"), State: e.stateDir(buildDir),
 		Containerd: address, Namespace: e.cfg.Namespace, Snapshotter: snapshotter,
-		Runtime: e.oci.Path, CgroupParent: e.cfg.CgroupParent, AppArmor: e.buildProfile,
+		Runtime: e.buildRuntime, CgroupParent: e.cfg.CgroupParent, AppArmor: e.buildProfile,
 		HostGateway: e.buildGateway,
 		Proxies:     func() []string { return e.settings.Load().Registries.Proxies.Environment() },
 		Network:     e.cfg.Network, Name: e.images.Built, Registry: e.registries.Machines, Log: e.log,
 	})
+}
+
+// buildRuntime returns the OCI runtime of build steps.
+func (e *Engine) buildRuntime(ctx context.Context) (supervise.Runtime, error) {
+	oci, err := e.runtimes.current(ctx)
+	if err != nil {
+		return supervise.Runtime{}, err
+	}
+	return oci.Runtime, nil
 }
 
 // buildGateway returns the single address that host-gateway resolves to in builds; zero selects the default.

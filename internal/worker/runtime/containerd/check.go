@@ -17,14 +17,18 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
-// Checks returns the runtime's node checks, which verify that containerd and the plugins work.
+// Checks returns the runtime's node checks, which verify that containerd, the OCI runtime and the plugins work.
 func (e *Engine) Checks() []checks.Check {
 	remedy := "check the containerd that --containerd names"
 	if e.own != nil {
 		remedy = "its log " + e.own.LogPath() + " says why"
 	}
 	return []checks.Check{{
-		Name: "containerd", Lost: "containers cannot be started or stopped", Remedy: remedy, Fresh: checkEvery, Probe: e.checkContainerd,
+		Name: "containerd", Lost: "containers cannot be started or stopped", Remedy: remedy, Fresh: checkEvery, Retry: checkTimeout,
+		Probe: e.checkContainerd,
+	}, {
+		Name: "runtime", Lost: "no container can start", Remedy: "the daemon needs no restart afterwards", Fresh: checkEvery, Retry: checkTimeout,
+		Probe: func(ctx context.Context) error { _, err := e.runtimes.current(ctx); return err },
 	}, {
 		Name: "plugins", Lost: "volumes, logs or secrets of a plugin are not available", Fresh: checkEvery, Probe: e.checkPlugins,
 		Remedy: "restart or disable it; the log of a managed plugin is in " + filepath.Join(e.cfg.Root, plugins.DirName),
@@ -32,6 +36,9 @@ func (e *Engine) Checks() []checks.Check {
 }
 
 func (e *Engine) checkContainerd(ctx context.Context) error {
+	if err := e.boot.cause(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(e.ns(ctx), checkTimeout)
 	defer cancel()
 	if _, err := e.client.Version(ctx); err != nil {

@@ -95,6 +95,9 @@ func TestDamagedContainerd(t *testing.T) {
 	if err := b.Start(t.Context(), id); err == nil || !strings.Contains(err.Error(), "recreate the container") {
 		t.Errorf("start of a container without its file system: %v", err)
 	}
+	if written, _, err := b.ContainerUsage(t.Context(), id); written != 0 || err != nil {
+		t.Errorf("size of a container without its file system: %d, %v", written, err)
+	}
 	kept, err := filepath.Glob(filepath.Join(b.cfg.Root,
 		"containerd/root.damaged/io.containerd.snapshotter.v1.overlayfs/snapshots/*/fs/tmp/it"))
 	if err != nil || len(kept) != 1 {

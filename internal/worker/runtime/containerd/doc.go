@@ -1,6 +1,6 @@
 // Package containerd runs containers through containerd: either its own, a supervised child process that
 // outlives the daemon, or an external one. The package itself implements the container lifecycle: record.go and
-// load.go (container state), create.go, start.go, exit.go, stop.go, health.go, networks.go, and
+// load.go (container state), create.go, start.go, exit.go, stop.go, health.go, networks.go, and boot.go,
 // reconcile.go and sweep.go, which recover from interrupted operations. Everything else is in subpackages that
 // do not depend on the engine:
 //

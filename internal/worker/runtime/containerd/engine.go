@@ -151,7 +151,6 @@ type Engine struct {
 	builder    *build.Builder
 	registries *registries.Client
 	own        *supervise.Containerd // nil when containerd is not ours
-	oci        supervise.Runtime     // the node's; see runtimes for those of containers
 	// shim and init are the paths of containerd-shim-skep-v1 and skep-init.
 	shim, init string
 	masked     []string // host paths hidden from containers
@@ -166,6 +165,7 @@ type Engine struct {
 	usernsSupport usernsSupport
 
 	runtimes *runtimes
+	boot     boot
 	bootID   string
 	groups   *groups
 	starts   chan struct{}   // a slot for each start in progress
@@ -174,7 +174,7 @@ type Engine struct {
 	life     context.Context //nolint:containedctx // ends with Close; for work that outlives its caller
 	end      context.CancelFunc
 	wg       sync.WaitGroup              // goroutines that outlive their caller, and steps that Close must not cut short
-	found    []func(ctx context.Context) // work that New must do for the containers it loaded
+	found    []func(ctx context.Context) // work that the boot must do for the containers that were loaded
 
 	mu         sync.Mutex
 	index      *docker.Index
@@ -191,8 +191,8 @@ var (
 	_ runtime.Sealer = (*Engine)(nil)
 )
 
-// New opens an engine: it makes sure that containerd runs, chooses the OCI runtime and loads the records.
-// Run then looks after the containers.
+// New opens an engine: it loads the records, chooses the OCI runtime and makes sure that containerd runs. If one of
+// those two does not work, the engine keeps trying, and Checks reports it. Run then looks after the containers.
 func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if cfg.State == "" {
 		cfg.State = filepath.Join(cfg.Root, "run")
@@ -221,7 +221,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		life: namespaces.WithNamespace(life, cfg.Namespace), end: end,
 		secrets: secrets.Store{Dir: filepath.Join(cfg.State, secretsDir)},
 		index:   docker.NewIndex(), containers: map[string]*record{},
-		connected: map[string]bool{},
+		connected: map[string]bool{}, boot: boot{done: make(chan struct{}), settled: make(chan struct{})},
 	}
 	e.Configure(cfg.Settings)
 	e.execs = execs.New(execs.Config{FIFODir: e.stateDir(execDir), Background: e.background, Log: cfg.Log})
@@ -257,26 +257,18 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e.shim, e.init, e.masked = found[0], found[1], throttles()
-	if e.runtimes, err = newRuntimes(ctx, supervise.Choice{
+	e.runtimes = &runtimes{filterDir: filepath.Join(cfg.Root, "seccomp"), log: cfg.Log, choice: supervise.Choice{
 		Name: cfg.Runtime, ForeignContainerd: cfg.Address != "", Programs: cfg.Programs, Init: e.init, Shim: e.shim, Scratch: cfg.State,
 		CgroupParent: cfg.CgroupParent,
-	}, filepath.Join(cfg.Root, "seccomp")); err != nil {
-		return nil, err
-	}
-	e.oci = e.runtimes.usual.Runtime
+	}}
 	address := cfg.Address
 	if address == "" {
 		e.own = supervise.New(supervise.Config{
 			Dir: filepath.Join(cfg.Root, "containerd"), State: cfg.State, Program: found[2], Snapshotter: snapshotter, Log: cfg.Log,
-		}, e.oci)
-		if err := e.own.Start(ctx); err != nil {
-			return nil, err
-		}
+		}, e.runtimes.last)
 		address = e.own.Address()
 	}
-	e.client, err = ctd.New(address, ctd.WithDefaultNamespace(cfg.Namespace), ctd.WithTimeout(20*time.Second),
-		ctd.WithExtraDialOpts(dialOptions()))
-	if err != nil {
+	if e.client, err = newClient(address, cfg.Namespace); err != nil {
 		return nil, fmt.Errorf("connect to containerd at %s: %w", address, err)
 	}
 	e.groups = newGroups(e)
@@ -297,7 +289,7 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if e.volumes, err = volumes.Open(volumes.Config{
 		Dir: filepath.Join(cfg.Root, "volumes"), Records: e.db.Bucket(volumes.Records()), Users: e.volumeUsers, Running: e.volumeRuns,
 		Publish: e.bus.Publish, Docker: hostfs.Docker{DataRoot: cfg.Root},
-		RecursiveReadOnly: e.oci.RecursiveReadOnly, Plugins: e.PluginFinder(), Log: cfg.Log,
+		RecursiveReadOnly: func() error { return e.runtimes.last().RecursiveReadOnly() }, Plugins: e.PluginFinder(), Log: cfg.Log,
 	}); err != nil {
 		return nil, err
 	}
@@ -307,47 +299,18 @@ func New(ctx context.Context, cfg Config) (_ *Engine, err error) {
 	if err := e.load(); err != nil {
 		return nil, err
 	}
-	e.plugins.Resume(ctx) // before containers start, which may need them
-	if err := e.reconcile(e.life, true); err != nil {
+	if err := e.startBoot(ctx); err != nil {
 		return nil, err
 	}
-	e.finishFound(ctx)
-	e.thawAll(ctx)
 	return e, nil
-}
-
-// bootTimeout bounds how long New waits for the containers that are to run again.
-const bootTimeout = 15 * time.Second
-
-// finishFound records the exit of containers that exited while the daemon was down, and restarts those that need
-// it. It returns once all have been attempted, so that dependents of containers with a restart policy find them
-// running, as with Docker.
-func (e *Engine) finishFound(ctx context.Context) {
-	var all sync.WaitGroup
-	for _, f := range e.found {
-		all.Add(1)
-		e.background(func(ctx context.Context) {
-			defer all.Done()
-			f(ctx)
-		})
-	}
-	e.found = nil
-	tried := make(chan struct{})
-	go func() {
-		all.Wait()
-		close(tried)
-	}()
-	select {
-	case <-tried:
-	case <-ctx.Done():
-	case <-time.After(bootTimeout):
-		e.log.LogAttrs(ctx, slog.LevelWarn, "containers with a restart policy are still being started", slog.Duration("after", bootTimeout))
-	}
 }
 
 // step begins an operation that makes or removes things on the node. Close ends the context that step
 // returns, and waits until done is called.
 func (e *Engine) step(ctx context.Context) (_ context.Context, done func(), err error) {
+	if err := e.boot.await(ctx); err != nil {
+		return nil, nil, err
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.closed {
@@ -432,6 +395,20 @@ func (e *Engine) PullVia(
 // Run implements runtime.Engine. When it returns, the engine is closed.
 func (e *Engine) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(namespaces.WithNamespace(ctx, e.cfg.Namespace))
+	g.Go(func() error { return e.watchSpace(ctx) })
+	g.Go(func() error { return e.volumes.ScrubStandbys(ctx) })
+	select {
+	case <-e.boot.done:
+		e.supervise(ctx, g)
+	case <-ctx.Done():
+	}
+	<-ctx.Done()
+	err := g.Wait()
+	return errors.Join(err, e.Close())
+}
+
+// supervise adds the loops that need containerd to g.
+func (e *Engine) supervise(ctx context.Context, g *errgroup.Group) {
 	if e.own != nil {
 		g.Go(func() error { return e.own.Run(ctx, e.metrics.restarts.Inc) })
 	}
@@ -439,13 +416,8 @@ func (e *Engine) Run(ctx context.Context) error {
 	g.Go(func() error { return e.groups.reap(ctx) })
 	g.Go(func() error { return e.keepClean(ctx) })
 	g.Go(func() error { return e.freeSpace(ctx) })
-	g.Go(func() error { return e.watchSpace(ctx) })
 	g.Go(func() error { return e.images.RemoveUnused(ctx) })
 	g.Go(func() error { return e.images.KeepInventory(ctx) })
-	g.Go(func() error { return e.volumes.ScrubStandbys(ctx) })
-	<-ctx.Done()
-	err := g.Wait()
-	return errors.Join(err, e.Close())
 }
 
 // Close frees everything but the containers and containerd, which run on.

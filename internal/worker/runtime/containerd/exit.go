@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -77,14 +78,9 @@ func (e *Engine) handle(ctx context.Context, event any) {
 			e.exitLater(v.ContainerID, shim.Exit{PID: int(v.Pid), Code: v.ExitStatus, At: v.ExitedAt.AsTime()})
 		}
 	case *eventtypes.TaskOOM:
-		c, err := e.find(v.ContainerID)
-		if err != nil {
-			return
+		if c, err := e.find(v.ContainerID); err == nil {
+			e.handleOOM(ctx, c)
 		}
-		if err := e.change(c, func(s *saved) { s.OOMKilled = true }); err != nil {
-			e.log.LogAttrs(ctx, slog.LevelError, "out-of-memory mark was not saved", slog.Any("error", err))
-		}
-		e.emit(c, events.ActionOOM)
 	}
 }
 
@@ -124,6 +120,9 @@ func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 		}
 	}
 	begin := time.Now()
+	if cgroupV1() { // before its cgroup is removed
+		e.countOOMKills(ctx, c)
+	}
 	var errs []error
 	resp, err := e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: c.id})
 	switch err {
@@ -133,20 +132,28 @@ func (e *Engine) finishRun(ctx context.Context, c *record, x shim.Exit) error {
 		}
 	default: // its shim is gone, or containerd has given it up
 		e.purge(ctx, c.id)
-		errs = append(errs, e.deleteTask(ctx, c.id))
+		errs = append(errs, e.endRun(ctx, c.id)) // Sweep retries what fails
 	}
-	errs = append(errs, ignoreNotFound(e.client.ContainerService().Delete(ctx, c.id)), e.dropShm(c.id))
+	errs = append(errs, ignoreNotFound(e.client.ContainerService().Delete(ctx, c.id)))
+	e.groups.leave(s.Group, false)
+	err = errors.Join(append(errs, e.releaseRun(ctx, c, x))...)
+	e.metrics.observe("exit", begin, err)
+	return err
+}
+
+// releaseRun is the part of finishRun that needs no containerd.
+func (e *Engine) releaseRun(ctx context.Context, c *record, x shim.Exit) error {
+	s := e.view(c)
+	errs := []error{e.dropShm(c.id)}
 	if s.HasNet {
 		errs = append(errs, e.detach(ctx, c.id))
 	}
-	e.groups.leave(s.Group, false)
 	e.volumes.Unmount(ctx, c.id, s.Mounts)
 	if s.HasFiles && !wantsRestart(stateAfterExit(s, x)) { // secrets are there for as long as they are used
 		errs = append(errs, e.secrets.Remove(c.id))
 	}
 	errs = append(errs, e.recordExit(c, x))
 	e.networkEvents(&s, events.ActionDisconnect)
-	e.metrics.observe("exit", begin, errors.Join(errs...))
 	return errors.Join(errs...)
 }
 
@@ -187,7 +194,17 @@ func (e *Engine) shimDied(ctx context.Context, group string) {
 
 // purge kills what is left of a container that containerd has lost.
 func (e *Engine) purge(ctx context.Context, id string) {
-	argv := e.runtimes.owner(ctx, filepath.Join(e.runtimeState(), id)).Command("--root", e.runtimeState(), "delete", "--force", id)
+	state := filepath.Join(e.runtimeState(), id)
+	owner := e.runtimes.owner(ctx, state)
+	if owner == nil { // endRun kills its processes
+		if err := os.RemoveAll(state); err != nil {
+			e.log.LogAttrs(ctx, slog.LevelWarn, "the state of an uninstalled OCI runtime was not removed", slog.Any("error", err))
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	argv := owner.Command("--root", e.runtimeState(), "delete", "--force", id)
 	if out, err := exec.CommandContext(ctx, argv[0], argv[1:]...).CombinedOutput(); err != nil {
 		e.log.LogAttrs(ctx, slog.LevelDebug, "OCI runtime has no state for a lost container",
 			slog.String("container_id", id), slog.Any("error", err), slog.String("output", strings.TrimSpace(string(out))))

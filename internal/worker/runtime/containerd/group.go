@@ -82,7 +82,7 @@ func (g *groups) join(ctx context.Context) (*group, error) {
 	}
 	id := hex.EncodeToString(b[:])
 	s, err := g.e.client.NewSandbox(ctx, id,
-		ctd.WithSandboxRuntime(g.e.shim, g.e.runcOptions(g.e.oci.Path, 0, 0)),
+		ctd.WithSandboxRuntime(g.e.shim, g.e.runcOptions(g.e.runtimes.last().Path, 0, 0)),
 		ctd.WithSandboxSpec(&oci.Spec{Version: ocispec.Version}))
 	if err == nil {
 		err = s.Start(ctx)

@@ -29,12 +29,15 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 	if err != nil && ctx.Err() != nil {
 		return runtime.Info{}, fmt.Errorf("query containerd's version: %w", err)
 	}
+	oci := e.runtimes.last()
 	out := runtime.Info{
-		ContainerdVersion: v.Version, RuntimeName: e.oci.Name, RuntimeVersion: e.oci.Version, StorageDriver: snapshotter,
+		ContainerdVersion: v.Version, RuntimeName: oci.Name, RuntimeVersion: oci.Version, StorageDriver: snapshotter,
 		LogDriver:     cmp.Or(e.settings.Load().Log.Type, docker.DefaultLogDriver),
 		CgroupVersion: "2", CgroupDriver: "cgroupfs", NCPU: cpus(), MemTotal: memTotal(), Architecture: unameArch(),
-		OperatingSystem: operatingSystem(), Warnings: append([]string{}, e.oci.Warnings...),
-		CDIDevices: e.cdiDevices(),
+		OperatingSystem: operatingSystem(), Warnings: []string{}, CDIDevices: e.cdiDevices(),
+	}
+	for _, text := range oci.Warnings { // no problem, since another runtime works
+		out.Warnings = append(out.Warnings, "WARNING: "+text)
 	}
 	if cgroupV1() {
 		out.CgroupVersion = "1"

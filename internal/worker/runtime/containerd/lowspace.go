@@ -27,7 +27,7 @@ func (e *Engine) watchSpace(ctx context.Context) error {
 	var pruned time.Time
 	for tick := time.Tick(spaceEvery); ; {
 		dataroot.FillReserve(e.cfg.Root)
-		if isLow() && time.Since(pruned) >= pruneEvery {
+		if isLow() && e.boot.cause() == nil && time.Since(pruned) >= pruneEvery {
 			pruned = time.Now()
 			prune, cancel := context.WithTimeout(ctx, pruneEvery)
 			if err := e.images.AutoPrune(prune, isLow); err != nil { // as in every node that is in no swarm

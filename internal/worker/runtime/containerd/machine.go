@@ -28,7 +28,7 @@ func (e *Engine) machine() (*ocispec.Machine, error) {
 	}
 	set := e.settings.Load()
 	return &ocispec.Machine{
-		Runtime:         e.oci.Name,
+		Runtime:         e.runtimes.last().Name,
 		CPUs:            cpus(),
 		CgroupV1:        cgroupV1(),
 		SwapLimit:       swapLimit(),

@@ -23,7 +23,8 @@ const announceTimeout, hangTimeout = 2 * time.Second, 5 * time.Second
 // openPlugins loads the managed plugins, without starting them.
 func (e *Engine) openPlugins() (err error) {
 	e.plugins, err = plugins.Open(plugins.Config{
-		Dir: filepath.Join(e.cfg.Root, plugins.DirName), State: e.stateDir(pluginDir), Runtime: e.oci.Command, Machine: e.machine,
+		Dir: filepath.Join(e.cfg.Root, plugins.DirName), State: e.stateDir(pluginDir), Machine: e.machine,
+		Runtime:    func(args ...string) []string { return e.runtimes.command(e.life, args...) },
 		Registries: e.registries, Users: e.pluginUsers, Go: e.background, Publish: e.bus.Publish, Log: e.log,
 	})
 	return err

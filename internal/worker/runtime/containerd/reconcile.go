@@ -2,6 +2,7 @@ package containerd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -15,10 +16,15 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/shim"
 )
 
+// listTimeout is the timeout for listing containerd's tasks.
+const listTimeout = 30 * time.Second
+
 // reconcile makes records and containerd agree: once when the daemon starts (first), and whenever
-// containerd has been away.
+// containerd has been away. With first, it has changed nothing if it returns an error.
 func (e *Engine) reconcile(ctx context.Context, first bool) error {
-	list, err := e.client.TaskService().List(ctx, &tasks.ListTasksRequest{})
+	listing, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	list, err := e.client.TaskService().List(listing, &tasks.ListTasksRequest{})
 	if err != nil {
 		return fmt.Errorf("list tasks: %w", errgrpc.ToNative(err))
 	}
@@ -35,15 +41,14 @@ func (e *Engine) reconcile(ctx context.Context, first bool) error {
 	if !first {
 		return nil
 	}
+	err = e.images.DropLeases(ctx)
 	if e.cfg.Network != nil {
-		if err := e.cfg.Network.Retain(ctx, retain); err != nil {
-			return fmt.Errorf("free networks of former containers: %w", err)
-		}
+		err = errors.Join(err, e.cfg.Network.Retain(ctx, retain))
 	}
-	if err := e.images.DropLeases(ctx); err != nil {
-		return err
+	if err := errors.Join(err, e.Sweep(ctx)); err != nil && ctx.Err() == nil {
+		e.log.LogAttrs(ctx, slog.LevelWarn, "not all leftovers of the previous daemon were removed", slog.Any("error", err))
 	}
-	return e.Sweep(ctx)
+	return nil
 }
 
 // reconcileOne compares one container with its task. It reports whether the container runs.
@@ -75,7 +80,7 @@ func (e *Engine) reconcileOne(ctx context.Context, c *record, t *tasktypes.Proce
 		return false
 	case alive(t):
 		if first {
-			e.adopt(ctx, c, s, int(t.Pid))
+			e.adopt(ctx, c, s.Group, int(t.Pid))
 		}
 		return true
 	}
@@ -137,8 +142,8 @@ func (e *Engine) lostExit(s saved, t *tasktypes.Process) (shim.Exit, bool) {
 }
 
 // adopt takes a running container over from a former process.
-func (e *Engine) adopt(ctx context.Context, c *record, s saved, pid int) {
-	e.groups.adopt(s.Group)
+func (e *Engine) adopt(ctx context.Context, c *record, group string, pid int) {
+	e.groups.adopt(group)
 	age := time.Duration(0)
 	if p, err := process.Find(pid); err == nil {
 		age = p.Age()
@@ -146,6 +151,8 @@ func (e *Engine) adopt(ctx context.Context, c *record, s saved, pid int) {
 	e.mu.Lock()
 	c.Pid, c.began, c.retry = pid, time.Now().Add(-age), restarts()
 	close(c.ready)
+	c.adopted = true // Unseal may run meanwhile: the later one rejoins
+	s := c.saved
 	e.mu.Unlock()
 	if !s.locked {
 		e.rejoin(ctx, c, s)

@@ -63,6 +63,7 @@ type saved struct {
 	Sandbox    runtime.Sandbox
 	Shm        string // the directory of the machine that the running container sees as /dev/shm, if others may too
 	Health     *container.Health
+	oomKills   int // of the current run, as last counted on cgroup v1
 
 	// Sealed is the rest of the record of a task's container, on disk and while locked.
 	Sealed []byte `json:",omitempty"`
@@ -77,6 +78,7 @@ type record struct {
 
 	rootfs   []rootMount // how to mount the snapshot
 	execTask ctd.Task    // of the last run that had an exec; may be nil
+	adopted  bool        // reconcile has found it running
 	starting bool
 	removing bool
 	held     int           // restarts under way, during which it does not remove itself

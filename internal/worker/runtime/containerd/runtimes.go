@@ -1,10 +1,14 @@
 package containerd
 
 import (
+	"cmp"
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
@@ -17,21 +21,65 @@ type ociRuntime struct {
 	filters *filterCache
 }
 
-// runtimes finds the OCI runtimes that containers ask for by name.
+// chooseAgainAfter is how long the failure to find a runtime is remembered.
+const chooseAgainAfter = 2 * time.Second
+
+// runtimes chooses the node's OCI runtime, again whenever that is uninstalled, and finds the one that a container asks
+// for by name.
 type runtimes struct {
 	choice    supervise.Choice
 	filterDir string
-	usual     *ociRuntime // the default runtime
+	log       *slog.Logger
+	usual     atomic.Pointer[ociRuntime] // the default runtime; nil before one has worked
 
-	mu    sync.Mutex  // held while the other one is tried
-	other *ociRuntime // nil until a container has asked for it and it has passed its test
+	mu      sync.Mutex  // held while a runtime is tried
+	other   *ociRuntime // nil until a container has asked for it and it has passed its test
+	failure error       // why no runtime worked at the time failed
+	failed  time.Time
 }
 
-// newRuntimes chooses the node's runtime.
-func newRuntimes(ctx context.Context, choice supervise.Choice, filterDir string) (_ *runtimes, err error) {
-	r := &runtimes{choice: choice, filterDir: filterDir}
-	r.usual, err = r.choose(ctx, choice)
-	return r, err
+func (r *ociRuntime) isInstalled() bool {
+	if r == nil {
+		return false
+	}
+	_, err := os.Stat(r.Path)
+	return err == nil
+}
+
+// last returns the node's runtime as it was last chosen, without a check. It is zero if none has worked yet.
+func (r *runtimes) last() supervise.Runtime {
+	if usual := r.usual.Load(); usual != nil {
+		return usual.Runtime
+	}
+	return supervise.Runtime{}
+}
+
+// current returns the node's runtime, or the error that no OCI runtime works.
+func (r *runtimes) current(ctx context.Context) (*ociRuntime, error) {
+	if usual := r.usual.Load(); usual.isInstalled() {
+		return usual, nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := r.usual.Load()
+	if before.isInstalled() {
+		return before, nil
+	}
+	if r.failure != nil && time.Since(r.failed) < chooseAgainAfter {
+		return nil, r.failure
+	}
+	choice := r.choice
+	choice.ForeignContainerd = choice.ForeignContainerd && before == nil // the shim can give crun its mounts, at a cost
+	found, err := r.choose(context.WithoutCancel(ctx), choice)
+	if r.failure, r.failed = err, time.Now(); err != nil {
+		return nil, err
+	}
+	if before != nil {
+		r.log.LogAttrs(ctx, slog.LevelWarn, "the OCI runtime was uninstalled: new containers use another", slog.String("before", before.Path),
+			slog.String("now", found.Path))
+	}
+	r.usual.Store(found)
+	return found, nil
 }
 
 func (r *runtimes) choose(ctx context.Context, choice supervise.Choice) (*ociRuntime, error) {
@@ -54,26 +102,31 @@ func runtimeName(asked string) (string, error) {
 }
 
 // find returns the runtime that a container asks for. If that does not work here, it returns the node's and the
-// reason: inspect shows "runc" for every container that names none, and tools create others from that.
+// reason: inspect shows "runc" for every container that names none, and tools create others from that. It returns nil
+// and the reason if no runtime works.
 func (r *runtimes) find(ctx context.Context, asked string) (*ociRuntime, error) {
+	usual, err := r.current(ctx)
+	if err != nil {
+		return nil, err
+	}
 	name, err := runtimeName(asked)
-	if name == "" || name == r.usual.Name {
-		return r.usual, err
+	if name == "" || name == usual.Name {
+		return usual, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.other == nil {
+	if !r.other.isInstalled() || r.other.Name != name {
 		choice := r.choice
-		choice.Name, choice.ForeignContainerd = name, true // containerd runs already, in the mounts of the node's runtime
+		choice.Name, choice.ForeignContainerd = name, false
 		if r.other, err = r.choose(ctx, choice); err != nil {
-			return r.usual, model.Errorf(model.Precondition, "The container runs with %s: %s is not installed or does not work on this machine",
-				r.usual.Name, name)
+			return usual, model.Errorf(model.Precondition, "The container runs with %s: %s is not installed or does not work on this machine",
+				usual.Name, name)
 		}
 	}
 	return r.other, nil
 }
 
-// owner returns the runtime that keeps a container's state in a directory.
+// owner returns the runtime that keeps a container's state in a directory, or nil if that is not installed.
 func (r *runtimes) owner(ctx context.Context, state string) *ociRuntime {
 	name := ""
 	for file, runtime := range map[string]string{"state.json": "runc", "status": "crun"} {
@@ -81,6 +134,17 @@ func (r *runtimes) owner(ctx context.Context, state string) *ociRuntime {
 			name = runtime
 		}
 	}
-	found, _ := r.find(ctx, name) // the node's is the next best
+	found, err := r.find(ctx, name)
+	if err != nil {
+		return nil
+	}
 	return found
+}
+
+// command returns the command line that runs the node's runtime. Without one, running it fails.
+func (r *runtimes) command(ctx context.Context, args ...string) []string {
+	if usual, err := r.current(ctx); err == nil {
+		return usual.Command(args...)
+	}
+	return append([]string{cmp.Or(r.choice.Name, "crun")}, args...)
 }

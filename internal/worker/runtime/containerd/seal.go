@@ -120,24 +120,46 @@ func (e *Engine) Unseal(ctx context.Context, keys runtime.Keys) error {
 	}
 	var errs []error
 	for _, c := range e.all() {
-		if err := c.acquire(ctx); err != nil {
-			return err
-		}
 		errs = append(errs, e.unseal(ctx, c, all))
-		c.release()
 	}
 	return errors.Join(errs...)
 }
 
-// unseal opens a record and makes sure that it is sealed with the first key on disk.
-// The caller has acquired the container.
+// unseal opens a record and makes sure that it is sealed with the first key on disk. It does not wait for a transition of
+// the container, which lasts as long as containerd or the OCI runtime hangs: the record is then saved afterwards.
 func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
-	s := e.view(c)
-	if !s.locked {
-		if s.ofTask() {
+	sealed := e.reveal(ctx, c, keys)
+	save := func() error {
+		if s := e.view(c); s.ofTask() && !s.locked && s.Status != container.StateRemoving {
 			return e.save(s)
 		}
 		return nil
+	}
+	if c.tryAcquire() {
+		defer c.release()
+		if sealed {
+			return nil
+		}
+		return save()
+	}
+	e.background(func(ctx context.Context) {
+		if c.acquire(ctx) != nil {
+			return
+		}
+		defer c.release()
+		if err := save(); err != nil {
+			e.log.LogAttrs(ctx, slog.LevelError, "record of a task's container was not saved", slog.String("container_id", c.id),
+				slog.Any("error", err))
+		}
+	})
+	return nil
+}
+
+// reveal opens a record if it is locked, and reports whether it is known to be sealed with the first key.
+func (e *Engine) reveal(ctx context.Context, c *record, keys [][]byte) bool {
+	s := e.view(c)
+	if !s.locked {
+		return false
 	}
 	plain, err := raftstore.Open(s.Sealed, keys[0])
 	fresh := err == nil
@@ -152,25 +174,26 @@ func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
 		// It belongs to another swarm, or is damaged. It stays as it is, and can be removed.
 		e.log.LogAttrs(ctx, slog.LevelWarn, "record of a task's container cannot be opened", slog.String("container_id", c.id),
 			slog.Any("error", err))
-		return nil
+		return false
 	}
 	h.Mounts = e.relocate(h.Mounts)
 	e.mu.Lock()
+	if e.containers[c.id] != c { // it was removed meanwhile
+		e.mu.Unlock()
+		return false
+	}
 	if e.index.Add(c.id, h.Name) != nil { // another container took the name in the meantime
 		h.Name = c.id
 	}
 	c.reveal(h)
-	s = c.saved
+	s, adopted := c.saved, c.adopted
 	e.mu.Unlock()
-	if isRunning(s) {
+	if isRunning(s) && adopted { // a later adopt rejoins it too
 		e.rejoin(ctx, c, s)
 	} else {
 		e.forward(c)
 	}
-	if fresh {
-		return nil
-	}
-	return e.save(s)
+	return fresh
 }
 
 // errLockedContainer refuses to start a container whose configuration is sealed.

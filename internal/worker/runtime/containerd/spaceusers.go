@@ -80,6 +80,10 @@ func (e *Engine) snapshotUsers(ctx context.Context, size func(rel string) int64)
 	if e.own == nil { // its data is elsewhere
 		return nil
 	}
+	whole := func() []spaceUser { return []spaceUser{{"images and containers", size("containerd/root"), prune}} }
+	if e.boot.cause() != nil {
+		return whole()
+	}
 	ctx, cancel := context.WithTimeout(e.ns(ctx), time.Minute)
 	defer cancel()
 	var images, containers int64
@@ -97,7 +101,7 @@ func (e *Engine) snapshotUsers(ctx context.Context, size func(rel string) int64)
 		err = e.client.ContentStore().Walk(ctx, func(blob content.Info) error { images += blob.Size; return nil })
 	}
 	if err != nil {
-		return []spaceUser{{"images and containers", size("containerd/root"), prune}}
+		return whole()
 	}
 	return []spaceUser{
 		{"images", images + size("buildkit"), prune},

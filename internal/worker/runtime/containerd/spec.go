@@ -16,12 +16,11 @@ import (
 )
 
 // spec builds the OCI specification of a container that is about to start.
-func (e *Engine) spec(ctx context.Context, rootfs []rootMount, s *saved) (*specs.Spec, error) {
+func (e *Engine) spec(ctx context.Context, oci *ociRuntime, rootfs []rootMount, s *saved) (*specs.Spec, error) {
 	m, err := e.machine()
 	if err != nil {
 		return nil, err
 	}
-	oci := e.runtimeOf(ctx, s)
 	m.Runtime = oci.Name
 	c, err := e.specInput(s)
 	if err != nil {
@@ -76,12 +75,6 @@ func (e *Engine) specInput(s *saved) (c *ocispec.Container, err error) {
 		c.SecretEnv, err = e.secrets.Env(s.ID)
 	}
 	return c, err
-}
-
-// runtimeOf returns the OCI runtime that starts a container.
-func (e *Engine) runtimeOf(ctx context.Context, s *saved) *ociRuntime {
-	oci, _ := e.runtimes.find(ctx, s.Host.Runtime) // Create has warned of a substitute
-	return oci
 }
 
 // execSpec describes the process of an exec.

@@ -74,6 +74,9 @@ func (e *Engine) start(ctx context.Context, c *record, again bool) error {
 	if e.view(c).locked {
 		return errLockedContainer(c.id)
 	}
+	if err := e.boot.failure(); err != nil {
+		return err
+	}
 	e.mu.Lock()
 	c.starting = true
 	e.mu.Unlock()
@@ -138,6 +141,10 @@ func (e *Engine) startMounted(ctx context.Context, c *record) error {
 // startTask does the work of a start and undoes it if it fails.
 func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	s := e.view(c)
+	oci, err := e.runtimes.find(ctx, s.Host.Runtime)
+	if oci == nil { // otherwise Create has warned of a substitute
+		return err
+	}
 	if err := errors.Join(e.volumes.CheckMounts(s.Mounts), s.network().CheckLinks(e.linkTargets(&s)),
 		forwarder.CheckRequiredServer(ctx, s.Host.LogConfig.Type, s.Host.LogConfig.Config)); err != nil {
 		return err
@@ -175,7 +182,7 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err := e.shareMemory(&s, undo); err != nil {
 		return err
 	}
-	spec, err := e.spec(ctx, rootfs, &s)
+	spec, err := e.spec(ctx, oci, rootfs, &s)
 	if err != nil {
 		return err
 	}
@@ -188,7 +195,7 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	if err != nil {
 		return err
 	}
-	pid, group, err := e.newTask(ctx, c, rootfs, &s, spec, undo)
+	pid, group, err := e.newTask(ctx, c, oci.Path, rootfs, &s, spec, undo)
 	if err := errors.Join(err, unstage()); err != nil {
 		return err
 	}
@@ -212,7 +219,7 @@ func (e *Engine) startTask(ctx context.Context, c *record) (err error) {
 	err = e.change(c, func(to *saved) {
 		to.Status, to.Pid, to.ExitCode, to.Error, to.OOMKilled = container.StateRunning, int(pid), 0, "", false
 		to.Started, to.Group, to.BootID, to.Sandbox, to.HasNet, to.ManualStop = now, group, e.bootID, s.Sandbox, s.HasNet, false
-		to.Shm = s.Shm
+		to.Shm, to.oomKills = s.Shm, 0
 		to.Health = initialHealth(s.Config)
 	})
 	if err != nil {
@@ -297,9 +304,9 @@ func (e *Engine) connect(ctx context.Context, s *saved, undo *undoList) error {
 }
 
 // newTask makes containerd's container and task in a shim that has room. If the shim turns out to be dead,
-// it tries one other.
+// it tries one other. program is the OCI runtime.
 func (e *Engine) newTask(
-	ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, undo *undoList,
+	ctx context.Context, c *record, program string, rootfs []rootMount, s *saved, spec *specs.Spec, undo *undoList,
 ) (pid uint32, group string, err error) {
 	for attempt := 0; ; attempt++ {
 		g, err := e.groups.join(ctx)
@@ -308,7 +315,7 @@ func (e *Engine) newTask(
 		}
 		step := &undoList{ctx: undo.ctx}
 		step.add(func(context.Context) error { e.groups.leave(g.id, false); return nil })
-		pid, err = e.createTask(ctx, c, rootfs, s, spec, g.id, step)
+		pid, err = e.createTask(ctx, c, program, rootfs, s, spec, g.id, step)
 		if err == nil {
 			undo.steps = append(undo.steps, step.steps...)
 			return pid, g.id, nil
@@ -324,13 +331,13 @@ func (e *Engine) newTask(
 }
 
 func (e *Engine) createTask(
-	ctx context.Context, c *record, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList,
+	ctx context.Context, c *record, program string, rootfs []rootMount, s *saved, spec *specs.Spec, group string, undo *undoList,
 ) (uint32, error) {
 	uid, gid, err := s.UserNS.ToHost(int(spec.Process.User.UID), int(spec.Process.User.GID))
 	if err != nil {
 		return 0, err
 	}
-	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(e.runtimeOf(ctx, s).Path, uint32(uid), uint32(gid)))
+	runcOptions, err := typeurl.MarshalAnyToProto(e.runcOptions(program, uint32(uid), uint32(gid)))
 	if err != nil {
 		return 0, fmt.Errorf("encode runtime options: %w", err)
 	}
@@ -385,6 +392,10 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
+// deleteTimeout is how long deleteTask tries. A shim whose OCI runtime is broken never deletes a task, and the caller has
+// acquired the container.
+const deleteTimeout = 5 * time.Second
+
 // deleteTask kills and deletes a task whatever its state.
 func (e *Engine) deleteTask(ctx context.Context, id string) error {
 	_, err := e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id})
@@ -394,6 +405,8 @@ func (e *Engine) deleteTask(ctx context.Context, id string) error {
 	if _, err := e.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: id, Signal: 9, All: true}); ignoreNotFound(err) != nil {
 		e.log.LogAttrs(ctx, slog.LevelDebug, "leftover task was not killed", slog.String("container_id", id), slog.Any("error", err))
 	}
+	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
+	defer cancel()
 	for {
 		if _, err = e.client.TaskService().Delete(ctx, &tasks.DeleteTaskRequest{ContainerID: id}); ignoreNotFound(err) == nil {
 			return nil

@@ -191,6 +191,9 @@ func gone(err error) bool {
 
 // signal sends sig to a container's main process.
 func (e *Engine) signal(ctx context.Context, c *record, sig unix.Signal) error {
+	if err := e.boot.await(ctx); err != nil {
+		return err
+	}
 	e.emit(c, events.ActionKill, "signal", strconv.Itoa(int(sig)))
 	_, err := e.client.TaskService().Kill(ctx, &tasks.KillRequest{ContainerID: c.id, Signal: uint32(sig)})
 	if err == nil {

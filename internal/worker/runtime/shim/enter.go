@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 
@@ -20,6 +21,24 @@ const (
 	cgroups = "/sys/fs/cgroup"
 	unified = "unified" // the hierarchy of cgroup2 in it
 )
+
+// Hybrid reports whether a cgroup2 hierarchy is mounted beside cgroup v1.
+func Hybrid() bool {
+	var root, beside unix.Statfs_t
+	if unix.Statfs(cgroups, &root) != nil || root.Type == unix.CGROUP2_SUPER_MAGIC {
+		return false
+	}
+	return unix.Statfs(filepath.Join(cgroups, unified), &beside) == nil && beside.Type == unix.CGROUP2_SUPER_MAGIC
+}
+
+// enterFor has a command of crun run through EnterCommand if the shim does not have those mounts already. That is the case
+// if containerd was started for runc, or before any runtime was installed.
+func enterFor(cmd *exec.Cmd) {
+	if filepath.Base(cmd.Args[0]) == "crun" && Hybrid() {
+		self := fmt.Sprintf("/proc/%d/exe", os.Getpid())
+		cmd.Path, cmd.Args = self, append([]string{self, EnterCommand, cmd.Path}, cmd.Args[1:]...)
+	}
+}
 
 // Enter implements EnterCommand. It returns only if it fails.
 func Enter(argv []string) error {

@@ -19,6 +19,8 @@ import (
 //
 // The copy also keeps AppArmor 4 from attaching its profile for crun. With no-new-privileges, the container's profile
 // would be stacked on that one, and deny signals between the container's processes.
+//
+// A runtime that is uninstalled stays usable for the containers that it has created, which no other runtime can manage.
 type sealed struct {
 	mu       sync.Mutex
 	programs map[string]sealedProgram // by path
@@ -27,30 +29,34 @@ type sealed struct {
 type sealedProgram struct {
 	is   os.FileInfo // the file when it was copied
 	copy *os.File    // nil if it runs from its file
+	file *os.File    // the file, if there is no copy; may be nil
 }
 
-// use has cmd run the copy of its program. Without a copy, it runs the file.
+// use has cmd run the copy of its program. Without a copy, it runs the file, also after that was removed.
 func (s *sealed) use(cmd *exec.Cmd) {
 	is, err := os.Stat(cmd.Path)
-	if err != nil {
-		return // starting the command will report the error
-	}
+	removed := err != nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p, ok := s.programs[cmd.Path]
-	if !ok || !os.SameFile(p.is, is) || p.is.Size() != is.Size() || !p.is.ModTime().Equal(is.ModTime()) {
+	if !removed && (!ok || !os.SameFile(p.is, is) || p.is.Size() != is.Size() || !p.is.ModTime().Equal(is.ModTime())) {
 		// The copy of a file that was replaced stays open: a command may be about to run it.
 		p = sealedProgram{is: is}
 		if p.copy, err = sealProgram(cmd.Path); err != nil {
 			p.copy = nil
+			p.file, _ = os.Open(cmd.Path) // starting the command will report the error
 		}
 		if s.programs == nil {
 			s.programs = map[string]sealedProgram{}
 		}
 		s.programs[cmd.Path] = p
 	}
-	if p.copy != nil {
-		cmd.Path = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), p.copy.Fd())
+	from := p.copy
+	if from == nil && removed {
+		from = p.file
+	}
+	if from != nil {
+		cmd.Path = fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), from.Fd())
 	}
 }
 

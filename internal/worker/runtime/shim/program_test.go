@@ -56,8 +56,17 @@ func TestProgramRunsFromSealedCopy(t *testing.T) {
 	if runs(t, s, path); s.programs[path].copy == first {
 		t.Error("the old program runs after an upgrade")
 	}
+	remove := func() {
+		t.Helper()
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+		runs(t, s, path)
+	}
+	remove()
 	write("#!" + shell + "\nexec " + shell + ` "$@"` + "\n")
 	if got := runs(t, s, path); strings.HasPrefix(got, "/memfd:") {
 		t.Errorf("a script runs from %s", got)
 	}
+	remove()
 }

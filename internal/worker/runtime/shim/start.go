@@ -33,6 +33,7 @@ func (s starter) StartLocked(cmd *exec.Cmd) (chan runc.Exit, error) {
 func (s starter) unlessDone(cmd *exec.Cmd, run func(*exec.Cmd) (chan runc.Exit, error)) (chan runc.Exit, error) {
 	if !runInProcess(cmd.Args) {
 		s.programs.use(cmd)
+		enterFor(cmd)
 		return run(cmd)
 	}
 	ended := make(chan runc.Exit, 1)

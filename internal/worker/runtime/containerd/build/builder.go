@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/buildcontext"
 	"github.com/skep-dev/skep/internal/worker/runtime"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
 
 // idleTime is how long the program waits for the next request. Builds come in series.
@@ -33,14 +34,14 @@ const idleTime = 5 * time.Minute
 type Config struct {
 	// Program returns the path of skep-buildkit, or an error that says how to install it.
 	Program func() (string, error)
-	// Command returns the command line that runs a program where the OCI runtime works.
-	Command func(program string, args ...string) []string
 	// Dir holds the cache, State sockets and other transient state. A socket's path has at most 108 bytes.
 	Dir, State string
 	// Containerd is the socket of containerd, where images are in Namespace, unpacked by Snapshotter.
 	Containerd, Namespace, Snapshotter string
-	// Runtime is the path of the OCI runtime, CgroupParent the cgroup below which build steps run.
-	Runtime, CgroupParent string
+	// Runtime returns the OCI runtime.
+	Runtime func(ctx context.Context) (supervise.Runtime, error)
+	// CgroupParent is the cgroup below which build steps run.
+	CgroupParent string
 	// AppArmor makes sure that the profile of build steps is loaded and returns its name; empty for none.
 	AppArmor func() (string, error)
 	// HostGateway returns the address that host-gateway resolves to; zero selects the default.
@@ -79,12 +80,17 @@ func (b *Builder) use(ctx context.Context) (_ *process, done func(), err error) 
 	if b.closed {
 		return nil, nil, model.Errorf(model.Unavailable, "the daemon is shutting down")
 	}
-	if p := b.process; p != nil && b.users == 0 && !slices.Equal(p.proxies, b.cfg.Proxies()) { // it reads them at its start
+	oci, err := b.cfg.Runtime(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The program gets these at its start.
+	if p := b.process; p != nil && b.users == 0 && (p.runtime.Path != oci.Path || !slices.Equal(p.proxies, b.cfg.Proxies())) {
 		p.end()
 		<-p.ended
 	}
 	if b.process == nil || b.process.hasEnded() {
-		if b.process, err = start(ctx, &b.cfg); err != nil {
+		if b.process, err = start(ctx, &b.cfg, oci); err != nil {
 			return nil, nil, err
 		}
 		b.cache = nil

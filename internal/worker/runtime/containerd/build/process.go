@@ -19,6 +19,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/core/model"
 	proc "github.com/skep-dev/skep/internal/platform/process"
+	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
 
 // endTimeout is how long the program may take to end by itself.
@@ -34,6 +35,7 @@ type process struct {
 	logPath   string
 	logBegin  int64    // where this process's part of the log begins
 	proxies   []string // in its environment
+	runtime   supervise.Runtime
 	ended     chan struct{}
 }
 
@@ -48,7 +50,7 @@ type settings struct {
 }
 
 // start starts the program.
-func start(ctx context.Context, cfg *Config) (_ *process, err error) {
+func start(ctx context.Context, cfg *Config, oci supervise.Runtime) (_ *process, err error) {
 	program, err := cfg.Program()
 	if err != nil {
 		return nil, err
@@ -60,7 +62,7 @@ func start(ctx context.Context, cfg *Config) (_ *process, err error) {
 	}
 	s := settings{
 		Root: cfg.Dir, State: filepath.Join(cfg.State, "w"), Daemon: filepath.Join(cfg.State, "d.sock"),
-		Containerd: cfg.Containerd, Namespace: cfg.Namespace, Snapshotter: cfg.Snapshotter, Runtime: cfg.Runtime, CgroupParent: cfg.CgroupParent,
+		Containerd: cfg.Containerd, Namespace: cfg.Namespace, Snapshotter: cfg.Snapshotter, Runtime: oci.Path, CgroupParent: cfg.CgroupParent,
 		Debug: cfg.Log.Enabled(ctx, slog.LevelDebug),
 	}
 	if s.AppArmor, err = cfg.AppArmor(); err != nil {
@@ -76,7 +78,7 @@ func start(ctx context.Context, cfg *Config) (_ *process, err error) {
 	}
 	p := &process{
 		callbacks: &http.Server{Handler: a.routes(), ReadHeaderTimeout: time.Minute},
-		logPath:   filepath.Join(cfg.Dir, "buildkit.log"), proxies: cfg.Proxies(), ended: make(chan struct{}),
+		logPath:   filepath.Join(cfg.Dir, "buildkit.log"), proxies: cfg.Proxies(), runtime: oci, ended: make(chan struct{}),
 	}
 	go func() { _ = p.callbacks.Serve(asked) }() // until it is closed
 	defer func() {
@@ -120,7 +122,7 @@ func (p *process) run(ctx context.Context, cfg *Config, program string, s settin
 	if info, err := log.Stat(); err == nil {
 		p.logBegin = info.Size()
 	}
-	argv := cfg.Command(program)
+	argv := p.runtime.InMountNamespace(program)
 	p.cmd = proc.Detached(argv[0], argv[1:], log)
 	p.cmd.ExtraFiles = []*os.File{socket}
 	p.cmd.Env = append(os.Environ(), p.proxies...)

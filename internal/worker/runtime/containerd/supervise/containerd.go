@@ -20,6 +20,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/process"
 )
 
+// ErrSilent is returned by Start if containerd runs, but does not answer in time.
+var ErrSilent = errors.New("containerd does not answer")
+
 // Config says where a containerd lives. All fields must be set.
 type Config struct {
 	// Dir holds containerd's data, its configuration, its log and the file with its process id.
@@ -37,15 +40,17 @@ type Config struct {
 // this process ends; its pid file lets the next process find it.
 type Containerd struct {
 	cfg     Config
-	runtime Runtime
+	runtime func() Runtime
 	met     process.Process // the process last seen with its socket; owned by Run once it runs
+	silent  time.Time       // since when it has not answered Start; zero if it has
+	unsaved atomic.Int64    // its process id, if the pid file could not be written
 	ending  atomic.Bool     // Stop was called: it is not started again
 	// unsteady is the time of the last restart in a crash loop; nil if there was none.
 	unsteady atomic.Pointer[time.Time]
 }
 
-// New returns a Containerd that uses the OCI runtime r. Start starts it.
-func New(cfg Config, r Runtime) *Containerd { return &Containerd{cfg: cfg, runtime: r} }
+// New returns a Containerd that is started in the mounts that the OCI runtime of that moment needs. Start starts it.
+func New(cfg Config, r func() Runtime) *Containerd { return &Containerd{cfg: cfg, runtime: r} }
 
 // Address returns the path of its socket.
 func (c *Containerd) Address() string { return filepath.Join(c.cfg.State, "containerd.sock") }
@@ -83,7 +88,7 @@ state = {{printf "%q" .State}}
 `
 
 // Start makes sure that containerd runs and answers: it finds the one that a former process started,
-// or starts one.
+// or starts one. After an error it may be called again.
 func (c *Containerd) Start(ctx context.Context) error {
 	if err := c.findLost(); err != nil {
 		return err
@@ -100,13 +105,30 @@ func (c *Containerd) Start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.answer(ctx); err != nil {
-		return err
+	if c.silent.IsZero() {
+		c.silent = time.Now()
 	}
+	if err := c.answer(ctx); err != nil {
+		return errors.Join(err, c.killIfHung(context.WithoutCancel(ctx)))
+	}
+	c.silent = time.Time{}
 	if p, err := process.Find(c.pid()); err == nil { // else it has ended since, and is started again
 		c.met = p
 	}
 	return nil
+}
+
+// killIfHung kills a containerd that has not answered for startTimeout, so that the next Start launches another.
+// Containers keep running.
+func (c *Containerd) killIfHung(ctx context.Context) error {
+	p, err := process.Find(c.pid())
+	if err != nil || time.Since(c.silent) < startTimeout {
+		return nil //nolint:nilerr // it has ended
+	}
+	c.cfg.Log.LogAttrs(ctx, slog.LevelError, "killing containerd, which does not answer", slog.Int("pid", p.PID))
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	return p.Kill(ctx)
 }
 
 // answer waits until containerd responds.
@@ -128,19 +150,19 @@ func (c *Containerd) answer(ctx context.Context) error {
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("wait for containerd: %w", err)
+			return ErrSilent
 		}
 	}
 }
 
 // pid returns the process id of our running containerd, 0 if there is none.
 func (c *Containerd) pid() int {
-	b, err := os.ReadFile(filepath.Join(c.cfg.Dir, "pid"))
-	if err != nil {
-		return 0
+	pid := int(c.unsaved.Load())
+	if pid == 0 {
+		b, _ := os.ReadFile(filepath.Join(c.cfg.Dir, "pid")) // without a valid file there is no number
+		pid, _ = strconv.Atoi(strings.TrimSpace(string(b)))
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
-	if err != nil || pid <= 1 {
+	if pid <= 1 {
 		return 0
 	}
 	// Guard against PID reuse: our process has our configuration file on its command line.
@@ -178,10 +200,12 @@ func (c *Containerd) launch(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("write containerd configuration: %w", err)
 	}
-	if err := os.WriteFile(c.config(), []byte(text.String()), 0o600); err != nil {
-		return fmt.Errorf("write containerd configuration: %w", err)
+	if old, _ := os.ReadFile(c.config()); string(old) != text.String() { // the disk may be full
+		if err := os.WriteFile(c.config(), []byte(text.String()), 0o600); err != nil {
+			return fmt.Errorf("write containerd configuration: %w", err)
+		}
 	}
-	if c.runtime.enter != "" {
+	if c.runtime().enter != "" {
 		if err := shareMounts(); err != nil {
 			return err
 		}
@@ -191,13 +215,15 @@ func (c *Containerd) launch(ctx context.Context) error {
 		return fmt.Errorf("start containerd: %w", err)
 	}
 	defer func() { _ = logFile.Close() }() // the child has its own descriptor
-	argv := c.runtime.wrap(c.cfg.Program, "--config", c.config(), "--log-level", "warn")
+	argv := c.runtime().wrap(c.cfg.Program, "--config", c.config(), "--log-level", "warn")
 	cmd := process.Detached(argv[0], argv[1:], logFile)
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start containerd: %w", err)
 	}
 	go func() { _ = cmd.Wait() }() // reap it if it ends before us; supervise sees that it is gone
-	return c.writePID(cmd.Process.Pid)
+	c.silent = time.Time{}
+	c.savePID(cmd.Process.Pid)
+	return nil
 }
 
 // shareMounts makes mounts propagate between our namespace and containerd's. Machines with systemd have it so from the
@@ -215,7 +241,7 @@ func shareMounts() error {
 // Isolated reports whether mounts cannot propagate out of containerd's mount namespace. That is the case for a
 // containerd that Skep 0.10 or older started for crun beside cgroup v1.
 func (c *Containerd) Isolated() bool {
-	if c.runtime.enter == "" {
+	if c.runtime().enter == "" {
 		return false
 	}
 	shared, err := rootShared(strconv.Itoa(c.pid()))

@@ -1,7 +1,9 @@
 package supervise
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +14,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/atomicfile"
 	"github.com/skep-dev/skep/internal/platform/programs"
 )
+
+// ErrMoved is returned by Start if the data root was moved while containerd ran.
+var ErrMoved = errors.New("containerd still uses the data root under its former path")
 
 // oldName is that of the containerd which Skep 0.2 started. It may run on under a newer daemon.
 const oldName = "containerd"
@@ -46,7 +51,8 @@ func (c *Containerd) findLost() error {
 		if err != nil {
 			return fmt.Errorf("look for containerd: %w", err)
 		}
-		return c.writePID(pid)
+		c.savePID(pid)
+		return nil
 	}
 	return nil
 }
@@ -61,14 +67,17 @@ func (c *Containerd) checkNotMoved(proc string, args []string) error {
 		return nil //nolint:nilerr // it belongs to another data root
 	}
 	former := filepath.Dir(filepath.Dir(args[i]))
-	return model.Errorf(model.Precondition, "containerd still uses the data root under its former path %s: restart the machine, "+
-		"or move the directory back and run `skep down --data-root %s` before moving it", former, former)
+	return model.Errorf(model.Precondition, "%w %s: restart the machine, "+
+		"or move the directory back and run `skep down --data-root %s` before moving it", ErrMoved, former, former)
 }
 
-// writePID writes the pid file atomically, so that a concurrent reader does not conclude that containerd is down.
-func (c *Containerd) writePID(pid int) error {
+// savePID writes the pid file atomically, so that a concurrent reader does not conclude that containerd is down. On a
+// full disk it only remembers the number, and the next daemon uses findLost.
+func (c *Containerd) savePID(pid int) {
 	if err := atomicfile.Write(filepath.Join(c.cfg.Dir, "pid"), []byte(strconv.Itoa(pid)+"\n"), 0o600); err != nil {
-		return fmt.Errorf("write containerd pid: %w", err)
+		c.cfg.Log.Warn("the pid file of containerd was not written", slog.Any("error", err))
+		c.unsaved.Store(int64(pid))
+		return
 	}
-	return nil
+	c.unsaved.Store(0)
 }

@@ -6,8 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
+	"time"
 
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/platform/checks"
@@ -20,7 +19,7 @@ type Runtime struct {
 	Name    string // crun or runc
 	Path    string
 	Version string
-	// Warnings say why others were not chosen.
+	// Warnings say why others that are installed were not chosen.
 	Warnings []string
 	// enter is the shim if the runtime must run without the cgroup2 hierarchy beside v1: the shim
 	// starts it so.
@@ -47,15 +46,15 @@ func Choose(ctx context.Context, cfg Choice) (Runtime, error) {
 	if cfg.Name != "" {
 		candidates = []string{cfg.Name}
 	}
-	var warnings []string
+	var missing, warnings []string
 	for _, name := range candidates {
 		paths := installed(cfg.Programs, name)
 		if len(paths) == 0 {
-			warnings = append(warnings, fmt.Sprintf("OCI runtime %s is not installed", name))
+			missing = append(missing, fmt.Sprintf("OCI runtime %s is not installed", name))
 		}
 		for _, path := range paths {
 			r := Runtime{Name: name, Path: path, Version: runtimeVersion(ctx, path)}
-			if name == "crun" && hybrid() {
+			if name == "crun" && shim.Hybrid() {
 				r.enter = cfg.Shim
 			}
 			if r.enter != "" && cfg.ForeignContainerd {
@@ -72,7 +71,7 @@ func Choose(ctx context.Context, cfg Choice) (Runtime, error) {
 		}
 	}
 	return Runtime{}, model.Errorf(model.Unavailable, "no OCI runtime works on this machine: %s. To install one: %s",
-		strings.Join(warnings, "; "), programs.InstallCommand(candidates[0]))
+		strings.Join(append(warnings, missing...), "; "), programs.InstallCommand(candidates[0]))
 }
 
 // installed returns the paths of an OCI runtime: the distribution's, which gets its fixes, before one
@@ -88,16 +87,9 @@ func installed(own programs.Finder, name string) []string {
 	return paths
 }
 
-// hybrid reports whether a cgroup2 hierarchy is mounted beside cgroup v1.
-func hybrid() bool {
-	var root, unified unix.Statfs_t
-	if unix.Statfs("/sys/fs/cgroup", &root) != nil || root.Type == unix.CGROUP2_SUPER_MAGIC {
-		return false
-	}
-	return unix.Statfs("/sys/fs/cgroup/unified", &unified) == nil && unified.Type == unix.CGROUP2_SUPER_MAGIC
-}
-
 func runtimeVersion(ctx context.Context, path string) string {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
 	out, err := exec.CommandContext(ctx, path, "--version").Output()
 	if err != nil {
 		return ""

@@ -15,6 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
+func noRuntime() Runtime { return Runtime{} }
+
 // program writes a shell script into a directory.
 func program(t *testing.T, dir, name, script string) {
 	t.Helper()
@@ -35,7 +37,7 @@ func TestChoose(t *testing.T) {
 	}{
 		{"both work", "", works, works, "crun", ""},
 		{"crun does not", "", fails, works, "runc", "crun does not work on this machine: exit status 1: no cgroups"},
-		{"crun is not there", "", "", works, "runc", "crun is not installed"},
+		{"crun is not there", "", "", works, "runc", ""},
 		{"one is asked for", "runc", works, works, "runc", ""},
 		{"none works", "", fails, "", "", "runc is not installed"},
 	} {
@@ -93,7 +95,7 @@ func TestContainerdExitsAtStart(t *testing.T) {
 	c := New(Config{
 		Dir: dir, State: t.TempDir(), Program: filepath.Join(bin, "skep-containerd"), Snapshotter: "overlayfs",
 		Log: slog.New(slog.DiscardHandler),
-	}, Runtime{})
+	}, noRuntime)
 	err := c.Start(t.Context())
 	if err == nil || !strings.Contains(err.Error(), c.LogPath()) {
 		t.Errorf("%v", err)
@@ -122,7 +124,7 @@ func TestDamagedDataIsSetAside(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var log bytes.Buffer
 			dir := t.TempDir()
-			ctd := New(Config{Dir: dir, Snapshotter: "overlayfs", Log: slog.New(slog.NewTextHandler(&log, nil))}, Runtime{})
+			ctd := New(Config{Dir: dir, Snapshotter: "overlayfs", Log: slog.New(slog.NewTextHandler(&log, nil))}, noRuntime)
 			for _, db := range []string{meta, snapshots} {
 				path := filepath.Join(dir, "root", db)
 				if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
