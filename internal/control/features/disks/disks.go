@@ -1,4 +1,5 @@
-// Package disks serves `skep disk auto-prune`. The nodes remove the images; there is no state here.
+// Package disks serves `skep disk auto-prune`: it reads and writes the setting in the swarm's state, and has no state of its
+// own. Removing the images is left to the nodes, which learn the setting from control/copier when they are low on space.
 package disks
 
 import (
