@@ -48,7 +48,9 @@ type Event struct {
 	Count  uint32 `protobuf:"varint,11,opt,name=count,proto3" json:"count,omitempty"`
 	Secret string `protobuf:"bytes,12,opt,name=secret,proto3" json:"secret,omitempty"`
 	// The host name of a certificate.
-	Host          string `protobuf:"bytes,13,opt,name=host,proto3" json:"host,omitempty"`
+	Host string `protobuf:"bytes,13,opt,name=host,proto3" json:"host,omitempty"`
+	// For the types problem-began and problem-ended: the key of the problem, CODE/NAME. Requires feature level 21.
+	Problem       string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +176,13 @@ func (x *Event) GetHost() string {
 	return ""
 }
 
+func (x *Event) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // EventChunk is the payload of a resource of kind skep.events. Requires feature level 11.
 type EventChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -287,7 +296,7 @@ var File_skep_v1_events_proto protoreflect.FileDescriptor
 
 const file_skep_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xb5\x02\n" +
+	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcf\x02\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -302,7 +311,8 @@ const file_skep_v1_events_proto_rawDesc = "" +
 	" \x01(\tR\x06volume\x12\x14\n" +
 	"\x05count\x18\v \x01(\rR\x05count\x12\x16\n" +
 	"\x06secret\x18\f \x01(\tR\x06secret\x12\x12\n" +
-	"\x04host\x18\r \x01(\tR\x04host\"g\n" +
+	"\x04host\x18\r \x01(\tR\x04host\x12\x18\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\"g\n" +
 	"\n" +
 	"EventChunk\x12&\n" +
 	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06events\x12\x14\n" +

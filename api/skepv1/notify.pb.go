@@ -228,7 +228,9 @@ type Announcement struct {
 	// The affected object, such as "service web".
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	// True for an event, whose end is not announced.
-	Event         bool `protobuf:"varint,3,opt,name=event,proto3" json:"event,omitempty"`
+	Event bool `protobuf:"varint,3,opt,name=event,proto3" json:"event,omitempty"`
+	// When an outage was announced; not set if it was not, because another one had been. Requires feature level 21.
+	AnnouncedAt   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=announced_at,json=announcedAt,proto3" json:"announced_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -282,6 +284,13 @@ func (x *Announcement) GetEvent() bool {
 		return x.Event
 	}
 	return false
+}
+
+func (x *Announcement) GetAnnouncedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AnnouncedAt
+	}
+	return nil
 }
 
 // Notification is one message.
@@ -875,11 +884,12 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"rejectedAt\x1aN\n" +
 	"\tOpenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
-	"\x05value\x18\x02 \x01(\v2\x15.skep.v1.AnnouncementR\x05value:\x028\x01\"R\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.skep.v1.AnnouncementR\x05value:\x028\x01\"\x91\x01\n" +
 	"\fAnnouncement\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
-	"\x05event\x18\x03 \x01(\bR\x05event\"\x7f\n" +
+	"\x05event\x18\x03 \x01(\bR\x05event\x12=\n" +
+	"\fannounced_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vannouncedAt\"\x7f\n" +
 	"\fNotification\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12/\n" +
@@ -959,24 +969,25 @@ var file_skep_v1_notify_proto_depIdxs = []int32{
 	14, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
 	3,  // 2: skep.v1.NotifyRecord.queue:type_name -> skep.v1.Notification
 	15, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
-	15, // 4: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
-	4,  // 5: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
-	0,  // 6: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
-	9,  // 7: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
-	2,  // 8: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
-	5,  // 9: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
-	7,  // 10: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
-	10, // 11: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
-	12, // 12: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
-	6,  // 13: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
-	8,  // 14: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
-	11, // 15: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
-	13, // 16: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
-	13, // [13:17] is the sub-list for method output_type
-	9,  // [9:13] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
+	15, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
+	4,  // 6: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
+	0,  // 7: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
+	9,  // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
+	2,  // 9: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
+	5,  // 10: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
+	7,  // 11: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
+	10, // 12: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
+	12, // 13: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
+	6,  // 14: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
+	8,  // 15: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
+	11, // 16: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
+	13, // 17: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_notify_proto_init() }

@@ -37,7 +37,7 @@ type PlanStackRequest struct {
 	Services [][]byte `protobuf:"bytes,6,rep,name=services,proto3" json:"services,omitempty"`
 	// Names of services that the files define in profiles that are not active. They are never pruned.
 	Inactive []string `protobuf:"bytes,7,rep,name=inactive,proto3" json:"inactive,omitempty"`
-	// Return only the steps that concern privileged objects, with their privilege and no action. Needs the role admin.
+	// Return only the steps that concern privileged objects, with their privilege and the action keep. Needs the role admin.
 	OnlyPrivileges bool `protobuf:"varint,8,opt,name=only_privileges,json=onlyPrivileges,proto3" json:"only_privileges,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

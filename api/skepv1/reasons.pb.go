@@ -62,6 +62,8 @@ const (
 	StatusReason_CODE_FORMER_MOUNT StatusReason_Code = 42
 	// Its health check never succeeded. This code accompanies CODE_UNHEALTHY.
 	StatusReason_CODE_NEVER_HEALTHY StatusReason_Code = 43
+	// Its program has not run, because its node cannot start tasks, as with a full disk.
+	StatusReason_CODE_NODE_CANNOT_START StatusReason_Code = 44
 	// A node stopped responding together with most others.
 	StatusReason_CODE_MASS_OUTAGE StatusReason_Code = 60
 	StatusReason_CODE_SHUT_DOWN   StatusReason_Code = 61
@@ -92,6 +94,7 @@ var (
 		41: "CODE_UNHEALTHY",
 		42: "CODE_FORMER_MOUNT",
 		43: "CODE_NEVER_HEALTHY",
+		44: "CODE_NODE_CANNOT_START",
 		60: "CODE_MASS_OUTAGE",
 		61: "CODE_SHUT_DOWN",
 		62: "CODE_LEASES_EXPIRED",
@@ -117,6 +120,7 @@ var (
 		"CODE_UNHEALTHY":              41,
 		"CODE_FORMER_MOUNT":           42,
 		"CODE_NEVER_HEALTHY":          43,
+		"CODE_NODE_CANNOT_START":      44,
 		"CODE_MASS_OUTAGE":            60,
 		"CODE_SHUT_DOWN":              61,
 		"CODE_LEASES_EXPIRED":         62,
@@ -227,12 +231,12 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xcf\x05\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xeb\x05\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
-	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\xb9\x04\n" +
+	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\xd5\x04\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -253,7 +257,8 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x0fCODE_NODE_FAULT\x10(\x12\x12\n" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
 	"\x11CODE_FORMER_MOUNT\x10*\x12\x16\n" +
-	"\x12CODE_NEVER_HEALTHY\x10+\x12\x14\n" +
+	"\x12CODE_NEVER_HEALTHY\x10+\x12\x1a\n" +
+	"\x16CODE_NODE_CANNOT_START\x10,\x12\x14\n" +
 	"\x10CODE_MASS_OUTAGE\x10<\x12\x12\n" +
 	"\x0eCODE_SHUT_DOWN\x10=\x12\x17\n" +
 	"\x13CODE_LEASES_EXPIRED\x10>B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

@@ -170,6 +170,7 @@ func Levels() []LevelSpec {
 			"skep.v1.BackupTarget.swarm_requests", "skep.v1.SwarmPolicy.grants",
 			"skep.v1.StackVariables.authors", "skep.v1.ServiceRollouts.created_level", "skep.v1.PlanStackRequest.only_privileges",
 			"skep.v1.AutoPrune.on",
+			"skep.v1.Event.problem", "skep.v1.Announcement.announced_at",
 		}},
 	}
 }

@@ -36,6 +36,7 @@ const (
 	Unhealthy             = skepv1.StatusReason_CODE_UNHEALTHY
 	NeverHealthy          = skepv1.StatusReason_CODE_NEVER_HEALTHY
 	FormerMount           = skepv1.StatusReason_CODE_FORMER_MOUNT
+	NodeCannotStart       = skepv1.StatusReason_CODE_NODE_CANNOT_START
 )
 
 // The codes of nodes.
