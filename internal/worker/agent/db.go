@@ -39,6 +39,24 @@ type database struct {
 	db   *bbolt.DB
 	keys Keys  // nil leaves the records unencrypted
 	lost error // why earlier tasks were lost; nil if they were not
+	// failed, which may be nil, is called when a write has failed or hangs.
+	failed func(error)
+	guard  stallGuard
+}
+
+// write runs a transaction, which may be batched with others.
+func (d *database) write(change func(*bbolt.Tx) error) error {
+	err := d.guard.do(func() error { return d.db.Batch(change) })
+	if err == nil {
+		return nil
+	}
+	if !errors.Is(err, errHangs) {
+		err = fmt.Errorf("its task database cannot be written: %w", err)
+	}
+	if d.failed != nil {
+		d.failed(err)
+	}
+	return &hostError{err}
 }
 
 // seal encrypts a record for storage.
@@ -223,7 +241,7 @@ func (d *database) put(tasks ...*api.Task) error {
 		}
 		records = append(records, record{id: []byte(task.GetId()), data: rawTask, status: rawStatus})
 	}
-	return d.db.Batch(func(tx *bbolt.Tx) error {
+	return d.write(func(tx *bbolt.Tx) error {
 		for _, r := range records {
 			b, err := tasksOf(tx).CreateBucketIfNotExists(r.id)
 			if err != nil {
@@ -247,7 +265,7 @@ func (d *database) putStatus(id string, status *api.TaskStatus) error {
 	if raw, err = d.seal(raw); err != nil {
 		return fmt.Errorf("store task status: %w", err)
 	}
-	return d.db.Batch(func(tx *bbolt.Tx) error {
+	return d.write(func(tx *bbolt.Tx) error {
 		b := tasksOf(tx).Bucket([]byte(id))
 		if b == nil {
 			return nil // removed in the meantime
@@ -258,7 +276,7 @@ func (d *database) putStatus(id string, status *api.TaskStatus) error {
 
 // remove deletes a task.
 func (d *database) remove(id string) error {
-	return d.db.Batch(func(tx *bbolt.Tx) error {
+	return d.write(func(tx *bbolt.Tx) error {
 		//nolint:staticcheck // the name is kept for compatibility
 		if err := tasksOf(tx).DeleteBucket([]byte(id)); err != nil && !errors.Is(err, bbolt.ErrBucketNotFound) {
 			return err

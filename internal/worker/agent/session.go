@@ -46,7 +46,9 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	client := api.NewDispatcherClient(conn)
 	late := time.AfterFunc(callTimeout, func() { cancel(errors.New("session registration timed out")) })
 	defer late.Stop()
-	stream, err := client.Session(ctx, &api.SessionRequest{Description: description, SessionId: *id})
+	announced, startFault := proto.CloneOf(description), a.worker.host.fault()
+	nodespec.SetStartFault(announced, startFault)
+	stream, err := client.Session(ctx, &api.SessionRequest{Description: announced, SessionId: *id})
 	if err != nil {
 		return false, err
 	}
@@ -70,6 +72,7 @@ func (a *Agent) session(ctx context.Context, id *string) (registered bool, err e
 	g.run(func() error { return a.watchDescription(ctx, description) })
 	g.run(func() error { return a.logs(ctx, conn) })
 	g.run(func() error { return a.reportFaults(ctx, conn) })
+	g.run(func() error { return a.reportStartFault(ctx, conn, *id, startFault) })
 	g.run(func() error { return accepted.listen(ctx) })
 	g.run(func() error { return a.reportVolumes(ctx, conn) })
 	if a.fence != nil {

@@ -128,10 +128,7 @@ func (m *managed) remove() {
 }
 
 func (m *managed) interrupt(cancel context.CancelFunc) {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	signal(m.wake)
 	if cancel != nil {
 		cancel()
 	}
@@ -191,12 +188,16 @@ func (m *managed) run(ctx context.Context) {
 
 // apply makes the outcome of an action the task's status.
 func (m *managed) apply(ctx context.Context, task *api.Task, status *api.TaskStatus, err error, cancelled bool) {
+	fault, byHost := errors.AsType[*hostError](err)
 	switch {
 	case err == nil && status == nil:
 		m.retry.Reset()
 		return
 	case err != nil && (cancelled || ctx.Err() != nil):
 		return // the desired state changed; choose the next action again
+	case byHost:
+		status = m.rejection(task, fault)
+		m.log.Warn("task rejected", slog.String("error", status.GetErr()))
 	case err != nil && temporary(err):
 		after := m.retry.NextAfter(wanted(err))
 		m.log.Warn("task action failed, trying again", slog.Any("error", err), slog.Duration("after", after))
@@ -273,11 +274,16 @@ func (m *managed) do(ctx context.Context, task *api.Task, action lifecycle.Actio
 	case lifecycle.Rest:
 		return nil, nil //nolint:nilnil // nothing to do
 	}
+	if action == lifecycle.Prepare {
+		if err := m.awaitHost(task); err != nil {
+			return nil, err
+		}
+	}
 	// Without a record, a restarted daemon would not manage a new container. One that exists must be handled anyway.
 	if !m.stored {
 		err := m.w.db.put(task)
 		if m.stored = err == nil; err != nil && action == lifecycle.Prepare {
-			return nil, fmt.Errorf("store the task on its node: %w", err)
+			return nil, m.blame(ctx, fmt.Errorf("store the task on its node: %w", err))
 		}
 	}
 	if task.GetSpec().GetAttachment() != nil {
@@ -339,6 +345,9 @@ func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	} else if id, err = m.pullAndCreate(ctx, task); err != nil {
 		return nil, err
 	}
+	if err := m.checkBeforeSwitch(ctx, task); err != nil {
+		return nil, err
+	}
 	s := newStatus(task.GetStatus(), api.TaskState_READY, m.w.cfg.Clock())
 	if id != "" {
 		s.RuntimeStatus = &api.TaskStatus_Container{Container: &api.ContainerStatus{ContainerId: id}}
@@ -354,7 +363,7 @@ func (m *managed) pullAndCreate(ctx context.Context, task *api.Task) (string, er
 		return "", err
 	}
 	for _, one := range imageSpecs(task.GetSpec().GetContainer()) {
-		if err := m.pull(ctx, one); err != nil {
+		if err := m.pullStep(ctx, one); err != nil {
 			return "", reason.Wrap(err, reason.New(reason.ImageUnavailable))
 		}
 	}
@@ -393,15 +402,19 @@ func (m *managed) create(ctx context.Context, task *api.Task, opts *runtime.Crea
 	}
 	defer release()
 	var id string
-	var warnings []string
-	err = m.w.mounting(task, func() (err error) {
+	create := func(ctx context.Context) (err error) {
+		var warnings []string
 		id, warnings, err = m.w.cfg.Engine.Create(ctx, *opts)
+		for _, w := range warnings {
+			m.log.Warn("container created with a warning", slog.String("warning", w))
+		}
 		return err
-	})
-	for _, w := range warnings {
-		m.log.Warn("container created with a warning", slog.String("warning", w))
 	}
-	return id, err
+	remove := func(ctx context.Context) error { return m.w.cfg.Engine.Remove(ctx, id, true, true) }
+	if err := m.w.mounting(task, func() error { return m.runStep(ctx, startStep{run: create, undo: remove}) }); err != nil {
+		return "", err
+	}
+	return id, nil
 }
 
 func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, error) {
@@ -479,10 +492,20 @@ func (m *managed) launch(ctx context.Context, task *api.Task, id string) error {
 	if err := m.verifyVolumes(task); err != nil {
 		return err
 	}
-	err = m.w.mounting(task, func() error { return m.w.cfg.Engine.Start(ctx, id) })
-	if err != nil && !errors.Is(err, runtime.ErrNotModified) {
+	step := startStep{
+		run: func(ctx context.Context) error {
+			if err := m.w.cfg.Engine.Start(ctx, id); !errors.Is(err, runtime.ErrNotModified) {
+				return err
+			}
+			return nil
+		},
+		undo:     func(ctx context.Context) error { return m.w.cfg.Engine.Remove(ctx, id, true, true) },
+		mustWait: mustNotOverlap(task),
+	}
+	if err := m.w.mounting(task, func() error { return m.runStep(ctx, step) }); err != nil {
 		return fmt.Errorf("starting container failed: %w", err)
 	}
+	m.w.rejected.note(slotPrefix(task), nil)
 	return nil
 }
 

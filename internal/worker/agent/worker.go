@@ -39,7 +39,9 @@ type worker struct {
 	puller   Puller
 	roots    failures // images refused by the no-root policy
 	volumes  failures // volumes that failed to mount
+	rejected failures // slots whose tasks the node could not start
 	fence    *fence   // nil without leases
+	host     *hostMonitor
 	csi      *csinode.Node
 	// dirty is signaled when there are statuses to report.
 	dirty chan struct{}
@@ -100,6 +102,9 @@ func newWorker(ctx context.Context, cfg *Config, db *database) *worker {
 		withdrawn: map[string]time.Time{}, draining: map[string]bool{},
 	}
 	w.anonymous.added, w.anonymous.tasks = make(chan struct{}, 1), map[string]*anonymousTask{}
+	w.host = newHostMonitor(cfg.Engine, &db.guard, cfg.Log)
+	db.failed = w.host.writeFailed
+	w.group.Go(func() { w.host.run(ctx, w.wakeTasks) })
 	w.start = func(m *managed) { w.group.Go(func() { m.run(ctx) }) }
 	return w
 }
@@ -265,12 +270,7 @@ func passing(s *api.TaskStatus) bool {
 	return s.GetState() < api.TaskState_READY || s.GetState() == api.TaskState_STARTING && s.GetContainer().GetPid() == 0
 }
 
-func (w *worker) wakeReporter() {
-	select {
-	case w.dirty <- struct{}{}:
-	default:
-	}
-}
+func (w *worker) wakeReporter() { signal(w.dirty) }
 
 // reportAll queues the statuses of all tasks, for a manager that may not know them.
 func (w *worker) reportAll() {

@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -84,6 +85,9 @@ func (e *Engine) emit(c *record, action events.Action, extra ...string) {
 
 // Create implements runtime.Containers.
 func (e *Engine) Create(_ context.Context, opts runtime.CreateOptions) (string, []string, error) {
+	if err := e.ProbeDisk(); err != nil {
+		return "", nil, err
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	img := e.findImage(opts.Config.Image)
@@ -157,6 +161,9 @@ func (e *Engine) Create(_ context.Context, opts runtime.CreateOptions) (string, 
 
 // Start implements runtime.Containers.
 func (e *Engine) Start(ctx context.Context, ref string) error {
+	if err := cmp.Or(e.ProbeDisk(), e.ProbeRuntime(ctx)); err != nil {
+		return err
+	}
 	e.mu.Lock()
 	c, err := e.find(ref)
 	if err == nil {

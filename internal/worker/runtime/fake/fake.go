@@ -79,6 +79,8 @@ type Engine struct {
 	nextPort   uint16
 	nextPID    int
 	sequence   uint64
+	fault      Fault
+	thawed     chan struct{} // closed when DiskStalled ends
 }
 
 var _ runtime.Engine = (*Engine)(nil)

@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -152,7 +153,7 @@ func (e *Engine) Pull(ctx context.Context, ref, _ string, _ *registry.AuthConfig
 	if err != nil {
 		return model.Errorf(model.Invalid, "invalid reference format")
 	}
-	if err := backoff.Sleep(ctx, e.cfg.PullTime); err != nil {
+	if err := cmp.Or(e.ProbeDisk(), backoff.Sleep(ctx, e.cfg.PullTime)); err != nil {
 		return err
 	}
 	if progress == nil {
