@@ -40,6 +40,8 @@ type revision struct {
 type failure struct {
 	task string
 	at   time.Time
+	// ofNode is set if the node could not start the task, for a cause of its own.
+	ofNode bool
 }
 
 // pool is the free part of one kind of generic resource: an amount or named instances.
@@ -209,7 +211,7 @@ const (
 	failureLimit = 5
 )
 
-// penalty returns the recent failures of a revision, 0 below the limit.
+// penalty returns the recent failures of a revision, 0 below the limit. One that the node has caused exceeds the limit.
 func (n *node) penalty(r revision, now time.Time) int {
 	count := 0
 	for i := range n.failures[r] {
@@ -219,6 +221,9 @@ func (n *node) penalty(r revision, now time.Time) int {
 		}
 		if now.Sub(f.at) < failureWindow {
 			count++
+			if f.ofNode {
+				count += failureLimit
+			}
 		}
 	}
 	if count < failureLimit {
@@ -228,15 +233,15 @@ func (n *node) penalty(r revision, now time.Time) int {
 }
 
 // fail records a failure and forgets those that no longer count.
-func (n *node) fail(r revision, task string, at time.Time) {
-	if slices.ContainsFunc(n.failures[r], func(f failure) bool { return f.task == task }) {
+func (n *node) fail(r revision, latest failure) {
+	if slices.ContainsFunc(n.failures[r], func(f failure) bool { return f.task == latest.task }) {
 		return
 	}
 	for other, list := range n.failures {
-		list = slices.DeleteFunc(list, func(f failure) bool { return at.Sub(f.at) >= failureWindow })
+		list = slices.DeleteFunc(list, func(f failure) bool { return latest.at.Sub(f.at) >= failureWindow })
 		if n.failures[other] = list; len(list) == 0 {
 			delete(n.failures, other)
 		}
 	}
-	n.failures[r] = append(n.failures[r], failure{task, at})
+	n.failures[r] = append(n.failures[r], latest)
 }

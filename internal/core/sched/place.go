@@ -84,13 +84,16 @@ func (s *State) group(p *model.Plan, r revision, now time.Time) {
 		return
 	}
 	pipe := s.newPipeline(tasks[0])
-	next := s.walk(pipe, r, now)
-	switch {
-	case len(spreads(tasks[0])) > 0:
-		next = s.tree(pipe, tasks[0], r, now)
-	case len(tasks) > smallGroup:
-		next = s.oneEach(pipe, tasks, r, now)
-	}
+	next := preferHealthy(pipe, r, now, func(pipe pipeline) func() *node {
+		switch {
+		case len(spreads(tasks[0])) > 0:
+			return s.tree(pipe, tasks[0], r, now)
+		case len(tasks) > smallGroup:
+			return s.oneEach(pipe, tasks, r, now)
+		default:
+			return s.walk(pipe, r, now)
+		}
+	})
 	for k, t := range tasks {
 		n := next()
 		if n == nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 )
 
 // BestMove returns the move of one of a service's tasks that improves the balance most, or nil and "" if none does.
@@ -49,7 +50,7 @@ func (s *State) BestMove(v *api.Service, tasks []*api.Task, allowed func(nodeID 
 				}
 			}
 			gain = append(gain, from.byService[service]-to.byService[service], from.total-to.total)
-			if !improves(gain) || slices.Compare(gain, best) <= 0 || !allowed(to.GetId()) {
+			if !improves(gain) || slices.Compare(gain, best) <= 0 || !allowed(to.GetId()) || nodespec.CannotStart(to.Node) {
 				return true
 			}
 			if pipe == nil {
@@ -91,7 +92,7 @@ func (s *State) Relocate(t *api.Task, nodeID string) {
 func (s *State) FitsElsewhere(v *api.Service, t *api.Task) bool {
 	pipe := s.newPipeline(replacement(v, t))
 	for id, n := range s.nodes {
-		if id != t.GetNodeId() && pipe.refusedBy(n) < 0 {
+		if id != t.GetNodeId() && !nodespec.CannotStart(n.Node) && pipe.refusedBy(n) < 0 {
 			return true
 		}
 	}

@@ -370,7 +370,7 @@ func networkWith(driver string, subnets ...string) []*api.NetworkAttachment {
 func TestFailuresAreForgotten(t *testing.T) {
 	n := newNode(testNode("n"))
 	for i := range 100 {
-		n.fail(revision{"web", uint64(i)}, fmt.Sprint(i), epoch().Add(time.Duration(i)*time.Minute))
+		n.fail(revision{"web", uint64(i)}, failure{task: fmt.Sprint(i), at: epoch().Add(time.Duration(i) * time.Minute)})
 	}
 	if got := len(n.failures); got != 5 {
 		t.Errorf("%d revisions remembered, want those of 5 minutes", got)
@@ -382,7 +382,7 @@ func TestFailuresAreForgotten(t *testing.T) {
 func TestFailuresFromTheFuture(t *testing.T) {
 	n, web := newNode(testNode("n")), revision{"web", 1}
 	for i := range failureLimit {
-		n.fail(web, fmt.Sprint(i), epoch().Add(26*time.Hour))
+		n.fail(web, failure{task: fmt.Sprint(i), at: epoch().Add(26 * time.Hour)})
 	}
 	for after, want := range map[time.Duration]int{0: failureLimit, failureWindow - 1: failureLimit, failureWindow: 0, time.Hour: 0} {
 		if n.penalty(web, epoch()) != failureLimit {

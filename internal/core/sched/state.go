@@ -330,7 +330,7 @@ func (s *State) setTask(t *api.Task) {
 		}
 	case state == api.TaskState_FAILED || state == api.TaskState_REJECTED:
 		if n := s.nodes[t.GetNodeId()]; n != nil {
-			n.fail(revisionOf(t), id, model.StatusTime(t))
+			n.fail(revisionOf(t), failure{id, model.StatusTime(t), workload.RejectedByNode(t)})
 		}
 	}
 }

@@ -107,14 +107,17 @@ func (s *State) placeSuccessor(p *model.Plan, t *api.Task, h *home, own *node, n
 
 // choose returns the best node for one task, or nil. own, which may be nil, is the node of the task that it replaces.
 func (s *State) choose(t *api.Task, pipe pipeline, own *node, now time.Time) *node {
-	switch r := revisionOf(t); {
-	case len(spreads(t)) > 0:
-		return s.tree(pipe, t, r, now)()
-	case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
-		return own
-	default:
-		return s.walk(pipe, r, now)()
-	}
+	r := revisionOf(t)
+	return preferHealthy(pipe, r, now, func(pipe pipeline) func() *node {
+		switch {
+		case len(spreads(t)) > 0:
+			return s.tree(pipe, t, r, now)
+		case own != nil && own.unbeaten(r, s.fewest(r.service), now) && pipe.refusedBy(own) < 0:
+			return func() *node { return own }
+		default:
+			return s.walk(pipe, r, now)
+		}
+	})()
 }
 
 // fitsSoon reports whether a task will fit on a node, which may be nil, once the tasks that are stopping or have a
