@@ -106,8 +106,10 @@ func (w *work) reportBlocked(slots []*slot) {
 		return
 	}
 	code, text := w.obstacleWait()
-	switch {
+	switch faulty := w.faultyNodeText(slots); {
 	case text != "":
+	case faulty != "":
+		code, text = skepv1.RolloutWait_CODE_AVAILABILITY, faulty
 	case slices.ContainsFunc(w.tasks, w.moving): // an unschedulable task may fit in a moment
 		if w.rollout.GetWaiting().GetCode() == skepv1.RolloutWait_CODE_UNSCHEDULABLE {
 			return

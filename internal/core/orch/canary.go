@@ -45,7 +45,7 @@ func (w *work) findCanaries(slots []*slot) {
 		for _, i := range slices.Clone(s.tasks) {
 			switch {
 			case !workload.IsCanary(i.Task):
-			case !i.live() || w.dirty(i):
+			case !i.live() || w.dirty(i) || i.retried():
 				w.desire(i, api.TaskState_SHUTDOWN)
 				s.forgetEnded(i)
 			case w.canary == nil && !model.Started(i.Task) && slices.ContainsFunc(s.live(), upToDate):

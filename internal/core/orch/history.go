@@ -163,7 +163,8 @@ func (w *work) needed(s *slot, newest *item) []*item {
 // countedAttempts returns the tasks of a slot that the restart policy of one of them counts.
 func countedAttempts(s *slot, last *item) (list []*item) {
 	for _, i := range slices.Backward(s.tasks) {
-		if sameRevision(i, last) && workload.StopReasonOf(i.Task) == "" && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
+		counts := sameRevision(i, last) && workload.StopReasonOf(i.Task) == "" && !i.repeatsStart()
+		if counts && uint64(len(list)) <= last.GetSpec().GetRestart().GetMaxAttempts() {
 			list = append(list, i)
 		}
 	}

@@ -25,6 +25,7 @@ func decideRuns(v View, now time.Time) model.Plan {
 		return model.Plan{}
 	}
 	w, kept := reconcileRun(v, now)
+	w.carryOver()
 	w.reap()
 	plan := w.plan()
 	plan.Changes = slices.Insert(plan.Changes, 0, judgeRuns(v, now)...)

@@ -16,7 +16,7 @@ import (
 // failed reports whether a task of the update exited within the monitor period. Exit code 0 is not a failure if the
 // restart policy asks for one successful run.
 func (w *work) failed(i *item) bool {
-	if !i.endedItself() || model.Finished(i.Task) || diedWithNode(i) {
+	if !i.endedItself() || model.Finished(i.Task) || diedWithNode(i) || i.retried() {
 		return false
 	}
 	end := w.changed(i)
@@ -50,6 +50,8 @@ func (w *work) conclusive(i *item) bool {
 	switch {
 	case !i.endedItself():
 		return i.live() && i.GetStatus().GetState() >= api.TaskState_RUNNING || w.neverReady(i)
+	case i.retried():
+		return false
 	case counted(i.Task), w.failed(i), model.Finished(i.Task):
 		return true
 	default:

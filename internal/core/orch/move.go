@@ -125,7 +125,7 @@ func (w *work) continueMove(s *slot) {
 // prepared reports whether a replacement can take over: it is ready, or only waits for the old task to stop.
 func (w *work) prepared(to *item) bool {
 	if to.heldBack() {
-		return workload.Replaces(to.Task) != "" && to.GetStatus().GetState() == api.TaskState_READY
+		return workload.Replaces(to.Task) != "" && to.GetStatus().GetState() == api.TaskState_READY && !w.preparedOnFaultyNode(to)
 	}
 	return workload.Ready(to.Task)
 }

@@ -59,7 +59,7 @@ func (w *work) restartDelay() time.Duration {
 
 // restartable reports whether the restart policy replaces a task after it terminates.
 func (w *work) restartable(s *slot, i *item) bool {
-	if workload.Evicted(i.Task) {
+	if workload.Evicted(i.Task) || i.retried() {
 		return true
 	}
 	if volumespec.UsedFormerMount(i.Task) {
@@ -103,8 +103,8 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 		if t.gone || !sameRevision(t, i) || workload.MoveFailed(t.Task) != "" {
 			continue
 		}
-		// The first task is not a restart, and nor is one that follows a voluntary stop.
-		isRestart := before != nil && workload.StopReasonOf(before.Task) == "" && workload.Moves(t.Task) != before.GetId()
+		// The first task is not a restart, and nor is one that follows a voluntary stop or repeats a start.
+		isRestart := before != nil && workload.StopReasonOf(before.Task) == "" && workload.Moves(t.Task) != before.GetId() && !t.repeatsStart()
 		if isRestart && !w.createdAtSkewAdjusted(t).Before(since) {
 			count++
 		}

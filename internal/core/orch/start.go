@@ -177,12 +177,12 @@ func (s *slot) before(i *item) *item {
 }
 
 // endedBefore reports whether a task had exited by itself when its successor was created, so that the restart delay
-// applies. The delay does not apply if the task was shut down, if its node was lost or drained, or if the task is
-// outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is checked too: a
-// task that is shut down may stop at the very instant its successor is created.
+// applies. The delay does not apply if the task was shut down, if its node was lost or drained or could not start it,
+// or if the task is outdated and its successor is not. Timestamps alone cannot distinguish these cases, so the state is
+// checked too: a task that is shut down may stop at the very instant its successor is created.
 func (w *work) endedBefore(i, successor *item) bool {
 	exitedFirst := i.endedItself() && !w.changed(i).After(w.createdAt(successor))
-	if !exitedFirst || w.nodeDrained(i) || w.nodeLost(i) {
+	if !exitedFirst || i.retried() || w.nodeDrained(i) || w.nodeLost(i) {
 		return false
 	}
 	return !w.dirty(i) || w.dirty(successor)

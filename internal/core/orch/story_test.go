@@ -297,6 +297,13 @@ func (s *story) node(id string, args []string) {
 			s.editNode(id, func(n *api.Node) {
 				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}}
 			})
+		case arg == cannotPrepare, arg == cannotLaunch:
+			s.faulty[id] = arg
+		case arg == "reports-fault":
+			s.editNode(id, func(n *api.Node) { setStartFault(n, "it has no OCI runtime") })
+		case arg == "repaired":
+			delete(s.faulty, id)
+			s.editNode(id, func(n *api.Node) { setStartFault(n, "") })
 		case arg == "gone":
 			s.removeNode(id)
 		case arg == "deaf", arg == "hears":

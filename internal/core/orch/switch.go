@@ -52,6 +52,12 @@ func (w *work) stopOthers(s *slot, keep *item) {
 				w.replace(s, first)
 			}
 			return
+		case w.preparedOnFaultyNode(keep) && w.keepsRunning(i):
+			if !w.paused() && w.due(w.changed(keep).Add(faultyNodeWait)) {
+				w.discard(s, keep)
+				w.replace(s, false)
+				return
+			}
 		case w.takesOver(s, keep, i):
 			if keep.heldBack() && w.serves(i) && !w.mayStopFirst(s) {
 				w.discard(s, keep) // which frees its place in the batch for a slot that is down

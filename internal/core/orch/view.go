@@ -108,6 +108,7 @@ func Decide(v View, now time.Time) model.Plan {
 		w.judgeJob()
 	}
 	w.passOnMounts()
+	w.carryOver()
 	w.reap()
 	return w.plan()
 }

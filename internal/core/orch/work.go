@@ -60,8 +60,8 @@ func (i *item) inSlot() bool { return !i.gone && !i.excluded }
 // because reports whether the status of the task has a reason.
 func (i *item) because(code reason.Code) bool { return reason.OfTask(i.Task).Has(code) }
 
-// failedOrRejected reports whether a task failed or was rejected.
-func (i *item) failedOrRejected() bool { return i.endedItself() && !completedTask(i) }
+// failedOrRejected reports whether a task failed or was rejected, and its start is not retried.
+func (i *item) failedOrRejected() bool { return i.endedItself() && !completedTask(i) && !i.retried() }
 
 // mayRun reports whether the task is assigned to a node that has not reported it as terminated.
 func (i *item) mayRun() bool {

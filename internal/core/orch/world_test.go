@@ -18,8 +18,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -59,6 +61,7 @@ type world struct {
 
 	images  map[string]behaviour // how containers of an image behave
 	deaf    map[string]bool      // nodes whose agent does nothing
+	faulty  map[string]string    // nodes that reject tasks: cannotPrepare or cannotLaunch
 	crashed map[string]bool      // tasks whose containers died with their node
 	silence bool                 // some node was silent, so that slots may hold several tasks
 	// siblingRestarts is set while another service of the stack is updated.
@@ -95,11 +98,17 @@ func newWorld(broken func(string, ...any)) *world {
 		cluster: &api.Cluster{},
 		seen:    make(map[string]Seen), names: make(map[string]string), count: make(map[string]int),
 		nodeAt: make(map[string]time.Time), images: make(map[string]behaviour), since: make(map[string]time.Time),
-		deaf: make(map[string]bool), containers: make(map[string]string), broken: broken, version: 10,
+		deaf: make(map[string]bool), faulty: map[string]string{}, containers: make(map[string]string), broken: broken, version: 10,
 	}
 }
 
 const serviceID = "web"
+
+// The step at which a faulty node rejects tasks.
+const (
+	cannotPrepare = "full"
+	cannotLaunch  = "no-runtime"
+)
 
 func (w *world) behave(t *api.Task) behaviour {
 	if b, ok := w.images[image(t)]; ok {
@@ -482,6 +491,9 @@ func (w *world) schedule() bool {
 			if most := t.GetSpec().GetPlacement().GetMaxReplicas(); most > 0 && counted >= most {
 				continue
 			}
+			if nodespec.CannotStart(n) {
+				has += 1000
+			}
 			if best == "" || has < least {
 				best, least = id, has
 			}
@@ -543,6 +555,9 @@ func (w *world) next(t *api.Task) (at time.Time, to api.TaskState) {
 			return since, api.TaskState_SHUTDOWN
 		}
 		return since.Add(b.stop), api.TaskState_SHUTDOWN
+	case state < api.TaskState_READY && w.faulty[n.GetId()] == cannotPrepare,
+		state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING && w.faulty[n.GetId()] == cannotLaunch:
+		return since.Add(b.prepare), api.TaskState_REJECTED
 	case state < api.TaskState_READY && b.after < 0:
 		return since.Add(b.prepare), api.TaskState_REJECTED
 	case state < api.TaskState_READY:
@@ -565,6 +580,9 @@ func (w *world) status(t *api.Task, to api.TaskState) {
 	if slices.Contains(w.rebooted, t.GetId()) {
 		_, t.Status.Err = lifecycle.Exit{Code: 255, Error: lifecycle.NodeRestarted}.Status()
 	}
+	if to == api.TaskState_REJECTED && w.faulty[t.GetNodeId()] != "" {
+		reason.SetError(t.GetStatus(), "node "+t.GetNodeId()+" cannot start tasks", reason.New(reason.NodeCannotStart))
+	}
 	if to == api.TaskState_ASSIGNED || to == api.TaskState_PENDING {
 		t.Status.AppliedAt = nil // by the scheduler
 	}
@@ -577,6 +595,17 @@ func (w *world) status(t *api.Task, to api.TaskState) {
 		w.logEvent("%s %s", t.GetId(), model.StateName(to))
 	}
 	w.apply([]model.Change{{Kind: model.Update, Object: t}}, false)
+	if workload.RejectedByNode(t) {
+		w.editNode(t.GetNodeId(), func(n *api.Node) { setStartFault(n, "its disk is full") })
+	}
+}
+
+// setStartFault is nodespec.SetStartFault for a node that must not look like a Docker Engine.
+func setStartFault(n *api.Node, cause string) {
+	nodespec.SetStartFault(n.GetDescription(), cause)
+	if engine := n.GetDescription().GetEngine(); engine != nil {
+		engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
+	}
 }
 
 // --- user actions ---
