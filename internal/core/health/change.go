@@ -38,7 +38,7 @@ func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
 		if !found {
 			return nil
 		}
-		if change = e.suspect(e.services[i], p); change == nil {
+		if change = e.suspect(e.services[i], p); change == nil || e.siblingExplains(e.services[i], p) {
 			return nil
 		}
 	}
@@ -49,7 +49,7 @@ func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
 func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChange {
 	affected := e.affected(v, p.GetCode())
 	if v.down != nil || len(affected) == 0 || slices.ContainsFunc(affected, func(t *api.Task) bool {
-		return !e.current(v.record, t) || reason.OfTask(t).Has(reason.NodeFault)
+		return !e.current(v.record, t) || e.nodeExplains(t)
 	}) {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (e *evaluation) affected(v *service, code string) []*api.Task {
 		for _, s := range v.slots {
 			switch last := s.last(ended); {
 			case s.state < failing && e.crashLoop(v.record, s) == nil:
-			case s.task.GetStatus().GetErr() == "" && last != nil && (hasFailed(last) || crashed(last)) && e.current(v.record, last):
+			case s.task.GetStatus().GetErr() == "" && last != nil && (hasFailed(last) || workload.Crashed(last)) && e.current(v.record, last):
 				tasks = append(tasks, last)
 			default:
 				tasks = append(tasks, s.task)
@@ -188,7 +188,7 @@ func (v *service) appliedAt(r history.Revision) time.Time {
 func (e *evaluation) failedBefore(v *service, at time.Time) bool {
 	for t := range e.State.TasksByService(v.GetId()) {
 		ago := at.Sub(model.StatusTime(t))
-		if (crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 &&
+		if (workload.Crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 &&
 			ago < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration() {
 			return true
 		}

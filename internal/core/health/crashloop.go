@@ -7,19 +7,21 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 const (
-	// A slot is in a crash loop after loopCrashes crashes in a row, each within loopGap of the next.
+	// A slot is in a crash loop after loopCrashes crashes in a row, each within workload.FailureGap of the next.
 	loopCrashes = 3
-	loopGap     = 10 * time.Minute
 	// The loop is over when a task has run for twice the longest of these gaps, and at least for loopRecovery.
 	loopRecovery = 30 * time.Second
 )
 
 // crashLoop is a series of crashes in one slot.
 type crashLoop struct {
-	crashes []*api.Task // newest first
+	crashes []*api.Task // those that the task history still has, newest first
+	count   int         // of all crashes
+	since   time.Time   // when the first of them happened
 	end     string      // how the newest ended
 }
 
@@ -34,12 +36,12 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 		if !ended(t) {
 			continue
 		}
-		if !crashed(t) || !e.current(v, t) {
+		if !workload.Crashed(t) || !e.current(v, t) {
 			break
 		}
 		if n := len(loop.crashes); n > 0 {
 			gap := model.StatusTime(loop.crashes[n-1]).Sub(model.StatusTime(t))
-			if gap > loopGap {
+			if gap > workload.FailureGap {
 				break
 			}
 			if n < loopCrashes {
@@ -48,17 +50,21 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 		}
 		loop.crashes = append(loop.crashes, t)
 	}
-	if len(loop.crashes) < loopCrashes || s.state == serving && e.lasted(model.StatusTime(s.task), max(loopRecovery, 2*longest)) {
+	if len(loop.crashes) == 0 {
+		return nil
+	}
+	loop.count, loop.since = len(loop.crashes), model.StatusTime(loop.crashes[len(loop.crashes)-1])
+	if all := workload.FailuresThrough(loop.crashes[0]); all.Crashes > loop.count {
+		loop.count, loop.since = all.Crashes, all.Since
+	}
+	if loop.count < loopCrashes || s.state == serving && e.lasted(model.StatusTime(s.task), max(loopRecovery, 2*longest)) {
 		return nil
 	}
 	loop.end = e.endOf(loop.crashes[0])
 	return &loop
 }
 
-func (l *crashLoop) since() time.Time { return model.StatusTime(l.crashes[len(l.crashes)-1]) }
-
-// String counts the crashes that the task history still has.
 func (l *crashLoop) String() string {
-	span := model.StatusTime(l.crashes[0]).Sub(l.since()).Round(time.Second)
-	return fmt.Sprintf("crash loop, %d exits in %s: %s", len(l.crashes), span, l.end)
+	span := model.StatusTime(l.crashes[0]).Sub(l.since).Round(time.Second)
+	return fmt.Sprintf("crash loop, %d exits in %s: %s", l.count, span, l.end)
 }

@@ -59,7 +59,7 @@ type source = func(*evaluation) []*skepv1.Problem
 // sources returns the functions that find problems. Problems of equal severity are listed in this order.
 func sources() []source {
 	return []source{
-		reportOnly(managerProblems, nodeProblems, pathProblems, networkProblems),
+		reportOnly(managerProblems, nodeProblems, startFaultProblems, pathProblems, networkProblems),
 		lostVolumeProblems, serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
 		reportOnly(cloneProblems),
 		volumeProblems, bindProblems,

@@ -102,13 +102,16 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		switch {
 		case isDown(n):
 		case voter != nil && !reachable(voter):
-			unreachable.Add("", nameAndID(n), time.Time{})
+			unreachable.Add(nodespec.StartFault(n), nameAndID(n), time.Time{})
 		case e.withoutVote(n) && e.lasted(changed, promotionGrace):
 			promoted.Add(cmp.Or(memberOn(n, e.Members).GetAddr(), "port 2377 of "+cmp.Or(n.GetStatus().GetAddr(), "the node")),
 				model.NodeName(n), changed)
 		}
 	}
-	list := unreachable.Problems(Type{problemcode.ManagerUnreachable, Outage, OfManagers}, func(_ string, names []string) *skepv1.Problem {
+	list := unreachable.Problems(Type{problemcode.ManagerUnreachable, Outage, OfManagers}, func(fault string, names []string) *skepv1.Problem {
+		if fault != "" {
+			return &skepv1.Problem{Text: listed("manager", names) + pick(len(names), " does", " do") + " not take part in Raft: " + fault}
+		}
 		state := pick(len(names), " is unreachable: check the host", " are unreachable: check the hosts")
 		return &skepv1.Problem{Text: listed("manager", names) + state + " and port 2377", Command: "skep nodes"}
 	})

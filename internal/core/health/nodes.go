@@ -46,6 +46,8 @@ func (e *evaluation) nodeHealth(n *api.Node) string {
 		return Unknown
 	case state != api.NodeStatus_READY: // looking for a new leader, or restarting its daemon while its tasks run
 		return Changing
+	case nodespec.CannotStart(n):
+		return Degraded
 	case n.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
 		return Idle
 	default:
@@ -78,6 +80,9 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 		}
 		if !fenced { // its tasks are not fenced and may still be running
 			o.Message = strings.TrimSuffix(o.GetMessage(), nodespec.LeasesOver)
+		}
+		if o.GetHealth() == Degraded {
+			o.Message = "it cannot start tasks: " + nodespec.StartFault(n)
 		}
 		list = append(list, o)
 	}

@@ -173,7 +173,7 @@ func (e *evaluation) judgeServing(v *service) {
 	v.Health = Healthy
 	for _, s := range v.slots {
 		if loop := e.crashLoop(v.record, s); loop != nil {
-			v.Health, v.code, v.Reason, v.ShortSince = Degraded, problemcode.CrashLoop, loop.String(), stamp(loop.since())
+			v.Health, v.code, v.Reason, v.ShortSince = Degraded, problemcode.CrashLoop, loop.String(), stamp(loop.since)
 			return
 		}
 		if n := e.State.Node(s.task.GetNodeId()); s.state == serving && e.nodeHealth(n) == Unknown {
@@ -207,7 +207,7 @@ func (e *evaluation) judgeShortfall(v *service) {
 	case e.runs(worst.task):
 		v.code = problemcode.TasksNotReady
 	case loop != nil:
-		v.code, v.Reason = problemcode.CrashLoop, loop.String()
+		v.code, v.Reason, v.ShortSince = problemcode.CrashLoop, loop.String(), stamp(model.Earlier(since, loop.since))
 	case worst.state == failing && (!v.updating() || worst.down != nil || worst.exited && v.GetRunning() == 0 || e.lasted(since, Grace)),
 		v.GetRunning() == 0 && !model.IsJob(v.record.GetSpec()) && !worst.runsAgain() && e.lasted(since, Grace),
 		worst.reason == beingCreated && e.lasted(since, stuckAfter):

@@ -12,7 +12,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
-	"github.com/skep-dev/skep/internal/core/reason"
 )
 
 // slotState is the outcome of a slot's tasks.
@@ -79,7 +78,8 @@ func (e *evaluation) current(v *api.Service, t *api.Task) bool {
 	return model.IsJob(v.GetSpec()) || !orch.Dirty(v, t, e.State.Node(t.GetNodeId()))
 }
 
-// slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run.
+// slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run. A task
+// whose start is repeated on another node is left out, as if it had never been there.
 func (e *evaluation) slots(v *api.Service) []*slot {
 	byPlace := func(a, b *api.Task) int { return cmp.Compare(a.GetSlot(), b.GetSlot()) }
 	if isGlobal(v) {
@@ -88,7 +88,7 @@ func (e *evaluation) slots(v *api.Service) []*slot {
 	var tasks []*api.Task
 	for t := range e.State.TasksByService(v.GetId()) {
 		isOfOtherRun := model.IsJob(v.GetSpec()) && t.GetJobIteration().GetIndex() != v.GetJobStatus().GetJobIteration().GetIndex()
-		if t.GetDesiredState() < api.TaskState_REMOVE && !isOfOtherRun {
+		if t.GetDesiredState() < api.TaskState_REMOVE && !isOfOtherRun && !workload.StartIsRetried(t) {
 			tasks = append(tasks, t)
 		}
 	}
@@ -248,8 +248,8 @@ func (e *evaluation) stuck(t *api.Task) string {
 	return text
 }
 
-// unservedSince returns when a slot stopped serving, as far back as its task history goes. Tasks that failed soon
-// after they started do not interrupt an outage.
+// unservedSince returns when a slot stopped serving, which may be before its task history begins. Tasks that failed
+// soon after they started do not interrupt an outage.
 func (e *evaluation) unservedSince(s *slot) time.Time {
 	var since time.Time
 	for i, t := range slices.Backward(s.tasks) {
@@ -270,11 +270,11 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		}
 		since = cmp.Or(stopped, model.StatusTime(t))
 		brief := since.Sub(created(t)) < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration()
-		if t.GetStatus().GetState() != api.TaskState_REJECTED && (!brief || !crashed(t) || !s.crashedBefore(t)) {
-			break
+		if t.GetStatus().GetState() != api.TaskState_REJECTED && (!brief || !workload.Crashed(t) || !s.crashedBefore(t)) {
+			return since
 		}
 	}
-	return since
+	return model.Earlier(since, workload.FailuresBefore(s.tasks[0]).Since)
 }
 
 // neverServed reports whether a task is known to have been shut down before it served: it had no node, or the leader saw
@@ -287,13 +287,8 @@ func (e *evaluation) neverServed(t *api.Task, earlier []*api.Task) bool {
 // crashedBefore reports whether the task before t in its slot ended by a fault too.
 func (s *slot) crashedBefore(t *api.Task) bool {
 	i := slices.Index(s.tasks, t)
-	return i > 0 && (hasFailed(s.tasks[i-1]) || crashed(s.tasks[i-1]))
-}
-
-// crashed reports whether a task's own program ended when it should have kept running.
-func crashed(t *api.Task) bool {
-	if succeeded(t) {
-		return model.RestartsAfterSuccess(t)
+	if i == 0 {
+		return !workload.FailuresBefore(t).Since.IsZero()
 	}
-	return t.GetStatus().GetState() == api.TaskState_FAILED && !reason.OfTask(t).Has(reason.NodeFault)
+	return hasFailed(s.tasks[i-1]) || workload.Crashed(s.tasks[i-1])
 }

@@ -51,6 +51,8 @@ func (e *evaluation) judgeUpdate(v *service) {
 		u.code, u.text = problemcode.UpdatePaused, "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
 		if !rollout.PausedByFailure(r) {
 			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
+		} else if workload.RejectedByNode(e.State.Task(cause.GetTaskId())) {
+			u.advice = "the release is not the cause: repair the node, then run `skep resume SERVICE`"
 		}
 	case rollout.Replacing(r):
 		e.judgeWaiting(v)
@@ -139,7 +141,8 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 				text = strings.TrimSuffix(text, ": "+v.update.failure)
 			}
 			advice := v.update.advice
-			if secret := e.rotatedSecret(v); secret != "" {
+			byNode := workload.RejectedByNode(e.State.Task(v.cause().GetTaskId()))
+			if secret := e.rotatedSecret(v); secret != "" && !byNode {
 				advice = "if the new value of secret " + secret + " is the cause, run `skep secret rollback " + secret + "`"
 			}
 			if advice != "" {

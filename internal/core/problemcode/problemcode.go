@@ -8,6 +8,7 @@ package problemcode
 const (
 	NodeDown        = "node-down"
 	NodeUnknown     = "node-unknown"
+	NodeCannotStart = "node-cannot-start"
 	NodeCloned      = "node-cloned"
 	HostRequirement = "host-requirement"
 )
