@@ -177,7 +177,9 @@ func (r *managerRole) register(m *member) {
 		State: r.replica, Problems: status.Problems, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 		HasLeader: func() bool { _, _, ok := r.replica.Leader(); return ok },
 	})
-	r.events = eventlog.New(eventlog.Config{State: r.replica, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log})
+	r.events = eventlog.New(eventlog.Config{
+		State: r.replica, NodeID: m.creds.NodeID(), Problems: status.Problems, Clock: m.cfg.Clock, Log: r.log,
+	})
 	tags := follower.New(follower.Config{State: r.replica, Registry: m.cfg.Engine, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
 	usage := sampler.New(sampler.Config{State: r.replica, Ask: r.askUsage, Registerer: registerer})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
 // user operates a swarm under faults and records the responses.
@@ -274,13 +276,17 @@ func (u *user) fault() string {
 		w.sleep(time.Duration(5+u.chaos.IntN(30)) * time.Second)
 		return "a quiet time"
 	default:
-		return "no fault"
+		fault := []fake.Fault{fake.DiskFull, fake.NoRuntime, fake.NoFault}[dice-97]
+		w.repairMachines()
+		m.engine.SetFault(fault)
+		return fmt.Sprintf("start fault %q on %s", fault, m.name)
 	}
 }
 
 // heal ends all faults and lets all nodes take tasks.
 func (u *user) heal() {
 	w := u.w
+	w.repairMachines()
 	w.net.Heal()
 	w.net.SetLoss(0)
 	w.net.SetDelay(100*time.Microsecond, time.Millisecond)

@@ -1,7 +1,8 @@
 // Package eventlog writes the event timeline. Package core/timeline derives and stores the events.
 //
 // Every manager derives the events of each change, and holds them in memory until the stored timeline covers them. Only
-// the leader writes, so its successor adds what it had not written yet, and nothing twice.
+// the leader writes, so its successor adds what it had not written yet, and nothing twice. The leader also evaluates the
+// swarm's health, and records when problems begin and end.
 package eventlog
 
 import (
@@ -14,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -28,11 +30,13 @@ const (
 	maxPending = 50_000
 )
 
-// Config is what a Recorder needs. All fields but Clock are required.
+// Config is what a Recorder needs. All fields but Problems and Clock are required.
 type Config struct {
 	State replica.State
 	// NodeID identifies this manager.
 	NodeID string
+	// Problems returns the problems in a snapshot, with all their names and without the output of containers.
+	Problems func(context.Context, *store.Snapshot) []*skepv1.Problem
 	// Clock replaces time.Now.
 	Clock func() time.Time
 	Log   *slog.Logger
@@ -92,6 +96,15 @@ func (r *Recorder) Run(ctx context.Context) error {
 	if err := r.awaitLevel(ctx); err != nil {
 		return err
 	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := make(chan []*skepv1.Event)
+	if r.cfg.Problems != nil {
+		watcher.Go(func() { r.watchProblems(ctx, found) })
+	}
+	var problems []*skepv1.Event
 	for began := r.cfg.Clock(); ; {
 		select {
 		case <-ctx.Done():
@@ -108,6 +121,9 @@ func (r *Recorder) Run(ctx context.Context) error {
 				i = len(pending)
 			}
 			entries := slices.Concat(pending[:i], timeline.Leading(tx.Snapshot(), r.cfg.NodeID, began), pending[i:])
+			for _, e := range problems {
+				entries = append(entries, timeline.Entry{Event: e, Index: tx.Snapshot().Index() + 1})
+			}
 			return timeline.Append(tx, rand.Reader, entries, through, r.cfg.NodeID)
 		})
 		if ctx.Err() != nil || model.KindOf(err) == model.Unavailable {
@@ -119,6 +135,8 @@ func (r *Recorder) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-r.wake:
+			problems = nil
+		case problems = <-found:
 		}
 	}
 }

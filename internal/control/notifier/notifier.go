@@ -197,9 +197,9 @@ func (t *term) evaluate(ctx context.Context) error {
 			if _, ok := problems[key]; !ok {
 				problems[key] = t.cfg.Problems(ctx, view)
 			}
-			plan := notify.Decide(notify.View{
-				Record: r, Findings: notify.Findings(view, r.GetTarget(), problems[key]), Since: one.since, Clock: t.cfg.Clock(), NewID: newID,
-			}, t.evaluated)
+			clock := t.cfg.Clock()
+			findings := append(notify.Findings(view, r.GetTarget(), problems[key]), notify.Outages(view, problems[key], clock)...)
+			plan := notify.Decide(notify.View{Record: r, Findings: findings, Since: one.since, Clock: clock, NewID: newID}, t.evaluated)
 			if err := t.write(ctx, one, r, plan.Record); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/timeline"
 )
 
 const (
@@ -102,7 +103,7 @@ func Decide(v View, now time.Time) Plan {
 		}
 	}
 	due := p.takeDue(now)
-	if items := slices.Concat(announce(r, v.Findings, due), resolve(r, due, present)); len(items) > 0 {
+	if items := slices.Concat(announce(r, v.Findings, due, v.Clock), resolve(r, due, present)); len(items) > 0 {
 		if left := len(items) - maxItems; left > 0 {
 			items = append(items[:maxItems], &skepv1.NotificationItem{
 				Status: Event, Code: "more", Text: fmt.Sprintf("%d more changes are not listed", left), Command: "skep status",
@@ -148,7 +149,7 @@ func (p *Plan) takeDue(now time.Time) map[string]bool {
 }
 
 // announce opens the findings that are due or urgent, and returns their items.
-func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool) []*skepv1.NotificationItem {
+func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, now time.Time) []*skepv1.NotificationItem {
 	var items []*skepv1.NotificationItem
 	for _, f := range findings {
 		item := &skepv1.NotificationItem{Status: Problem, Code: f.Code, Severity: f.Severity, Text: f.Text, Command: f.Command}
@@ -156,8 +157,17 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool) [
 			item.Status = Event
 		}
 		for _, key := range slices.Sorted(maps.Keys(f.Subjects)) {
-			if r.GetOpen()[key] == nil && (f.Urgent || due[key]) {
-				r.Open[key] = &skepv1.Announcement{Code: f.Code, Subject: f.Subjects[key], Event: f.Event}
+			if r.GetOpen()[key] != nil || !f.Urgent && !due[key] {
+				continue
+			}
+			a := &skepv1.Announcement{Code: f.Code, Subject: f.Subjects[key], Event: f.Event}
+			if r.Open[key] = a; f.Code == timeline.ServiceOutage {
+				if outageIsRecent(r, a.GetSubject(), now) {
+					continue
+				}
+				a.AnnouncedAt = timestamppb.New(now)
+			}
+			if !f.Covered {
 				item.Keys = append(item.Keys, key)
 			}
 		}

@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -41,9 +40,9 @@ type Finding struct {
 	Event, Urgent bool
 	// Dormant is set for an event that is not true at the moment, and must not be announced again when it is.
 	Dormant bool
+	// Covered is set for an event that a current problem describes, so that only the problem is announced.
+	Covered bool
 }
-
-var digits = regexp.MustCompile(`\d+`)
 
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
 // stacks, both must be limited to these. The problems must not quote the output of containers.
@@ -68,31 +67,19 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 			switch {
 			case p.GetKind() == "service" && workload.Muted(s.Service(s.IDByName(model.Services, name))):
 			case p.GetKind() == "swarm":
-				f.Subjects[family(p.GetCode())+"/"+name] = name
+				f.Subjects[problemcode.Key(p, name)] = name
 			default:
-				f.Subjects[family(p.GetCode())+"/"+name] = p.GetKind() + " " + name
+				f.Subjects[problemcode.Key(p, name)] = p.GetKind() + " " + name
 			}
 		}
 		if len(p.GetNames()) == 0 {
-			head, _, _ := strings.Cut(f.Text, ": ")
-			f.Subjects[p.GetCode()+"/"+digits.ReplaceAllString(head, "")] = "the swarm"
+			f.Subjects[problemcode.Key(p, "")] = "the swarm"
 		}
 		if len(f.Subjects) > 0 {
 			list = append(list, f)
 		}
 	}
 	return append(list, Events(s)...)
-}
-
-// family returns one code for those between which a failing service alternates.
-func family(code string) string {
-	if slices.Contains([]string{problemcode.CrashLoop, problemcode.GaveUp, problemcode.JobFailed}, code) {
-		return problemcode.TasksMissing
-	}
-	if code == problemcode.StandbyMissing {
-		return problemcode.StandbyStale
-	}
-	return code
 }
 
 // overtakenWithin is how soon after a rollback another change may hide it from the next evaluation. Such a rollback

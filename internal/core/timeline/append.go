@@ -109,6 +109,9 @@ func identityOf(e *skepv1.Event) identity {
 	if e.GetType() == taskFailed {
 		text = strings.Replace(text, " failed"+onNode(e)+":", " failed:", 1)
 	}
+	if e.GetProblem() != "" { // each one marks a point in time
+		text += e.GetProblem() + e.GetTime().AsTime().String()
+	}
 	return identity{code: e.GetType(), service: e.GetService(), text: text, who: e.GetWho()}
 }
 

@@ -51,6 +51,8 @@ func Derive(s *store.Snapshot, from uint64, changes []model.Event, now time.Time
 			d.node(both[*api.Node](c))
 		case model.Services:
 			d.service(both[*api.Service](c))
+		case model.Clusters:
+			d.cluster(both[*api.Cluster](c))
 		case model.Secrets:
 			d.secret(both[*api.Secret](c))
 		case model.Resources:

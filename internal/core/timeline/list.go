@@ -29,6 +29,8 @@ type Query struct {
 	Service, Stack, Node string
 	// Name is the name of an object of any kind that an event must concern.
 	Name string
+	// Type is the type that an event must have.
+	Type string
 	// Level is the minimum level.
 	Level string
 	// Text must occur in an event's text or author. Case is ignored.
@@ -57,6 +59,9 @@ func List(s *store.Snapshot, q Query) []*skepv1.Event {
 			if e.GetId() <= q.After {
 				return list
 			}
+			if s.Scoped() {
+				hideDetails(e)
+			}
 			if q.matches(e) && visible(s, e) {
 				if list = append(list, e); len(list) == q.Limit {
 					return list
@@ -69,14 +74,14 @@ func List(s *store.Snapshot, q Query) []*skepv1.Event {
 
 // mayMatch reports whether an encoded chunk contains the names in the query. It saves decoding most chunks.
 func (q Query) mayMatch(encoded []byte) bool {
-	return !slices.ContainsFunc([]string{q.Service, q.Stack, q.Node, q.Name}, func(name string) bool {
+	return !slices.ContainsFunc([]string{q.Service, q.Stack, q.Node, q.Name, q.Type}, func(name string) bool {
 		return !bytes.Contains(encoded, []byte(name))
 	})
 }
 
 func (q Query) matches(e *skepv1.Event) bool {
 	is := func(want string, names ...string) bool { return want == "" || slices.Contains(names, want) }
-	return is(q.Service, e.GetService()) && is(q.Stack, e.GetStack()) && is(q.Node, e.GetNode()) &&
+	return is(q.Service, e.GetService()) && is(q.Stack, e.GetStack()) && is(q.Node, e.GetNode()) && is(q.Type, e.GetType()) &&
 		is(q.Name, e.GetService(), e.GetStack(), e.GetNode(), e.GetVolume(), e.GetSecret(), e.GetHost()) &&
 		slices.Index(Levels(), e.GetLevel()) >= slices.Index(Levels(), q.Level) &&
 		(q.Before == 0 || e.GetId() < q.Before) && !e.GetTime().AsTime().Before(q.Since) &&
@@ -106,5 +111,5 @@ func visible(s *store.Snapshot, e *skepv1.Event) bool {
 
 // aboutNodes reports whether an event concerns only nodes, which every user may see.
 func aboutNodes(e *skepv1.Event) bool {
-	return strings.HasPrefix(e.GetType(), "node-") || e.GetType() == leaderChanged
+	return strings.HasPrefix(e.GetType(), "node-") || e.GetType() == leaderChanged || e.GetProblem() != "" && e.GetNode() != ""
 }

@@ -25,6 +25,9 @@ func (d *deriver) task(old, t *api.Task) {
 		about := aboutService(t.GetServiceAnnotations())
 		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
+		if diedInCrash(t) {
+			d.outage(old)
+		}
 	}
 }
 
@@ -42,6 +45,9 @@ func (d *deriver) lostTasks(n *api.Node) {
 			code = tasksRescheduled
 		}
 		d.add(about, code, Warning, "")
+		if !reason.OfNode(n).Has(reason.ShutDown) {
+			d.outage(t)
+		}
 	}
 }
 

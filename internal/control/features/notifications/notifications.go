@@ -64,7 +64,8 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		if notify.Records().Resource(s, t.GetName()) != nil {
 			return model.Errorf(model.Exists, "notification target %s already exists: remove it first (skep notify rm %[1]s)", t.GetName())
 		}
-		return notify.Records().Put(tx, o.random, t.GetName(), notify.NewRecord(t, notify.Events(s)))
+		past := append(notify.Events(s), notify.Outages(s, nil, tx.Now())...)
+		return notify.Records().Put(tx, o.random, t.GetName(), notify.NewRecord(t, past))
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)

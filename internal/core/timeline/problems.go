@@ -1,0 +1,149 @@
+package timeline
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// The types of the events that mark the duration of a problem.
+const (
+	problemBegan = "problem-began"
+	problemEnded = "problem-ended"
+)
+
+const (
+	// endDelay is how long a problem must be gone before its end is recorded. It bridges the gaps of an intermittent
+	// problem, and the time in which a new leader has no reports of nodes yet.
+	endDelay = 30 * time.Second
+	// maxBackdate is how far the event of a beginning may precede the evaluation that found it.
+	maxBackdate = time.Minute
+)
+
+// Problems tracks the problems whose beginning the timeline has recorded, for one term of leadership. It is not safe for
+// concurrent use.
+type Problems struct {
+	open map[string]*openProblem // by key
+}
+
+type openProblem struct {
+	began *skepv1.Event
+	gone  time.Time // when it was first missed; zero while it is present
+}
+
+// OpenProblems returns the problems that have begun and not ended according to the timeline. One whose beginning has been
+// evicted begins again.
+func OpenProblems(s *store.Snapshot) *Problems {
+	p := &Problems{open: map[string]*openProblem{}}
+	for _, e := range slices.Backward(List(s, Query{})) {
+		switch e.GetType() {
+		case problemBegan:
+			p.open[e.GetProblem()] = &openProblem{began: e}
+		case problemEnded:
+			delete(p.open, e.GetProblem())
+		}
+	}
+	return p
+}
+
+// Any reports whether a problem is open.
+func (p *Problems) Any() bool { return len(p.open) > 0 }
+
+// Update returns the events for the difference to the current problems, which must name all their objects and quote no
+// output of containers.
+func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time.Time) (events []*skepv1.Event) {
+	d, present := deriver{state: s}, map[string]bool{}
+	for _, problem := range withConsequences(current) {
+		for _, e := range d.beginnings(problem, now) {
+			if present[e.GetProblem()] = true; p.open[e.GetProblem()] == nil {
+				p.open[e.GetProblem()], events = &openProblem{began: e}, append(events, e)
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.open)) {
+		switch open := p.open[key]; {
+		case present[key]:
+			open.gone = time.Time{}
+		case open.gone.IsZero():
+			open.gone = now
+		case now.Sub(open.gone).Abs() >= endDelay:
+			events = append(events, ending(open.began, open.gone))
+			delete(p.open, key)
+		}
+	}
+	return events
+}
+
+func withConsequences(problems []*skepv1.Problem) (all []*skepv1.Problem) {
+	for _, p := range problems {
+		all = append(append(all, p), p.GetConsequences()...)
+	}
+	return all
+}
+
+// beginnings returns the event that marks the beginning of a problem, for each of its objects.
+func (d *deriver) beginnings(p *skepv1.Problem, now time.Time) (events []*skepv1.Event) {
+	at, level := now, Warning
+	if since := p.GetSince().AsTime(); since.Before(now) && now.Sub(since) < maxBackdate {
+		at = since
+	}
+	if p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
+		level = Error
+	}
+	names := p.GetNames()
+	if len(names) == 0 {
+		names = []string{""}
+	}
+	for _, name := range names {
+		e := new(skepv1.Event)
+		switch p.GetKind() {
+		case "service":
+			e = d.aboutNamed(name)
+		case "node", "manager":
+			e.Node, _, _ = strings.Cut(name, " (") // some are followed by the node's ID
+		}
+		e.Time, e.Type, e.Level, e.Count, e.Problem = timestamppb.New(at), problemBegan, level, 1, problemcode.Key(p, name)
+		e.Text = oneLine("Problem began: " + cmp.Or(p.GetCause(), p.GetText()))
+		events = append(events, e)
+	}
+	return events
+}
+
+// ending returns the event that marks the end of a problem. It has the level of the beginning, so that a filter by level
+// shows both or neither.
+func ending(began *skepv1.Event, at time.Time) *skepv1.Event {
+	e := model.Clone(began)
+	lasted := max(0, at.Sub(began.GetTime().AsTime())).Round(time.Second)
+	e.Id, e.Time, e.Type = 0, timestamppb.New(at), problemEnded
+	e.Text = oneLine("Problem ended after " + lasted.String() + ": " + summary(e))
+	return e
+}
+
+// summary names the object and the code of the problem that an event is about.
+func summary(e *skepv1.Event) string {
+	code, name, _ := strings.Cut(e.GetProblem(), "/")
+	switch {
+	case e.GetService() != "":
+		name = "service " + e.GetService()
+	case e.GetNode() != "":
+		name = "node " + e.GetNode()
+	}
+	return cmp.Or(name, "the swarm") + " (" + code + ")"
+}
+
+// hideDetails shortens the event of a problem for a user with a scope. The leader describes problems with its view of the
+// whole swarm, so their text can name other teams' objects.
+func hideDetails(e *skepv1.Event) {
+	if e.GetType() == problemBegan {
+		e.Text = "Problem began: " + summary(e)
+	}
+}
