@@ -38,6 +38,9 @@ DOCKER_HOST, the current docker context (DOCKER_CONTEXT or docker context use). 
 unix:///PATH, or tcp://HOST:PORT with the TLS files in DOCKER_CERT_PATH. Commands about the swarm
 need a daemon that is a manager.
 
+To name several managers, separate their addresses with commas. Commands about the swarm use the
+first that works. Commands about one node, such as unlock and load, always use the first.
+
 With --json a command prints JSON and nothing else. Errors go to standard error. The exit code is
 0 for success, 1 for an error, and 130 if an interrupt or SIGTERM ended the command.`,
 		Example: `  # Start a node on this machine, in a new swarm

@@ -100,7 +100,7 @@ func auditRow(r skepclient.AuditRecord, object string) string {
 
 // auditOfAll prints the records of all managers.
 func auditOfAll(ctx context.Context, a *cmdutil.App, tail int) error {
-	d, err := a.Connect()
+	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return err
 	}

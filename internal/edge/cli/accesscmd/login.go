@@ -108,10 +108,8 @@ func (o *loginOptions) run(ctx context.Context, a *cmdutil.App, path string) err
 	if err != nil {
 		return fmt.Errorf("sign in as user %s: %w", file.User, err)
 	}
-	err = write(&cmdutil.ContextFile{CA: file.AuthorityPEM(), Cert: answer.GetCertificate(), Key: key, Meta: cmdutil.DockerMeta{
-		Metadata:  map[string]any{"Description": cmdutil.LoginDescription},
-		Endpoints: map[string]cmdutil.DockerEndpoint{"docker": {Host: host}},
-	}})
+	meta := cmdutil.NewDockerMeta(cmdutil.LoginDescription, tcpHosts(file.Managers()))
+	err = write(&cmdutil.ContextFile{CA: file.AuthorityPEM(), Cert: answer.GetCertificate(), Key: key, Meta: meta})
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -25,7 +26,7 @@ func exchangeToken(
 ) (*skepv1.SignInResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	client := anonymousClient(file)
+	client := anonymousClient(a, file)
 	delay := backoff.New(backoff.Policy{First: 500 * time.Millisecond, Max: 5 * time.Second, Jitter: 0.5})
 	var last error
 	for {
@@ -50,14 +51,30 @@ func exchangeToken(
 }
 
 // anonymousClient returns a client without a certificate, which connects only to the managers of a login file.
-func anonymousClient(file *loginfile.File) *skepclient.Client {
+func anonymousClient(a *cmdutil.App, file *loginfile.File) *skepclient.Client {
 	roots := x509.NewCertPool()
 	roots.AddCert(file.Authority)
-	dialer := &tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}
+	name, _, _ := net.SplitHostPort(file.Manager) // every manager has this name in its certificate
+	dialer := &tls.Dialer{
+		NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: &tls.Config{RootCAs: roots, ServerName: name, MinVersion: tls.VersionTLS12},
+	}
+	if len(file.OtherManagers) > 0 {
+		dialer.NetDialer.Timeout = 4 * time.Second
+	}
 	return skepclient.NewWithTransport("tcp://"+file.Manager, &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", file.Manager)
+			conn, first := dialer.DialContext(ctx, "tcp", file.Manager)
+			if first == nil {
+				return conn, nil
+			}
+			for _, address := range file.OtherManagers {
+				if conn, err := dialer.DialContext(ctx, "tcp", address); err == nil {
+					a.Warn(fmt.Sprintf("switched to the manager at tcp://%s\n  tcp://%s: %v", address, file.Manager, first))
+					return conn, nil
+				}
+			}
+			return nil, first
 		},
 	})
 }
@@ -76,5 +93,5 @@ func explainSignIn(file *loginfile.File, err error) (isTemporary bool, _ error) 
 		err = failed.Err // its URL is a placeholder
 	}
 	return true, fmt.Errorf("no manager answers at %s (%w): it may be down, a firewall may block the port, or the user was removed",
-		file.Manager, err)
+		strings.Join(file.Managers(), ", "), err)
 }

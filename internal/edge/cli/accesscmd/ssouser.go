@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -81,10 +79,6 @@ func renewSSOUser(c *cobra.Command, a *cmdutil.App, file *userFile, name string,
 	})
 }
 
-func (f *userFile) address() *skepv1.CertificateRequest {
-	return &skepv1.CertificateRequest{Host: f.manager, Port: uint32(f.port)}
-}
-
 // writeLogin sends a request that adds or renews a user with single sign-on, and writes the login file.
 func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req cmdutil.Request[*skepv1.UserCertificateResponse]) error {
 	if c.Flags().Changed("days") {
@@ -103,9 +97,10 @@ func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req
 	if err != nil || len(certs) == 0 {
 		return errors.Join(errors.New("the response has no CA certificate"), err)
 	}
+	addresses := f.addresses(answer.GetInfo())
 	file := &loginfile.File{
-		Manager: net.JoinHostPort(answer.GetInfo().GetHost(), strconv.Itoa(int(answer.GetInfo().GetPort()))),
-		User:    answer.GetUser().GetName(), Authority: certs[0], Provider: answer.GetProvider(),
+		Manager: addresses[0], OtherManagers: addresses[1:],
+		User: answer.GetUser().GetName(), Authority: certs[0], Provider: answer.GetProvider(),
 	}
 	data, err := file.Encode()
 	if err != nil {

@@ -107,8 +107,8 @@ func userAddCommand(a *cmdutil.App) *cobra.Command {
 and docker imports it as a context. Roles:
 ` + rolesHelp + `
 
-The file contains one manager address. For failover, pass --manager a DNS name that resolves to all
-managers: docker tries them in turn.
+For failover, repeat --manager, also when you renew the file: skep uses the first manager that works.
+docker uses only the first name, but tries all addresses that it resolves to.
 
 With --sso, the user has no permanent key. The file is then a login file without secrets, and everyone
 whose token has all the claims can sign in with skep login. See skep sso --help.`,
@@ -383,6 +383,9 @@ users select their docker context with DOCKER_CONTEXT or docker context use.`,
 		Example: `  skep whoami`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if _, err := a.ConnectSwarm(c.Context()); err != nil {
+				return err
+			}
 			return cmdutil.ShowFromNode(c.Context(), a, (*skepclient.Client).WhoAmI, func(me *skepv1.WhoAmI) error {
 				a.Infof("You are %s, %s.", me.GetWho(), describeAccess(&skepv1.User{Role: me.GetRole(), Stacks: me.GetStacks(), Teams: me.GetTeams()}))
 				if me.GetIdentity() != "" {

@@ -21,7 +21,7 @@ func TestUserFile(t *testing.T) {
 	_, host := fakeswarm.Start(t)
 	file := filepath.Join(t.TempDir(), "alice.dockercontext")
 	out, err := clitest.RunWithInput(t, "", host, "user", "add", "alice", "--role", "operator", "--stack", "shop,blog",
-		"--days", "30", "-o", file)
+		"--days", "30", "--manager", "m1", "--manager", "m2", "-o", file)
 	until := time.Now().Add(30 * 24 * time.Hour).Local().Format(time.DateOnly)
 	if err != nil || !strings.Contains(out, "User alice is operator of the stacks shop, blog, until "+until) {
 		t.Fatalf("%s, %v", out, err)
@@ -40,6 +40,12 @@ func TestUserFile(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), docker, "--config", dir, "context", "import", "swarm", file).CombinedOutput(); err != nil {
 		t.Fatalf("%s, %v", out, err)
+	}
+	imported := &cmdutil.App{Env: cmdutil.Env{Getenv: func(key string) string {
+		return map[string]string{"DOCKER_CONFIG": dir, "DOCKER_CONTEXT": "swarm"}[key]
+	}}}
+	if hosts := imported.Hosts(); len(hosts) < 2 || hosts[len(hosts)-1] != "tcp://m2:2376" {
+		t.Errorf("the context has the managers %q", hosts)
 	}
 	read := func(name string) []byte {
 		t.Helper()

@@ -19,7 +19,7 @@ func userCACommand(a *cmdutil.App) *cobra.Command {
 		Use:   "ca",
 		Short: "Show or replace the CA that signs user certificates",
 		Long: `Show the CA that signs user certificates, and the users who have a file issued by it. It is separate
-from the node CA, which docker swarm ca shows.
+from the node CA, which skep ca shows.
 
 --rotate replaces the CA. Do this if its key may be compromised, through access to the disk of an
 unlocked manager or to a backup and its key. All user files are revoked immediately, so each user

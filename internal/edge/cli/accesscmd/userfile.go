@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,22 +26,57 @@ import (
 
 // userFile holds the options for writing a user's file, for a new user or a renewal.
 type userFile struct {
-	out, manager string
-	port         uint16
-	days         int
+	out      string
+	managers []string
+	port     uint16
+	days     int
 }
 
 func (f *userFile) flags(c *cobra.Command) {
 	c.Flags().StringVarP(&f.out, "output", "o", "",
 		"file to write, which must not exist; - is standard output (default NAME.dockercontext, or NAME.login)")
-	c.Flags().StringVar(&f.manager, "manager", "",
-		"name or address at which the user reaches managers (default the address of the connected manager)")
+	c.Flags().StringSliceVar(&f.managers, "manager", nil,
+		"name or address at which the user reaches a manager (repeatable; default the address of the connected manager)")
 	c.Flags().Uint16Var(&f.port, "port", 0, "port at which managers serve the user (default that of the other users, or 2376)")
 	c.Flags().IntVar(&f.days, "days", 90, "days until the user's file expires")
 }
 
-// path returns the file's destination, and rejects an existing one before anything is changed.
+// address returns the first manager, which is the one that the swarm records.
+func (f *userFile) address() *skepv1.CertificateRequest {
+	request := &skepv1.CertificateRequest{Port: uint32(f.port)}
+	if len(f.managers) > 0 {
+		request.Host = f.managers[0]
+	}
+	return request
+}
+
+// addresses returns the recorded manager and the others, as HOST:PORT.
+func (f *userFile) addresses(recorded *skepv1.UserCertificate) (list []string) {
+	for _, host := range append([]string{recorded.GetHost()}, f.managers...) {
+		if address := net.JoinHostPort(host, strconv.Itoa(int(recorded.GetPort()))); !slices.Contains(list, address) {
+			list = append(list, address)
+		}
+	}
+	return list
+}
+
+// tcpHosts returns addresses as the values of --host.
+func tcpHosts(addresses []string) (hosts []string) {
+	for _, address := range addresses {
+		hosts = append(hosts, "tcp://"+address)
+	}
+	return hosts
+}
+
+var hostName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$`)
+
+// path returns the file's destination. It rejects an existing one, and invalid managers, before anything is changed.
 func (f *userFile) path(a *cmdutil.App, name, extension string) (string, error) {
+	for i, host := range f.managers { // the swarm checks the first
+		if i > 0 && net.ParseIP(host) == nil && !hostName.MatchString(host) {
+			return "", fmt.Errorf("user %s: %q is not a valid manager host name or address: give it without port", name, host)
+		}
+	}
 	out := cmp.Or(f.out, name+extension)
 	switch {
 	case !localfile.IsStdout(out):
@@ -69,7 +106,7 @@ func newKey() (keyPEM, csr []byte, err error) {
 
 func printWarnings(a *cmdutil.App, warnings []string) {
 	for _, w := range warnings {
-		_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
+		a.Warn(w)
 	}
 }
 
@@ -87,16 +124,15 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	if err != nil {
 		return err
 	}
-	life := &durationpb.Duration{Seconds: int64(f.days) * 24 * 60 * 60}
-	answer, err := cmdutil.Call(ctx, a, issue(&skepv1.CertificateRequest{Csr: csr, Life: life, Host: f.manager, Port: uint32(f.port)}))
+	request := f.address()
+	request.Csr, request.Life = csr, &durationpb.Duration{Seconds: int64(f.days) * 24 * 60 * 60}
+	answer, err := cmdutil.Call(ctx, a, issue(request))
 	if err != nil {
 		return err
 	}
-	user, host := answer.GetUser(), "tcp://"+net.JoinHostPort(answer.GetInfo().GetHost(), strconv.Itoa(int(answer.GetInfo().GetPort())))
-	file := &cmdutil.ContextFile{CA: answer.GetAuthority(), Cert: answer.GetCertificate(), Key: keyPEM, Meta: cmdutil.DockerMeta{
-		Metadata:  map[string]any{"Description": fmt.Sprintf("Skep swarm, as user %s (%s)", user.GetName(), describeAccess(user))},
-		Endpoints: map[string]cmdutil.DockerEndpoint{"docker": {Host: host}},
-	}}
+	user, hosts := answer.GetUser(), tcpHosts(f.addresses(answer.GetInfo()))
+	meta := cmdutil.NewDockerMeta(fmt.Sprintf("Skep swarm, as user %s (%s)", user.GetName(), describeAccess(user)), hosts)
+	file := &cmdutil.ContextFile{CA: answer.GetAuthority(), Cert: answer.GetCertificate(), Key: keyPEM, Meta: meta}
 	data, err := file.Encode(time.Now())
 	if err != nil {
 		return err
@@ -114,9 +150,9 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	ends := answer.GetInfo().GetEnds().AsTime()
 	if a.JSON {
 		return a.PrintJSON(map[string]any{
-			"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "file": out, "host": host,
+			"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "file": out, "host": hosts[0],
 			"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339),
-			"warnings": append([]string{}, answer.GetWarnings()...),
+			"warnings": append([]string{}, answer.GetWarnings()...), "hosts": hosts,
 		})
 	}
 	a.Infof("User %s is %s, until %s.\n\n%s holds a private key: give it to %s alone, who then runs:\n\n"+

@@ -82,6 +82,8 @@ type App struct {
 	// SeparateConnections is set by a command that runs for days. Each of its TLS connections then finds out at once
 	// whether the manager is still there.
 	SeparateConnections bool
+	// NoWatchdog is set by a command that only relays, and leaves timeouts to its client.
+	NoWatchdog bool
 
 	conn     *client.Client
 	sessions []session
@@ -92,7 +94,7 @@ type App struct {
 // AddFlags declares the global flags on the root command.
 func (a *App) AddFlags(root *cobra.Command) {
 	root.PersistentFlags().StringVarP(&a.Host, "host", "H", "",
-		"daemon to talk to: ssh://USER@SERVER, a file from skep user add, unix:///PATH or tcp://HOST:PORT "+
+		"daemon to talk to: ssh://USER@SERVER[,…], a file from skep user add, unix:///PATH or tcp://HOST:PORT "+
 			"(default $SKEP_HOST, $DOCKER_HOST, the current docker context, or "+daemonconfig.DefaultHost+")")
 	root.PersistentFlags().BoolVar(&a.JSON, "json", false, "print JSON")
 }

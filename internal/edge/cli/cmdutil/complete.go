@@ -65,11 +65,11 @@ func (a *App) CompleteArgs(c *cobra.Command) {
 // objectNames returns the names of all objects of a kind, as spelled in usage lines. It ignores errors, which would only
 // disturb a user who is still typing.
 func (a *App) objectNames(ctx context.Context, kind string) (names []string) {
-	d, err := a.Connect()
+	defer a.disconnect()
+	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return nil
 	}
-	defer a.disconnect()
 	switch kind {
 	case "SERVICE", "STACK":
 		list, _ := d.ServiceList(ctx, client.ServiceListOptions{}) // errors are ignored, see above

@@ -92,11 +92,11 @@ func (a *App) ReadContext(name string) (Endpoint, error) {
 	if err != nil {
 		return Endpoint{}, err
 	}
-	e := Endpoint{Host: meta.Endpoints["docker"].Host}
+	e := meta.endpoint()
 	if e.Host == "" {
 		return Endpoint{}, fmt.Errorf("docker context %q names no docker endpoint", name)
 	}
-	if err := CheckClientHost(e.Host); err != nil {
+	if err := e.check(); err != nil {
 		return Endpoint{}, fmt.Errorf("use docker context %q: %w: %s", name, err, selectSwarm)
 	}
 	tls := filepath.Join(dir, "contexts", "tls", ContextID(name), "docker")

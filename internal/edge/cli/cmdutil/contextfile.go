@@ -101,8 +101,9 @@ func fileEndpoint(path string) (Endpoint, error) {
 	if err != nil {
 		return Endpoint{}, fmt.Errorf("%s is not a file from `skep user add` or `skep login -o`, or was damaged by a copy as text: %w", path, err)
 	}
-	e := Endpoint{Host: f.Meta.Endpoints["docker"].Host, file: f, path: path}
-	return e, CheckClientHost(e.Host)
+	e := f.Meta.endpoint()
+	e.file, e.path = f, path
+	return e, e.check()
 }
 
 func (f *ContextFile) tlsConfig() (*tls.Config, error) {

@@ -1,31 +1,24 @@
 package cmdutil
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/go-connections/tlsconfig"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
-	"github.com/skep-dev/skep/internal/edge/multiplex"
 	"github.com/skep-dev/skep/internal/platform/buildsecrets"
 )
 
-// session opens the connections of a command to one server.
-type session interface {
-	Dial(ctx context.Context) (net.Conn, error)
-	Close()
-}
+// session holds connections until the command ends.
+type session interface{ Close() }
 
 // Dial returns a client of a daemon at a socket or a TCP address. The caller closes it.
 func Dial(e Endpoint) (*client.Client, error) {
@@ -43,36 +36,17 @@ func Dial(e Endpoint) (*client.Client, error) {
 	return newClient(e.Host, transport, client.WithHost(e.Host)) // which adds the proxy of the environment
 }
 
-// Dial is like the function Dial, but also accepts ssh:// hosts. Over SSH and TLS, all requests share one connection,
-// which ends with the command.
+// Dial is like the function Dial, but also accepts ssh:// hosts, and fails requests to a daemon that stops responding.
+// Over SSH and TLS, all requests share one connection, which ends with the command.
 func (a *App) Dial(e Endpoint) (*client.Client, error) {
-	if strings.HasPrefix(e.Host, sshconn.Scheme) {
-		server, err := a.SSHServer(e.Host)
-		if err != nil {
-			return nil, err
-		}
-		dial := a.keep(server.Dialer(e.Engine, strings.TrimPrefix(daemonconfig.DefaultHost, "unix://")))
-		return newClient(e.Host, client.WithHost(server.URL()), client.WithDialContext(dial))
+	if e.hasProxy() {
+		return Dial(e)
 	}
-	config, err := e.tlsConfig()
+	l, err := a.newLink(e, timeouts{connect: 10 * time.Second, silence: 30 * time.Second})
 	if err != nil {
 		return nil, err
 	}
-	address, err := client.ParseHostURL(e.Host)
-	isTLS := err == nil && address.Scheme == "tcp" && config != nil
-	if !isTLS || a.SeparateConnections || e.hasOwnTLS() && hasProxy(address.Host) {
-		return Dial(e)
-	}
-	dial := a.keep(multiplex.NewTLSDialer(address.Host, config))
-	// Docker's client takes DialContext for the connections that it upgrades.
-	return newClient(e.Host, client.WithHost(e.Host), client.WithScheme("https"),
-		withTransport(&http.Transport{DialContext: dial, DialTLSContext: dial}))
-}
-
-// keep has a session closed at the end of the command, and returns its dial function.
-func (a *App) keep(s session) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	a.sessions = append(a.sessions, s)
-	return func(ctx context.Context, _, _ string) (net.Conn, error) { return s.Dial(ctx) }
+	return l.client(l.Dial)
 }
 
 // maxConcurrency stays below the number of streams that a session opens without waiting for the server.
@@ -80,19 +54,30 @@ const maxConcurrency = 128
 
 // Concurrency returns how many requests the command should send at once. Call it after Manager.
 func (a *App) Concurrency() int {
-	needsLogins := slices.ContainsFunc(a.sessions, func(s session) bool {
-		d, isSSH := s.(*sshconn.Dialer)
-		return isSSH && !d.IsMultiplexed()
-	})
-	if needsLogins {
+	var overSSH, multiplexed bool // the client may have passed over other managers
+	for _, s := range a.sessions {
+		if d, ok := s.(*sshconn.Dialer); ok {
+			overSSH, multiplexed = true, multiplexed || d.IsMultiplexed()
+		}
+	}
+	if overSSH && !multiplexed {
 		return 1
 	}
 	return maxConcurrency
 }
 
-// hasProxy reports whether the environment selects an HTTPS proxy for an address.
-func hasProxy(addr string) bool {
-	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: addr}})
+// hasProxy reports whether Docker's client would reach an endpoint through a proxy of the environment.
+func (e Endpoint) hasProxy() bool {
+	address, isTCP := strings.CutPrefix(e.Host, "tcp://")
+	config, _ := e.tlsConfig() // the caller reports the error
+	if !isTCP || config != nil && !e.hasOwnTLS() {
+		return false
+	}
+	target := &url.URL{Scheme: "http", Host: address}
+	if config != nil {
+		target.Scheme = "https"
+	}
+	proxy, err := http.ProxyFromEnvironment(&http.Request{URL: target})
 	return proxy != nil || err != nil
 }
 
@@ -118,6 +103,7 @@ func (e Endpoint) tlsConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", e.path, err)
 		}
+		config.ServerName = e.serverName
 		return config, nil
 	}
 	o := tlsconfig.Options{CAFile: e.ca, CertFile: e.cert, KeyFile: e.key, ExclusiveRootPools: true}
@@ -134,5 +120,6 @@ func (e Endpoint) tlsConfig() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: configure TLS: %w", e.Host, err)
 	}
+	config.ServerName = e.serverName
 	return config, nil
 }

@@ -17,17 +17,6 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
-// Endpoint is the address of a daemon's API and its connection settings.
-type Endpoint struct {
-	Host string
-	// Engine is set if the daemon is a Docker Engine, which is reached over SSH through the docker client.
-	Engine bool
-
-	ca, cert, key string // TLS files of a context; empty means none
-	file          *ContextFile
-	path          string // of file
-}
-
 // selectSwarm tells the user of another machine how to reach a swarm.
 const selectSwarm = "set SKEP_HOST or --host to ssh://USER@SERVER, or to the file that `skep user add` wrote"
 
@@ -40,7 +29,7 @@ func (a *App) resolveHost() (Endpoint, error) {
 		case !strings.Contains(h, "://"):
 			return fileEndpoint(h)
 		default:
-			return Endpoint{Host: h}, CheckClientHost(h)
+			return listEndpoint(h)
 		}
 	}
 	name, err := a.currentContext()
@@ -72,7 +61,8 @@ func hasTaskSocket() bool {
 	return false
 }
 
-// Connect returns the client of the selected daemon. The app owns it.
+// Connect returns the client of the selected daemon, for a command about one node: of several managers, it is always the
+// first. The app owns the client, and returns it for all later calls of Connect and ConnectSwarm.
 func (a *App) Connect() (*client.Client, error) {
 	if a.conn != nil {
 		return a.conn, nil
@@ -83,6 +73,29 @@ func (a *App) Connect() (*client.Client, error) {
 	}
 	a.conn, err = a.Dial(e)
 	return a.conn, err
+}
+
+// ConnectSwarm is like Connect, for a command that any manager can serve. If the client knows several, it uses one that
+// works, and another if it has to reconnect.
+func (a *App) ConnectSwarm(ctx context.Context) (*client.Client, error) {
+	if a.conn != nil {
+		return a.conn, nil
+	}
+	e, err := a.resolveHost()
+	if err != nil || len(e.others) == 0 {
+		return a.Connect()
+	}
+	a.conn, err = a.dialManagers(ctx, e)
+	return a.conn, err
+}
+
+// Hosts returns the addresses of the selected daemon and of the other managers that the client knows.
+func (a *App) Hosts() []string {
+	e, err := a.resolveHost()
+	if err != nil {
+		return nil
+	}
+	return e.Hosts()
 }
 
 // RemoteHost returns the address of the daemon that commands talk to, or "" if that is a socket of this host.
@@ -121,7 +134,7 @@ func CheckClientHost(host string) error {
 // Manager returns the client of the selected daemon, which must be a manager. That takes only the ping with which the
 // client negotiates its version.
 func (a *App) Manager(ctx context.Context) (*client.Client, error) {
-	c, err := a.Connect()
+	c, err := a.ConnectSwarm(ctx)
 	if err != nil || a.isManager {
 		return c, err
 	}
@@ -138,7 +151,7 @@ func (a *App) Manager(ctx context.Context) (*client.Client, error) {
 
 // ManagerInfo is like Manager, and also requests the description of the node.
 func (a *App) ManagerInfo(ctx context.Context) (*client.Client, swarm.Info, error) {
-	c, err := a.Connect()
+	c, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return nil, swarm.Info{}, err
 	}
@@ -166,7 +179,15 @@ func (a *App) ManagerInfo(ctx context.Context) (*client.Client, swarm.Info, erro
 
 // Unreachable replaces a connection error with advice, and returns other errors unchanged.
 func Unreachable(c *client.Client, err error) error {
-	if failed, ok := errors.AsType[*sshconn.LoginError](err); ok {
+	if failed, ok := errors.AsType[*NoManagerError](err); ok {
+		return failed
+	}
+	if failed, ok := errors.AsType[*UnresponsiveError](err); ok {
+		return failed
+	}
+	if failed, ok := errors.AsType[*sshconn.LoginError](err); ok && failed.IsUnreachable() {
+		return Hint(failed, "to use another manager, name it with -H; commands about the swarm also take several, separated by commas")
+	} else if ok {
 		return failed
 	}
 	if strings.HasPrefix(c.DaemonHost(), sshconn.Scheme) {

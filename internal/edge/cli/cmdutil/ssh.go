@@ -15,10 +15,13 @@ import (
 // SSHServer returns the server at an ssh:// address. On a terminal, it asks for the password of sudo if that is needed.
 func (a *App) SSHServer(address string) (*sshconn.Server, error) {
 	server, err := sshconn.NewServer(address)
-	if err == nil && TerminalWidth(a.Err) > 0 {
+	if err != nil {
+		return nil, err
+	}
+	if server.Warn = a.Warn; TerminalWidth(a.Err) > 0 {
 		server.Password = a.askPassword
 	}
-	return server, err
+	return server, nil
 }
 
 // askPassword reads from the terminal, also if standard input is redirected.

@@ -52,7 +52,7 @@ func awaitPlan(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (
 
 // poll reads the state of a stack until isDone accepts it or fails.
 func poll(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func(*skepv1.GitInfo) (bool, error)) (*skepv1.GitInfo, error) {
-	d, err := a.Connect()
+	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return nil, err
 	}

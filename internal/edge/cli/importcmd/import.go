@@ -228,6 +228,9 @@ func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *ta
 			target = other
 		}
 	}
+	if first, rest, _ := strings.Cut(target, ","); strings.Contains(rest, "://") { // the import is about one node
+		target = first
+	}
 	if err := cmdutil.CheckClientHost(target); err != nil {
 		return nil, nil, err
 	}

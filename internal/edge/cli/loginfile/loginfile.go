@@ -27,16 +27,24 @@ const Extension = ".login"
 
 const version = "1"
 
+// otherManagers begins the line that lists further managers. It is a comment, because older clients reject unknown keys.
+const otherManagers = "# other-managers: "
+
 // File is the content of a login file.
 type File struct {
 	// Manager is the managers' address, as HOST:PORT.
 	Manager string
-	User    string
+	// OtherManagers are the addresses to try if Manager does not respond.
+	OtherManagers []string
+	User          string
 	// Authority is the swarm's user CA. It is the only one that the client trusts: with a second one, a server could receive
 	// tokens that have the audience of the first.
 	Authority *x509.Certificate
 	Provider  *skepv1.IdentityProvider
 }
+
+// Managers returns all addresses, in the order in which to try them.
+func (f *File) Managers() []string { return append([]string{f.Manager}, f.OtherManagers...) }
 
 // keys returns the keys of the format, in the order in which they are written.
 func keys() []string {
@@ -66,6 +74,9 @@ func (f *File) Encode() ([]byte, error) {
 	if !signin.ForPeople(p) {
 		out.WriteString("# The audience of tokens is " + signin.Audience(f.Authority) + "\n")
 	}
+	if len(f.OtherManagers) > 0 {
+		out.WriteString(otherManagers + strings.Join(f.OtherManagers, " ") + "\n")
+	}
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
 	if err := errors.Join(e.Encode(top), e.Close()); err != nil {
@@ -94,6 +105,16 @@ func Parse(name string, data []byte) (*File, error) {
 	f, err := fileOf(values)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	for line := range strings.Lines(string(text)) {
+		if list, ok := strings.CutPrefix(line, otherManagers); ok {
+			f.OtherManagers = append(f.OtherManagers, strings.Fields(list)...)
+		}
+	}
+	for _, address := range f.OtherManagers {
+		if !isAddress(address) {
+			return nil, fmt.Errorf("%s: the manager %q must be HOST:PORT", name, address)
+		}
 	}
 	return f, nil
 }

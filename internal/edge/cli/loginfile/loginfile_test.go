@@ -3,6 +3,7 @@ package loginfile
 import (
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ func sample(t testing.TB) (*File, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &File{Manager: "[2001:db8::1]:2376", User: "null", Authority: root.Certs[0], Provider: &skepv1.IdentityProvider{
+	f := &File{Manager: "[2001:db8::1]:2376", OtherManagers: []string{"b:2376", "c:2376"}, User: "null", Authority: root.Certs[0], Provider: &skepv1.IdentityProvider{
 		Name: "corp", Issuer: "https://id.example.com/", ClientId: "007", Scopes: []string{"groups", "api://x"}, Ca: root.CertPEM,
 	}}
 	text, err := f.Encode()
@@ -30,7 +31,7 @@ func sample(t testing.TB) (*File, string) {
 }
 
 func same(a, b *File) bool {
-	return a.Manager == b.Manager && a.User == b.User && a.Authority.Equal(b.Authority) && proto.Equal(a.Provider, b.Provider)
+	return slices.Equal(a.Managers(), b.Managers()) && a.User == b.User && a.Authority.Equal(b.Authority) && proto.Equal(a.Provider, b.Provider)
 }
 
 func TestRoundTrip(t *testing.T) {
@@ -54,7 +55,8 @@ func TestInvalidFiles(t *testing.T) {
 		"only version 1":          edit("version: 1", "version: 2"),
 		"provider is missing":     edit("provider: corp\n", ""),
 		"takes one value":         edit("corp", "[a, b]"),
-		"must be HOST:PORT":       edit(":2376", ""),
+		"must be HOST:PORT":       edit("]:2376", "]"),
+		`"b" must be HOST:PORT`:   edit("b:2376", "b"),
 		"https://":                edit("https:", "http:"),
 		"issuer-ca must be":       edit("BEGIN", "START"),
 	} {

@@ -62,7 +62,7 @@ checked.`,
 
 // noteUnprobed says so if the check may have sent no packet between some nodes.
 func noteUnprobed(ctx context.Context, a *cmdutil.App) {
-	d, err := a.Connect()
+	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return
 	}

@@ -80,7 +80,7 @@ func testPolicies(ctx context.Context, a *cmdutil.App, t policyTest) error {
 		return err
 	}
 	if t.swarm {
-		d, err := a.Connect()
+		d, err := a.ConnectSwarm(ctx)
 		if err != nil {
 			return err
 		}

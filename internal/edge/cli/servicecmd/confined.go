@@ -50,7 +50,7 @@ func explainConfined(ctx context.Context, a *cmdutil.App, e *skepv1.ExplainRespo
 		return
 	}
 	newest := slices.MaxFunc(failed, func(x, y *skepv1.TaskExplanation) int { return x.GetSince().AsTime().Compare(y.GetSince().AsTime()) })
-	d, err := a.Connect()
+	d, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return
 	}

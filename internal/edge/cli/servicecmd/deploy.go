@@ -155,7 +155,7 @@ func addJobFlags(c *cobra.Command, o *deploy.Options) {
 // loadStack reads the files with the stack's stored variables, and meanwhile checks that the daemon is a manager. Without
 // one it still reads the files, since their errors are reported first.
 func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *compose.Stack, unreachable, err error) {
-	d, unreachable := a.Connect()
+	d, unreachable := a.ConnectSwarm(ctx)
 	if unreachable != nil {
 		stack, err = compose.Load(ctx, o)
 		return stack, unreachable, err

@@ -14,6 +14,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/logs"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
@@ -110,7 +111,7 @@ func (o *logsFlags) query(given []string, now time.Time) (q skepclient.LogsOptio
 
 // printLogs prints the lines that a manager sends.
 func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skepclient.LogsOptions, o *logsFlags) error {
-	missing := map[string]bool{}
+	missing, last := map[string]bool{}, ""
 	for l, err := range skepclient.New(d).Logs(ctx, query) {
 		_, notSent := errors.AsType[*url.Error](err)
 		switch {
@@ -118,6 +119,10 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 			return ctx.Err()
 		case notSent:
 			return cmdutil.Unreachable(d, err)
+		case err != nil && o.follow && last != "":
+			return cmdutil.Hint(err, "to continue, repeat the command with --since "+last)
+		case err != nil && o.follow && deploy.Transient(err):
+			return cmdutil.Hint(err, "to continue, repeat the command")
 		case err != nil:
 			return err
 		case l.Error != "":
@@ -132,6 +137,7 @@ func printLogs(ctx context.Context, a *cmdutil.App, d *client.Client, query skep
 		case o.https && l.Stream != "" && l.Stream != skepclient.AccessStream:
 			return errNoAccessLogs
 		case l.Stream != "":
+			last = l.Time
 			to := a.Out
 			if l.Stream == "stderr" {
 				to = a.Err

@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/docker/cli/cli/connhelper/ssh"
 )
@@ -25,12 +28,18 @@ const (
 		`IFS= read -r line && printf "%s\n" "$line" | sudo -S -p "" -v || exit; fi; sudo -n "$@"; exit; }; `
 	// maxBanner bounds what a login may print before the expected response.
 	maxBanner = 64 << 10
+	// slowLogin is when a login is reported as slow. It has no timeout, because ssh may be waiting for the user.
+	slowLogin = 15 * time.Second
 )
 
 // Server is a host with an account.
 type Server struct {
 	// Password asks the user for the password of sudo. It is nil if there is no terminal.
 	Password func(prompt string) (string, error)
+	// ConnectTimeout bounds the wait for the server's SSH greeting, unless the user's configuration has its own.
+	ConnectTimeout time.Duration
+	// Warn tells the user that a login is slow. It may be nil.
+	Warn func(text string)
 
 	spec *ssh.Spec
 }
@@ -41,7 +50,7 @@ func NewServer(address string) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("host %q: %w", address, err)
 	}
-	return &Server{spec: spec}, nil
+	return &Server{spec: spec, ConnectTimeout: 10 * time.Second}, nil
 }
 
 // URL returns the server's address with only its host.
@@ -55,19 +64,52 @@ func (s *Server) URL() string {
 // LoginError reports that ssh failed, or the command that it ran.
 type LoginError struct{ URL, Printed string }
 
-// Error returns what was printed.
+// Error returns what was printed, with advice if the server is unreachable.
 func (e *LoginError) Error() string {
 	lines := slices.Compact(strings.FieldsFunc(e.Printed, func(r rune) bool { return r == '\r' || r == '\n' }))
+	if e.IsUnreachable() {
+		lines = append(lines, "check that the server is up, and that this machine can reach it")
+	}
 	return fmt.Sprintf("connect to %s: %s", e.URL,
 		cmp.Or(strings.TrimPrefix(strings.Join(lines, "\n"), "skep: "), "the connection was closed"))
 }
 
+var networkFailure = regexp.MustCompile(`ssh: connect to host |timed out during banner exchange|Timeout, server .* not responding`)
+
+// IsUnreachable reports whether ssh could not reach the server, or has lost it.
+func (e *LoginError) IsUnreachable() bool { return networkFailure.MatchString(e.Printed) }
+
+// options returns the flags that make ssh give up on a dead server, except those that the user has configured.
+func (s *Server) options(ctx context.Context) []string {
+	config, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, s.spec.Args()...)...).Output() // the login reports errors
+	isSet := func(keys string) bool {
+		return regexp.MustCompile(`(?m)^(` + keys + `) ([^0n]|n[^o])`).Match(config) // neither 0 nor none
+	}
+	timeout, flags := s.ConnectTimeout, []string{"-T"}
+	if isSet("proxyjump|proxycommand") { // the timeout includes the questions of a jump host
+		timeout = 30 * time.Second
+	}
+	if !isSet("connecttimeout") {
+		flags = append(flags, "-o", fmt.Sprintf("ConnectTimeout=%.0f", timeout.Seconds()))
+	}
+	if !isSet("serveraliveinterval") {
+		flags = append(flags, "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=7")
+	}
+	return flags
+}
+
 // login runs a command on the server, sends it a greeting, and returns the first line that begins with expected.
 func (s *Server) login(ctx context.Context, command []string, greeting, expected string) (*process, string, error) {
-	args, err := s.spec.Command([]string{"-o", "ConnectTimeout=30", "-T"}, command...)
+	args, err := s.spec.Command(s.options(ctx), command...)
 	if err != nil {
 		return nil, "", err
 	}
+	slow := time.AfterFunc(slowLogin, func() {
+		if s.Warn != nil {
+			s.Warn(fmt.Sprintf("the login at %s has taken %s; still waiting", s.URL(), slowLogin))
+		}
+	})
+	defer slow.Stop()
 	p, err := start(args)
 	if err != nil {
 		return nil, "", &LoginError{s.URL(), err.Error()}
@@ -83,6 +125,7 @@ func (s *Server) login(ctx context.Context, command []string, greeting, expected
 		case line != sudoPrompt+"\n":
 			banner.WriteString(line)
 		default:
+			slow.Stop()
 			var password string
 			if password, err = s.askPassword(); err != nil {
 				_ = p.Close() // it returns no error

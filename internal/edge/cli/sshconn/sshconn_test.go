@@ -49,7 +49,7 @@ func host(t *testing.T, login string) (_ *sshconn.Server, logins func() int) {
 	t.Helper()
 	dir := t.TempDir()
 	for name, script := range map[string]string{
-		"ssh":  `echo >>"$0.log"; ` + login + `; for last; do :; done; exec sh -c "$last"`,
+		"ssh":  `[ "$1" != -G ] || { printf '%s\n' "$TEST_CONFIG"; exit; }; echo >>"$0.log"; ` + login + `; for last; do :; done; exec sh -c "$last"`,
 		"skep": fmt.Sprintf("TEST_DAEMON=%s/s exec %s", dir, must(os.Executable())),
 		"id":   "echo 1000",
 		"sudo": `if [ "$1" = -S ]; then read -r p; [ "$p" = 'a\b "c' ] && : >"$0.ok" || { echo Sorry >&2; exit 1; }
@@ -105,6 +105,21 @@ func TestFailedLogin(t *testing.T) {
 			if _, err := d.Dial(t.Context()); err == nil || err.Error() != want || logins() != 1 {
 				t.Errorf("%v after %d logins, want %s", err, logins(), want)
 			}
+		}
+	}
+}
+
+func TestTimeouts(t *testing.T) {
+	const alive = " -o ServerAliveInterval=5 -o ServerAliveCountMax=7"
+	for config, want := range map[string]string{
+		"connecttimeout none\nserveraliveinterval 0": "-T -o ConnectTimeout=10" + alive,
+		"proxyjump bastion":                          "-T -o ConnectTimeout=30" + alive,
+		"connecttimeout 60\nserveraliveinterval 60":  "-T",
+	} {
+		server, _ := host(t, `echo "$*" >&2; exit 255`)
+		t.Setenv("TEST_CONFIG", config)
+		if _, err := server.Shell(t.Context()); !strings.Contains(fmt.Sprint(err), want+" -- server") {
+			t.Errorf("with %q: %v, want %s", config, err, want)
 		}
 	}
 }

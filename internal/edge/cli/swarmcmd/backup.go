@@ -67,6 +67,11 @@ An existing FILE is replaced only when the whole backup is written.`,
 				return errors.New("a backup holds every secret of the swarm, so it must be encrypted: name a public key with -r; " +
 					"`skep backup keygen` makes one")
 			}
+			if stale { // it is about one manager
+				if _, err := a.Connect(); err != nil {
+					return err
+				}
+			}
 			data, err := cmdutil.Call(c.Context(), a,
 				cmdutil.With((*skepclient.Client).Backup, skepclient.BackupOptions{Recipients: recipients, Stale: stale}))
 			if err != nil {
@@ -118,7 +123,7 @@ was enabled, that file is locked too, and you must provide the unlock key.
 Users and certificates that you revoked after the backup are valid again, so revoke them again.
 
 Two swarms that were restored from one backup trust each other's certificates. Never run both, or
-replace the CA of one with docker swarm ca --rotate.`,
+replace the CA of one with skep ca --rotate.`,
 		Example: `  skep backup restore -i backup.key swarm.backup
 
   # The state before the last upgrade
@@ -147,7 +152,7 @@ replace the CA of one with docker swarm ca --rotate.`,
 					a.Infof("warning: %s", warning)
 				}
 				if r.Locked {
-					a.Infof("the swarm locks its managers, with the unlock key from the backup; docker swarm unlock-key shows it")
+					a.Infof("the swarm locks its managers, with the unlock key from the backup; `skep lock key` shows it")
 				}
 				a.Infof("\nTo add a manager: skep token manager")
 				return nil

@@ -119,7 +119,7 @@ not count.`,
 const findAdvice = " If the managers run but all have new addresses, run `skep net find ADDRESS` here."
 
 func readStatus(ctx context.Context, a *cmdutil.App) (status, error) {
-	c, err := a.Connect()
+	c, err := a.ConnectSwarm(ctx)
 	if err != nil {
 		return status{}, err
 	}

@@ -33,6 +33,7 @@ directory on the PATH of SSH users.`,
 		Args:        cmdutil.Args(0, 0),
 		Annotations: map[string]string{cmdutil.HandlesSignals: "yes"},
 		RunE: func(c *cobra.Command, _ []string) error {
+			a.NoWatchdog = true
 			d, err := a.Connect()
 			if err != nil {
 				return err

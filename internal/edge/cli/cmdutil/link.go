@@ -1,0 +1,93 @@
+package cmdutil
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
+	"github.com/skep-dev/skep/internal/edge/multiplex"
+)
+
+// timeouts bound the wait for a connection, and for any data from a daemon.
+type timeouts struct{ connect, silence time.Duration }
+
+// link opens the connections of a command to one daemon.
+type link struct {
+	*watchdog
+
+	timeouts timeouts
+	isTLS    bool
+}
+
+// newLink does not connect yet. The link ends with the command.
+func (a *App) newLink(e Endpoint, limits timeouts) (*link, error) {
+	w := &watchdog{host: e.Host, timeout: limits.silence, warn: a.Warn, canProbe: func() bool { return !a.NoWatchdog }}
+	l := &link{watchdog: w, timeouts: limits}
+	a.sessions = append(a.sessions, w)
+	if strings.HasPrefix(e.Host, sshconn.Scheme) {
+		server, err := a.SSHServer(e.Host)
+		if err != nil {
+			return nil, err
+		}
+		server.ConnectTimeout = limits.connect
+		d := server.Dialer(e.Engine, strings.TrimPrefix(daemonconfig.DefaultHost, "unix://"))
+		a.sessions = append(a.sessions, d)
+		w.host, w.dial, w.canProbe = server.URL(), d.Dial, d.IsMultiplexed
+		return l, nil
+	}
+	config, err := e.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	address, isTCP := strings.CutPrefix(e.Host, "tcp://")
+	if l.isTLS = isTCP && config != nil; l.isTLS && !a.SeparateConnections {
+		address, _, _ = strings.Cut(address, "/")
+		d := multiplex.NewTLSDialer(address, config)
+		a.sessions = append(a.sessions, d)
+		w.dial = dialWithin(limits.connect, d.Dial)
+		return l, nil
+	}
+	direct, err := Dial(e)
+	if err != nil {
+		return nil, err
+	}
+	w.dial = dialWithin(limits.connect, direct.Dialer())
+	return l, nil
+}
+
+func dialWithin(timeout time.Duration, dial dialFunc) dialFunc {
+	return func(ctx context.Context) (net.Conn, error) {
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		conn, err := dial(limited)
+		if err != nil && limited.Err() != nil && ctx.Err() == nil { // callers must not take this timeout for their own
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded}
+		}
+		return conn, err
+	}
+}
+
+// client returns a client that has the link's address, and gets its connections from dial.
+func (l *link) client(dial dialFunc) (*client.Client, error) {
+	open := func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
+	// Docker's client takes DialContext for the connections that it upgrades.
+	transport := &http.Transport{DialContext: open, DialTLSContext: open, DisableCompression: strings.HasPrefix(l.host, "unix://")}
+	if l.isTLS {
+		return newClient(l.host, client.WithHost(l.host), client.WithScheme("https"), withTransport(transport))
+	}
+	transport.MaxIdleConns, transport.IdleConnTimeout = 6, 30*time.Second // as in Docker's client
+	return newClient(l.host, client.WithHost(l.host), withTransport(transport))
+}
+
+// Warn prints a warning on standard error.
+func (a *App) Warn(text string) {
+	_, _ = fmt.Fprintln(a.Err, "WARNING: "+text) // a write error cannot be reported
+}
