@@ -218,7 +218,7 @@ full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wo
 full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
 
-full-hosts: deps-full-hosts e2e-programs ## the guide's installation on imitations of rented and home servers (root)
+full-hosts: deps-full-hosts e2e-programs ## installation, an upgrade from 1.0.0 and failover on imitations of rented and home servers (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/hosts
 
 full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, commits at the size limit, and the cost of idle repositories (root)

@@ -15,7 +15,8 @@ import (
 // hasEquivalent matches the commands of Docker's client for which skep has one.
 var hasEquivalent = regexp.MustCompile(`\bdocker (cp|exec|load|logs|stats|system (df|prune)|(image|builder) prune` +
 	`|service (ls|ps|logs|scale|rm|rollback|update --force)|stack (deploy|ls|ps|rm|services)|secret (create|ls|rm)` +
-	`|node (ls|rm|update --availability (drain|active))|volume (ls|rm)|swarm (init|join|join-token|leave|unlock))($|[^-a-z])`)
+	`|node (ls|rm|update|promote|demote)|volume (ls|rm)` +
+	`|swarm (init|join|join-token|leave|unlock|unlock-key|ca|update --autolock))($|[^-a-z])`)
 
 // dockerMentions returns the texts that name such a command although skep's would not do, by file.
 func dockerMentions() map[string][]string {
@@ -37,14 +38,10 @@ func dockerMentions() map[string][]string {
 		"internal/worker/runtime/containerd/volumes/drivermount.go": {"docker volume rm"},
 		"internal/worker/runtime/containerd/volumes/drivers.go":     {"docker volume rm"},
 		"internal/worker/runtime/containerd/volumes/volumes.go":     {"docker volume rm"},
-		// skep up has no flag for the recovery of a swarm.
-		"internal/core/rescue/advice.go": {"docker swarm init"},
 		// Comparisons and descriptions, which advise nothing.
 		"internal/edge/cli/nodecmd/up.go":             {"docker swarm init"},
 		"internal/edge/cli/servicecmd/deploy.go":      {asDocker},
-		"internal/edge/cli/swarmcmd/drain.go":         {"docker node update --availability active"},
 		"internal/edge/cli/swarmcmd/nodesleave.go":    {"docker swarm leave"},
-		"internal/edge/cli/swarmcmd/nodesrm.go":       {"docker node rm"},
 		"internal/edge/cli/swarmcmd/tokenexpiring.go": {"docker swarm join"},
 		"internal/edge/cli/swarmcmd/unlock.go":        {"docker swarm unlock"},
 		"internal/edge/compose/envfile.go":            {asDocker},

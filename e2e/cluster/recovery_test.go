@@ -50,7 +50,7 @@ func testRecover(t *testing.T, s *harness.Swarm, n, key string) {
 		t.Errorf("recover with an empty key: %s", out)
 	}
 	text := harness.Run(t, harness.SkepBinary(t), "recover", filepath.Join(s.Node(t, n).Dir, "data"))
-	for _, want := range []string{"not running", "skep unlock", "--force-new-cluster --advertise-addr " + s.Node(t, n).Addr} {
+	for _, want := range []string{"not running", "skep unlock", "skep nodes recover-quorum --advertise-addr " + s.Node(t, n).Addr} {
 		if !strings.Contains(text, want) {
 			t.Errorf("skep recover does not print %q:\n%s", want, text)
 		}

@@ -23,7 +23,7 @@ func TestPostgresReplacement(t *testing.T) {
 				c.Nodes[0].Socket = c.Node(t, otherManager(c.Swarm, node)).Socket // commands go to m1, which may be the lost one
 				c.WantProblem(t, "m1", failoverLimit, node, "down")
 				wantSuccesses(t, c.client.successes)
-				c.Sh(t, "skep nodes rm --yes "+node+"; docker node promote w1")
+				c.Sh(t, "skep nodes rm --yes "+node+"; skep nodes promote w1")
 				c.Follow(t, heading)
 			})
 		})

@@ -2,7 +2,6 @@ package hosts
 
 import (
 	"fmt"
-	"runtime"
 	"testing"
 
 	"github.com/skep-dev/skep/e2e/harness"
@@ -12,9 +11,7 @@ import (
 func TestProfiles(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
-	release := t.TempDir()
-	shell{"DIR=" + release, "ARCH=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1766500000"}.run(t,
-		`cd "$SOURCE"; packaging/package.sh $ARCH bin "$DIR" deb; packaging/release.sh bin "$DIR" linux-$ARCH`)
+	release := makeRelease(t)
 	for name, p := range profiles() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -62,7 +62,7 @@ func TestGuide(t *testing.T) {
 		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until",
 		"are revoked", "is down",
 		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
-		"docker node promote server2", "removed secret token",
+		"skep nodes promote server2", "removed secret token",
 		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker",
 		"does not work yet", "4789", "server3 is a manager", "no port is published", "`skep up` failed on the server",
 		"route https://blog.localhost",

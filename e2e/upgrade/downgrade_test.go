@@ -13,7 +13,7 @@ import (
 // a manager and of a worker keep what was written after the upgrade.
 func TestReturnToPreUpgradeBackup(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	u := newUpgrade(t, programAt(t, level15Commit), 3, 1)
+	u := newUpgrade(t, harness.ProgramAt(t, level15Commit), 3, 1)
 	u.LoadImages(t)
 	homes := map[string]string{"db": "m2", "files": "w1"}
 	for service, node := range homes {

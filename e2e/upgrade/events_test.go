@@ -16,7 +16,7 @@ const level10Commit = "f4f2c73"
 // happened before, and covers a worker that still runs the old version.
 func TestUpgradeToEvents(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level10Commit)
+	old := harness.ProgramAt(t, level10Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	u.CreateService(t, "m1", "web", []string{"--quiet"}, "pause")

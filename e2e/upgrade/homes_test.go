@@ -15,7 +15,7 @@ import (
 // keeps its copy, and removing a node has the same effect as before until the user changes that.
 func TestUpgradeToHomes(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	u := newUpgrade(t, programAt(t, level15Commit), 3, 2)
+	u := newUpgrade(t, harness.ProgramAt(t, level15Commit), 3, 2)
 	u.LoadImages(t)
 	u.Docker(t, "m1", "swarm", "update", "--dispatcher-heartbeat", "2s")
 	u.createOn("w1", "db", "data")

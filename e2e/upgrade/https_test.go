@@ -20,7 +20,7 @@ const level7Commit = "51a83ed"
 // old version, and the old policy file still applies.
 func TestUpgradeToRouter(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old, dir := programAt(t, level7Commit), t.TempDir()
+	old, dir := harness.ProgramAt(t, level7Commit), t.TempDir()
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	byOld := func(command string) string {

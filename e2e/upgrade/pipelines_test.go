@@ -19,7 +19,7 @@ const level13Commit = "a75f0fca"
 // the history stay valid, and both new features wait for the last manager.
 func TestUpgradeToPipelines(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level13Commit)
+	old := harness.ProgramAt(t, level13Commit)
 	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	dir := t.TempDir()

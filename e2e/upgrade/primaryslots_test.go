@@ -12,7 +12,7 @@ import (
 // older data in slot 1. That replica keeps running, and returns to its data after the service was scaled or recreated.
 func TestUpgradeToPrimarySlots(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level13Commit)
+	old := harness.ProgramAt(t, level13Commit)
 	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	flags := []string{"--quiet", "--mount", "source=data,target=/data", "--restart-delay", "1h"}

@@ -19,7 +19,7 @@ const level15Commit = "a6cec995"
 func TestUpgradeToProjects(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Setenv("NO_PROXY", "*") // the managers contact an identity provider
-	old := programAt(t, level15Commit)
+	old := harness.ProgramAt(t, level15Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	p := u.NewProject(t, "old", `

@@ -13,7 +13,7 @@ import (
 // TestUpgradeToReleases deploys a stack of the old program without its secret file, before and after level 18.
 func TestUpgradeToReleases(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level15Commit)
+	old := harness.ProgramAt(t, level15Commit)
 	u := newUpgrade(t, old, 3, 0)
 	u.LoadImages(t)
 	p := u.NewProject(t, "old", `

@@ -59,7 +59,7 @@ func TestUpgrade(t *testing.T) {
 
 func upgradeFrom(t *testing.T, commit string) {
 	installed := filepath.Join(t.TempDir(), "old")
-	harness.Run(t, "cp", "-r", filepath.Dir(programAt(t, commit)), installed)
+	harness.Run(t, "cp", "-r", filepath.Dir(harness.ProgramAt(t, commit)), installed)
 	old := filepath.Join(installed, "skep")
 	u := newUpgrade(t, old, 3, 2)
 	u.LoadImages(t)

@@ -22,7 +22,7 @@ const level11Commit = "b4c07f7d"
 // deployment of the new version continues under the old leader.
 func TestUpgradeToRollouts(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level11Commit)
+	old := harness.ProgramAt(t, level11Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	create := func(name string, flags ...string) {

@@ -15,7 +15,7 @@ const beforeRouteOptions = "4fc62e10"
 // TestUpgradeToRouteOptions protects a service while a worker has an older router, which must refuse every client.
 func TestUpgradeToRouteOptions(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	u := newUpgrade(t, programAt(t, beforeRouteOptions), 3, 1)
+	u := newUpgrade(t, harness.ProgramAt(t, beforeRouteOptions), 3, 1)
 	u.LoadImages(t)
 	lan, roots := u.NewExternalHost(t), u.EnableHTTPS(t, "m1")
 	u.Docker(t, "m1", "network", "create", "-d", "overlay", "web")

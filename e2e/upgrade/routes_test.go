@@ -19,7 +19,7 @@ const level12Commit = "e2eaa9a5"
 // route is only reported, and an old router guards all paths of a service that guards one.
 func TestUpgradeToRoutes(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level12Commit)
+	old := harness.ProgramAt(t, level12Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	lan := u.NewExternalHost(t)

@@ -14,7 +14,7 @@ const level5Commit = "ca9e2b2"
 func programOfLevel5(t *testing.T) string {
 	t.Helper()
 	harness.SkipUnlessFull(t)
-	return programAt(t, level5Commit)
+	return harness.ProgramAt(t, level5Commit)
 }
 
 // TestUpgradeFiles upgrades a swarm in which a level 5 version deployed a stack and rotated its secret. Level 6

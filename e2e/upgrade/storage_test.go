@@ -20,7 +20,7 @@ const level9Commit = "3248df0"
 // until all managers support them, and a move until both nodes do. Then the volume moves, and is backed up and restored.
 func TestUpgradeToStorage(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level9Commit)
+	old := harness.ProgramAt(t, level9Commit)
 	u := newUpgrade(t, old, 3, 2)
 	u.LoadImages(t)
 	u.Docker(t, "m1", "node", "update", "--availability", "pause", "w2")

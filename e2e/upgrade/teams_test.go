@@ -53,7 +53,7 @@ hosts: []
 // until all managers support them, also while the leader is too old to know them. Afterwards, the export is complete.
 func TestUpgradePolicy(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old, dir := programAt(t, level6Commit), t.TempDir()
+	old, dir := harness.ProgramAt(t, level6Commit), t.TempDir()
 	u := newUpgrade(t, old, 3, 0)
 	u.Docker(t, "m1", "network", "create", "-d", "overlay", "shop_net")
 	u.Pipe(t, "m1", "x", "secret", "create", "shop_eu_pw", "-")

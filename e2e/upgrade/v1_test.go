@@ -53,7 +53,7 @@ func TestFromV1(t *testing.T) {
 func v1WithBuilder(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "v1")
-	harness.Run(t, "cp", "-r", filepath.Dir(programAt(t, v1Commit)), dir)
+	harness.Run(t, "cp", "-r", filepath.Dir(harness.ProgramAt(t, v1Commit)), dir)
 	harness.Run(t, "cp", filepath.Join(filepath.Dir(harness.SkepBinary(t)), "skep-buildkit"), dir)
 	return filepath.Join(dir, "skep")
 }

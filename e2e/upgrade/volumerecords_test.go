@@ -18,7 +18,7 @@ func TestUpgradeToVolumeRecords(t *testing.T) {
 	if _, err := exec.LookPath("restic"); err != nil {
 		t.Fatal("backups need restic: run make full-upgrade")
 	}
-	old := programAt(t, level11Commit)
+	old := harness.ProgramAt(t, level11Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	target, key := t.TempDir(), filepath.Join(t.TempDir(), "key")

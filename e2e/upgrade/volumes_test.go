@@ -17,7 +17,7 @@ const level4Commit = "99d0833"
 // running and gets a volume record, which outlives the service. The old backup gets one when it is restored.
 func TestUpgradeVolumes(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level4Commit)
+	old := harness.ProgramAt(t, level4Commit)
 	u := newUpgrade(t, old, 2, 0)
 	u.LoadImages(t)
 	skep := func(program string, args ...string) string {

@@ -18,7 +18,7 @@ const level8Commit = "0878e06"
 // that the old version stored, and on a worker that still runs it.
 func TestUpgradeToWorkloads(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	old := programAt(t, level8Commit)
+	old := harness.ProgramAt(t, level8Commit)
 	u := newUpgrade(t, old, 3, 1)
 	u.LoadImages(t)
 	u.CreateService(t, "m1", "shop_web", []string{

@@ -59,7 +59,7 @@ func (p *Peers) Configure(ctx context.Context, req *skepv1.ConfigureUnlockReques
 		case !req.GetOn() || r != nil:
 			return nil
 		case len(pki.ManagersKEK(s.Cluster())) == 0:
-			return model.Errorf(model.Unavailable, "this swarm does not lock its managers: docker swarm update --autolock=true")
+			return model.Errorf(model.Unavailable, "this swarm does not lock its managers: turn that on with `skep lock on`")
 		}
 		return pki.EnablePeerUnlocking(tx, rand.Reader)
 	})

@@ -225,7 +225,7 @@ func TestPeerUnlockingOff(t *testing.T) {
 	}
 	r.configure(false)
 	if _, err := r.p.Configure(t.Context(), &skepv1.ConfigureUnlockRequest{On: true}); err == nil ||
-		!strings.Contains(err.Error(), "--autolock=true") {
+		!strings.Contains(err.Error(), "skep lock on") {
 		t.Errorf("on without autolock: %v", err)
 	}
 }

@@ -49,7 +49,7 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 		for _, key := range slices.Sorted(maps.Keys(labels)) {
 			pairs = append(pairs, key+"="+labels[key])
 		}
-		list = append(list, fmt.Sprintf("node %s had labels that constraints may need; add them again with docker node update --label-add: %s",
+		list = append(list, fmt.Sprintf("node %s had labels that constraints may need; add them again with skep nodes set --label-add: %s",
 			model.NodeName(n), strings.Join(pairs, ", ")))
 	}
 	var names []string

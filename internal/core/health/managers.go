@@ -126,7 +126,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		command := "skep nodes add ssh://USER@SERVER --manager"
 		for n := range e.State.Nodes() {
 			if !feature.Manages(n) {
-				command = "docker node promote NODE"
+				command = "skep nodes promote NODE"
 			}
 		}
 		list = append(list, withCommand(command, Type{problemcode.TwoManagers, Soon, OfSwarm}.Plain(
@@ -136,8 +136,8 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		func(addr string, names []string) *skepv1.Problem {
 			return &skepv1.Problem{
 				Text: fmt.Sprintf("%s has the manager role but no vote: check that the other managers can reach %s over TCP, "+
-					"or undo the promotion with `docker node demote`", subject("node", names), addr),
-				Command: "docker node demote " + names[0],
+					"or undo the promotion with `skep nodes demote`", subject("node", names), addr),
+				Command: "skep nodes demote " + names[0],
 			}
 		})...)
 }

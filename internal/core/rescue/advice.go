@@ -57,7 +57,7 @@ func Advise(f Facts, now time.Time) []Advice {
 func worker(f Facts, now time.Time) []Advice {
 	if now.After(f.NotAfter) {
 		return []Advice{{
-			Text: "its certificate has expired: it reconnects automatically once a known manager is available. If `docker info` " +
+			Text: "its certificate has expired: it reconnects automatically once a known manager is available. If `skep status` " +
 				"says that the swarm refuses it, have it leave and join again",
 			Commands: []string{"skep nodes leave --force", "skep up --join TOKEN MANAGER:2377"},
 		}}
@@ -69,7 +69,7 @@ func manager(f Facts, now time.Time) []Advice {
 	force := Advice{
 		Text: "if the other managers are permanently lost, continue with this node alone: it keeps what it had committed. " +
 			"The others must never start again with their old state",
-		Commands: []string{"docker swarm init --force-new-cluster --advertise-addr " + host(f.Addr)},
+		Commands: []string{"skep nodes recover-quorum --advertise-addr " + host(f.Addr)},
 	}
 	if f.Log == nil {
 		return []Advice{{

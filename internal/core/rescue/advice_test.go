@@ -30,17 +30,17 @@ func TestAdvise(t *testing.T) {
 			"no swarm",
 			Facts{Dir: "/d"},
 			[]string{"skep up", "skep up --join", "skep backup restore"},
-			[]string{"leave", "force-new-cluster"},
+			[]string{"leave", "recover-quorum"},
 		},
 		{
 			"damaged",
 			Facts{Dir: "/d", Damage: []string{"no key"}},
 			[]string{"skep backup restore", "skep nodes leave --force"},
-			[]string{"force-new-cluster"},
+			[]string{"recover-quorum"},
 		},
 		{
 			"one of three", with(manager, func(f *Facts) { f.Log = three }),
-			[]string{"2 of 3", "10.0.0.2:2377, 10.0.0.3:2377", "--force-new-cluster --advertise-addr 10.0.0.1", "backup create --stale"},
+			[]string{"2 of 3", "10.0.0.2:2377, 10.0.0.3:2377", "recover-quorum --advertise-addr 10.0.0.1", "backup create --stale"},
 			[]string{"unlock", "skep daemon"},
 		},
 		{"not running", with(manager, func(f *Facts) { f.Log, f.Running = three, false }), []string{"skep daemon --data-root /d"}, nil},
@@ -55,33 +55,33 @@ func TestAdvise(t *testing.T) {
 			[]string{"skep recover"},
 		},
 		{
-			"alone", with(manager, func(f *Facts) { f.Log = &Log{RaftID: "1", Voters: 1} }), []string{"only manager"}, []string{"force-new-cluster"},
+			"alone", with(manager, func(f *Facts) { f.Log = &Log{RaftID: "1", Voters: 1} }), []string{"only manager"}, []string{"recover-quorum"},
 		},
 		{
 			"alone, expired", with(manager, func(f *Facts) { f.Log, f.NotAfter = &Log{RaftID: "1", Voters: 1}, before }),
 			[]string{"new certificate"},
-			[]string{"force-new-cluster"},
+			[]string{"recover-quorum"},
 		},
 		{
 			"one of three, expired", with(manager, func(f *Facts) { f.Log, f.NotAfter = three, before }),
-			[]string{"expired", "2 of 3", "rejoin it automatically", "--force-new-cluster"},
+			[]string{"expired", "2 of 3", "rejoin it automatically", "recover-quorum"},
 			[]string{"never start again"},
 		},
 		{
 			"lost its end", with(manager, func(f *Facts) {
 				f.Log = &Log{RaftID: "1", Members: three.Members, Last: 70, Acknowledged: 100, Lost: true}
 			}),
-			[]string{"70 of at least 100", "start the others, at 10.0.0.2:2377", "highest last entry", "--force-new-cluster"},
+			[]string{"70 of at least 100", "start the others, at 10.0.0.2:2377", "highest last entry", "recover-quorum"},
 			[]string{"backup create"},
 		},
 		{"no snapshot yet", with(manager, func(f *Facts) { f.Log = &Log{RaftID: "1"} }), []string{"more than half"}, nil},
-		{"no log", manager, []string{"skep backup restore"}, []string{"force-new-cluster"}},
+		{"no log", manager, []string{"skep backup restore"}, []string{"recover-quorum"}},
 		{"worker", Facts{InSwarm: true, NotAfter: later, Running: true}, []string{"reconnects automatically"}, []string{"docker", "force"}},
 		{
 			"worker, expired",
 			Facts{InSwarm: true, NotAfter: before, Running: true},
 			[]string{"reconnects automatically", "skep nodes leave --force"},
-			[]string{"force-new-cluster"},
+			[]string{"recover-quorum"},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -18,7 +18,8 @@ func dockerHabits() (commands []*cobra.Command) {
 	for name, advice := range map[string]string{
 		"compose": stacks, "stack": stacks,
 		"service": "the commands for services stand alone, such as `skep ls`, `skep ps`, `skep logs` and `skep scale`",
-		"node":    "`skep nodes` lists the nodes, `skep drain` empties one, `skep nodes rm` removes one, and `docker node` changes them",
+		"node":    "`skep nodes` lists the nodes, its subcommands change them, and `skep drain` empties one",
+		"swarm":   "see `skep up`, `skep nodes`, `skep token`, `skep ca` and `skep lock`",
 		"init":    "`skep up` creates a swarm", "join": "`skep token` prints the command that joins a node",
 		"stop":    "`skep scale SERVICE=0` stops a service, and `skep rm STACK` removes a stack",
 		"inspect": "`skep explain SERVICE` describes a service, and `skep history SERVICE` its changes",

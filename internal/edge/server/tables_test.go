@@ -48,7 +48,7 @@ func TestNodeActions(t *testing.T) {
 	self := must[client.NodeInspectResult](t)(c.NodeInspect(t.Context(), workerID, client.NodeInspectOptions{})).Node
 	labels := url.Values{"action": {"labels"}, "node": {self.ID}, "labels": {"disk=ssd\r\nzone=a b\r\n"}}
 	form, text := b.plan(labels)
-	b.wants(text, "label disk=ssd is new", "docker node update --label-add disk=ssd --label-add 'zone=a b' w1")
+	b.wants(text, "label disk=ssd is new", "skep nodes set --label-add disk=ssd --label-add 'zone=a b' w1")
 	b.apply(form, "node?name=w1")
 
 	here := simpleService("here", 2)
@@ -62,7 +62,7 @@ func TestNodeActions(t *testing.T) {
 		{"labels", "zone=a b", "here: 2 tasks leave the node, and all would wait no suitable node (scheduling constraints not satisfied on 2 nodes)"},
 		{"drain", "", "here, 2 tasks: cannot move 2 tasks would have nowhere to go: no suitable node (1 node not available for new tasks; scheduling constraints not satisfied on 1 node) Equivalent command skep drain w1"},
 		{"activate", "", "Nothing would change"},
-		{"promote", "", "role: worker → manager everywhere: 1 task starts Equivalent command docker node promote w1"},
+		{"promote", "", "role: worker → manager everywhere: 1 task starts Equivalent command skep nodes promote w1"},
 	} {
 		form := url.Values{"action": {want.action}, "node": {self.ID}}
 		if want.labels != "" {

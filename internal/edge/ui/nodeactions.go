@@ -50,7 +50,7 @@ func (v *view) nodeButtons(n *api.Node) toolbar {
 	return list
 }
 
-// planNode returns the plan function of a node update. change edits the spec and returns the `docker node` arguments.
+// planNode returns the plan function of a node update. change edits the spec and returns the `skep nodes` arguments.
 func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p *plan) (command string, err error)) func(context.Context,
 	*caller, url.Values) (*plan, error) {
 	return func(ctx context.Context, c *caller, form url.Values) (*plan, error) {
@@ -70,7 +70,7 @@ func planNode(verb string, change func(spec *swarm.NodeSpec, form url.Values, p 
 		if len(lines) == 0 {
 			return p, nil
 		}
-		p.Command = "docker node " + command + " " + quoted(name)
+		p.Command = "skep nodes " + command + " " + quoted(name)
 		moves, err := c.skep.PlanNode(ctx, node.ID, spec)
 		if err != nil {
 			return p, err
@@ -187,7 +187,7 @@ func moved(moves []skepclient.NodeMove) []planfmt.Line {
 func availability(a swarm.NodeAvailability) func(*swarm.NodeSpec, url.Values, *plan) (string, error) {
 	return func(spec *swarm.NodeSpec, _ url.Values, _ *plan) (string, error) {
 		spec.Availability = a
-		return "update --availability " + string(a), nil
+		return "set --availability " + string(a), nil
 	}
 }
 
@@ -212,7 +212,7 @@ func labels(spec *swarm.NodeSpec, form url.Values, p *plan) (string, error) {
 	}
 	p.Fields = []field{{Name: "labels", Label: "Labels, one KEY=VALUE per line", Type: "textarea", Value: text}}
 	spec.Labels = map[string]string{}
-	command := []string{"update"}
+	command := []string{"set"}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if line == "" {

@@ -1,5 +1,6 @@
 // Package provision turns a server that is reachable over SSH into a node: it installs Skep, checks the host and runs
-// `skep up` there. Every step can be repeated. It keeps no state, and leaves the choice of addresses to `skep up`.
+// `skep up` there. It also upgrades a node. Every step can be repeated. It keeps no state, and leaves the choice of
+// addresses to `skep up`.
 package provision
 
 import (
@@ -12,6 +13,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
@@ -30,16 +32,41 @@ func (h Host) query(ctx context.Context, line string) (string, error) {
 	return h.Shell.Output(ctx, "{ "+line+"; } 2>/dev/null || true")
 }
 
-// Membership returns what the host's daemon reports of its swarm. It is empty if none runs.
-func (h Host) Membership(ctx context.Context) (swarm.Info, error) {
+// Daemon is what a host's daemon reports of itself. It is empty if none runs.
+type Daemon struct {
+	// Version is that of Skep, without its commit.
+	Version string
+	Swarm   swarm.Info
+}
+
+// Daemon asks the daemon that runs on the host.
+func (h Host) Daemon(ctx context.Context) (Daemon, error) {
 	// The input stays open until the response has arrived, because its end would cancel the request.
-	response, err := h.query(ctx,
-		`rm -f done; mkfifo done; { printf 'GET /info HTTP/1.0\r\n\r\n'; cat done; } | skep system dial-stdio 3>done`)
-	var info struct{ Swarm swarm.Info }
-	if _, body, found := strings.Cut(response, "\r\n\r\n"); err == nil && found {
+	response, err := h.query(ctx, `rm -f done; mkfifo done; { printf 'GET /info HTTP/1.0\r\n\r\n'; cat done; } | `+
+		`timeout -s KILL 20 skep system dial-stdio 3>done; [ $? != 137 ] || echo frozen`)
+	var info struct {
+		ServerVersion string
+		Swarm         swarm.Info
+	}
+	switch _, body, found := strings.Cut(response, "\r\n\r\n"); {
+	case err != nil:
+	case response == "frozen":
+		err = errors.New("the server's daemon has not responded for 20s: run `skep restart` there")
+	case found:
 		err = json.Unmarshal([]byte(body), &info)
 	}
-	return info.Swarm, err
+	return Daemon{Version: Release(engineversion.Skep(info.ServerVersion)), Swarm: info.Swarm}, err
+}
+
+// Membership returns what the host's daemon reports of its swarm. It is empty if none runs.
+func (h Host) Membership(ctx context.Context) (swarm.Info, error) {
+	d, err := h.Daemon(ctx)
+	return d.Swarm, err
+}
+
+// EngineNodeID returns the node ID that the host's docker client reports, or "".
+func (h Host) EngineNodeID(ctx context.Context) (string, error) {
+	return h.query(ctx, "timeout 20 docker info --format '{{.Swarm.NodeID}}'")
 }
 
 // Check prints the findings of `skep check`, and reports whether a firewall of the host drops the swarm's traffic.

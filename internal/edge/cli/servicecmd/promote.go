@@ -33,7 +33,7 @@ run skep rollback.`,
 			if err != nil {
 				if _, noNode := d.NodeInspect(c.Context(), given[0], client.NodeInspectOptions{}); noNode == nil {
 					return fmt.Errorf("%s is a node, and `skep promote` promotes the canaries of a service: "+
-						"to make the node a manager, run `docker node promote %[1]s`", given[0])
+						"to make the node a manager, run `skep nodes promote %[1]s`", given[0])
 				}
 				return err
 			}

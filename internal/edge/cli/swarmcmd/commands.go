@@ -1,5 +1,5 @@
 // Package swarmcmd implements the commands that inspect and maintain the swarm as a whole: status, events, top, name,
-// nodes, drain, rebalance, token, notify, backup, lock, unlock and system. The commands keep no state between runs.
+// nodes, drain, rebalance, token, notify, backup, ca, lock, unlock and system. The commands keep no state between runs.
 package swarmcmd
 
 import (
@@ -12,6 +12,7 @@ import (
 func Commands(a *cmdutil.App) []*cobra.Command {
 	return []*cobra.Command{
 		backupCommand(a),
+		caCommand(a),
 		diskCommand(a),
 		drainCommand(a),
 		eventsCommand(a),

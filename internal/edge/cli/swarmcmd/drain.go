@@ -40,7 +40,7 @@ the drain goes on. With --force, the node is drained anyway, and the tasks that 
 the timeout, are stopped. Tasks with unprotected local volumes then start elsewhere with empty ones. To move
 volumes too, run skep volume move first, or give the service the label skep.move=true.
 
---undo cancels a drain, or puts the node back into service, as docker node update --availability active does.`,
+--undo cancels a drain, or puts the node back into service.`,
 		Example: `  skep drain w1 --plan
   skep drain w1 --timeout 30m
   skep drain w1 --undo`,

@@ -17,8 +17,7 @@ func nodesCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "nodes",
 		Short: "List the nodes of the swarm",
 		Long: `List the nodes of the swarm with their role, state and address. A star marks the node that the
-command talks to. The subcommands add and remove nodes, and skep drain moves tasks off one. To change a
-node's role or labels, use docker node.`,
+command talks to. The subcommands add, change, upgrade and remove nodes, and skep drain moves tasks off one.`,
 		Example: `  skep nodes`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -56,6 +55,7 @@ node's role or labels, use docker node.`,
 			return a.Table([]string{"ID", "NODE", "ROLE", "STATE", "AVAILABILITY", "ADDRESS", "ENGINE", ""}, rows)
 		},
 	}
-	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a))
+	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a), nodesUpgradeCommand(a),
+		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a))
 	return nodes
 }

@@ -3,6 +3,8 @@ package swarmcmd
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -13,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/provision"
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
 
 func nodesAddCommand(a *cmdutil.App) *cobra.Command {
@@ -53,7 +56,7 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 	if err != nil {
 		return err
 	}
-	if err := s.login(ctx, a); err != nil {
+	if s.host, err = logIn(ctx, a, s.address); err != nil {
 		return err
 	}
 	defer s.host.Shell.Close()
@@ -86,6 +89,10 @@ func addNode(ctx context.Context, a *cmdutil.App, s *serverSetup, role swarm.Nod
 		return fmt.Errorf("%s has joined, but does not work yet. Remove the cause, and repeat this command\n%w", s.address, err)
 	}
 	info.ControlAvailable = n.ManagerStatus != nil
+	hosts := a.Hosts()
+	if info.ControlAvailable && strings.HasPrefix(d.DaemonHost(), sshconn.Scheme) && !slices.Contains(hosts, s.address) {
+		result += "\nTo fail over to it from this machine: export SKEP_HOST=" + strings.Join(append(hosts, s.address), ",")
+	}
 	return s.finish(a, info, fmt.Sprintf("\n%s is a %s, and %s", n.Description.Hostname, n.Spec.Role, result))
 }
 

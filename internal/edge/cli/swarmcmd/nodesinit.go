@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -45,17 +46,22 @@ func (s *serverSetup) bind(c *cobra.Command) {
 	}
 }
 
-// login opens a shell on the server, which the caller closes.
-func (s *serverSetup) login(ctx context.Context, a *cmdutil.App) error {
-	server, err := a.SSHServer(s.address)
+// logIn opens a shell on a server, which the caller closes.
+func logIn(ctx context.Context, a *cmdutil.App, address string) (provision.Host, error) {
+	server, err := a.SSHServer(address)
 	if err != nil {
-		return err
+		return provision.Host{}, err
 	}
-	if s.host.Out = a.Out; a.JSON {
-		s.host.Out = a.Err
+	shell, err := server.Shell(ctx)
+	return provision.Host{Shell: shell, Out: progressOut(a)}, err
+}
+
+// progressOut returns where the progress of a long command goes, also with --json.
+func progressOut(a *cmdutil.App) io.Writer {
+	if a.JSON {
+		return a.Err
 	}
-	s.host.Shell, err = server.Shell(ctx)
-	return err
+	return a.Out
 }
 
 func inSwarm(info swarm.Info) bool {
@@ -129,8 +135,8 @@ func nodesInitCommand(a *cmdutil.App) *cobra.Command {
 
   # Upload the package from a directory, and choose the address
   skep nodes init ssh://admin@server1 --from dist -- --advertise-addr 10.0.0.5`,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := s.login(c.Context(), a); err != nil {
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if s.host, err = logIn(c.Context(), a, s.address); err != nil {
 				return err
 			}
 			defer s.host.Shell.Close()

@@ -3,6 +3,7 @@ package swarmcmd
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -17,18 +19,21 @@ import (
 const demoteTimeout = 30 * time.Second
 
 func nodesRemoveCommand(a *cmdutil.App) *cobra.Command {
-	var yes bool
+	var force, yes bool
 	c := &cobra.Command{
 		Use:   "rm NODE",
 		Short: "Remove a node that is lost for good",
-		Long: `Remove a node that is down from the swarm, as docker node demote and docker node rm --force do. Its
-certificate is revoked, so the host has to join again. Make sure that it is off: if it is only
-unreachable, its tasks may still run and write to their volumes. It stops them when it reaches a manager.
+		Long: `Remove a node that is down from the swarm, after demoting it if it is a manager. Its certificate is revoked,
+so the host has to join again. Make sure that it is off: if it is only unreachable, its tasks may still run
+and write to their volumes. It stops them when it reaches a manager.
 
 It first lists the volumes on the node, the replicas that keep waiting for a restore or a release, and
-those that will start without their data.`,
-		Example: `  skep nodes rm server3`,
-		Args:    cmdutil.Args(1, 1),
+those that will start without their data. It also says how to save the node's audit log.`,
+		Example: `  skep nodes rm server3
+
+  # The server is compromised, and still connected
+  skep nodes rm server3 --force`,
+		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
 			d, err := a.Manager(c.Context())
 			if err != nil {
@@ -38,12 +43,14 @@ those that will start without their data.`,
 			if err != nil {
 				return err
 			}
-			if found.Node.Status.State != swarm.NodeStateDown {
-				return fmt.Errorf("node %s is not down: run `skep drain %[1]s`, and then `skep down` there", given[0])
+			if found.Node.Status.State != swarm.NodeStateDown && !force {
+				printAuditAdvice(a, found.Node)
+				return fmt.Errorf("node %s is not down: run `skep drain %[1]s`, and then `skep down` there, or give --force", given[0])
 			}
 			if err := printNodeData(c.Context(), a, d, found.Node); err != nil { // as with the managers of Docker Engine
 				a.Infof("warning: the data on node %s is not known: %v", given[0], err)
 			}
+			printAuditAdvice(a, found.Node)
 			a.Infof("Node %s will be removed from the swarm. Make sure that it is off.", given[0])
 			if err := a.Confirm(yes); err != nil {
 				return err
@@ -58,9 +65,27 @@ those that will start without their data.`,
 			return nil
 		},
 	}
+	c.Flags().BoolVar(&force, "force", false, "remove the node even if it is not down")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
 	return c
 }
+
+// printAuditAdvice says that a node's audit log is not replicated. A worker's may be from its time as a manager.
+func printAuditAdvice(a *cmdutil.App, n swarm.Node) {
+	if isDockerEngine(n) {
+		return
+	}
+	loss := "the calls that it served"
+	if n.Spec.Role == swarm.NodeRoleManager {
+		loss = "the changes that were made through this manager, which `skep audit ls --all` will not show"
+	}
+	a.Infof("The audit log of %s leaves with the node, unless you forward it. It has %s.\n"+
+		"To save it while the host is reachable:\n\n    ssh root@%[1]s tar -cz -C %[3]s audit >%[1]s-audit.tar.gz\n",
+		unsafeInShell.ReplaceAllString(n.Description.Hostname, "_"), loss, daemonconfig.DefaultDataRoot)
+}
+
+// unsafeInShell matches what must not be in an advised command: a node chooses its own name.
+var unsafeInShell = regexp.MustCompile(`[^\w.-]`)
 
 // removeNode demotes a node if it is a manager, and removes it.
 func removeNode(ctx context.Context, d *client.Client, n swarm.Node) error {

@@ -56,13 +56,9 @@ expires, see skep token create.`,
 }
 
 func rotateToken(ctx context.Context, d *client.Client, role string) error {
-	s, err := d.SwarmInspect(ctx, client.SwarmInspectOptions{})
-	if err == nil {
-		_, err = d.SwarmUpdate(ctx, client.SwarmUpdateOptions{
-			Version: s.Swarm.Version, Spec: s.Swarm.Spec, RotateWorkerToken: role == "worker", RotateManagerToken: role == "manager",
-		})
-	}
-	return err
+	return updateSwarm(ctx, d, func(o *client.SwarmUpdateOptions) {
+		o.RotateWorkerToken, o.RotateManagerToken = role == "worker", role == "manager"
+	})
 }
 
 // joinArgs returns the token and the address with which a node joins in a role.

@@ -22,20 +22,21 @@ const sharesProvider = "shares"
 func lockCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lock",
-		Short: "Choose who can unlock restarted managers",
-		Long: `This command locks nothing. To lock managers when they restart, run docker swarm update --autolock=true.
+		Short: "Lock managers when they restart, and choose who can unlock them",
+		Long: `Turn autolock on or off, and show or replace the unlock key. No subcommand locks a running manager.
 
-Then choose here how a restarted manager can be unlocked: by users who together hold enough shares of the
+You can also choose how a restarted manager is unlocked: by users who together hold enough shares of the
 unlock key, or by the other managers.`,
-		Example: `  skep lock share --shares 5 --threshold 3
+		Example: `  skep lock on
+  skep lock share --shares 5 --threshold 3
   skep lock peers on`,
 		Args: cobra.ArbitraryArgs, DisableFlagsInUseLine: true,
 		RunE: func(c *cobra.Command, given []string) error {
 			return cmdutil.Hint(cmdutil.RequireSubcommand(c, given),
-				"`skep lock` locks nothing: to lock managers when they restart, run `docker swarm update --autolock=true`")
+				"`skep lock` locks nothing: to lock managers when they restart, run `skep lock on`")
 		},
 	}
-	c.AddCommand(lockShare(a), lockPeers(a))
+	c.AddCommand(lockOn(a), lockOff(a), lockKey(a), lockShare(a), lockPeers(a))
 	return c
 }
 
@@ -48,24 +49,20 @@ func lockShare(a *cmdutil.App) *cobra.Command {
 share to a different person. Any --threshold of them together unlock a manager with skep unlock
 --provider shares; fewer reveal nothing about the key.
 
-Shares stop working when the key is rotated with docker swarm unlock-key --rotate. If you split the
+Shares stop working when the key is rotated with skep lock key --rotate. If you split the
 key again, the old shares still work.`,
 		Example: `  # Any 3 of 5 administrators can unlock a manager
   skep lock share --shares 5 --threshold 3`,
 		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			d, err := a.Manager(c.Context())
+			_, key, err := unlockKey(c.Context(), a)
 			if err != nil {
 				return err
 			}
-			key, err := d.SwarmGetUnlockKey(c.Context())
-			if err != nil {
-				return err
+			if key == "" {
+				return errNoAutolock
 			}
-			if key.Key == "" {
-				return errors.New("this swarm does not lock its managers: turn that on with `docker swarm update --autolock=true`")
-			}
-			kek, err := pki.ParseUnlockKey(key.Key)
+			kek, err := pki.ParseUnlockKey(key)
 			if err != nil {
 				return err
 			}

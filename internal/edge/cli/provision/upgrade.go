@@ -1,0 +1,77 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
+)
+
+// upgradeLock is held on a server while a step of an upgrade runs, which may outlive the client.
+const upgradeLock = "/run/skep-upgrade.lock"
+
+// packageVersion matches the start of a package's name. A .deb and an .rpm write ~dev.
+var packageVersion = regexp.MustCompile(`^skep[_-](\d+\.\d+\.\d+)(?:[-~](dev))?[-_.]`)
+
+// Offered returns the version that a release would install on the host.
+func (h Host) Offered(ctx context.Context, from string) (string, error) {
+	name, err := h.choosePackage(ctx, from, "")
+	if err != nil {
+		return "", fmt.Errorf("read %s, which must be the URL or the directory of a release: %w", from, err)
+	}
+	switch m := packageVersion.FindStringSubmatch(name); {
+	case m == nil:
+		return "", fmt.Errorf("the name of the package %q in %s has no version: use an unchanged release", name, from)
+	case m[2] != "":
+		return m[1] + "-dev", nil
+	default:
+		return m[1], nil
+	}
+}
+
+// AwaitUpgrade waits for the step that an interrupted upgrade has left running on the host.
+func (h Host) AwaitUpgrade(ctx context.Context) error {
+	err := h.Shell.Run(ctx, fmt.Sprintf("[ ! -e %s ] || flock -n %[1]s true || "+
+		`{ echo "waiting for an earlier upgrade of $(hostname) to end"; flock -w 600 %[1]s true; }`, upgradeLock), h.Out)
+	if errors.Is(err, sshconn.ErrFailed) {
+		return errors.New("an earlier upgrade still runs there: end the process that holds " + upgradeLock)
+	}
+	return err
+}
+
+// Upgrade installs a version that Stage has prepared, and restarts the daemon unless the package has done so. Only
+// the daemon can tell whether that has worked. unlockKey may be empty.
+func (h Host) Upgrade(ctx context.Context, from, version, unlockKey string) error {
+	if err := h.uninterrupted(ctx, installCommand(from, version), unlockKey); err != nil {
+		return err
+	}
+	d, err := h.Daemon(ctx)
+	if err != nil || d.Version == "" || d.Version == version {
+		return err
+	}
+	return h.uninterrupted(ctx, "cd / && skep restart", unlockKey)
+}
+
+// uninterrupted runs a command that restarts the daemon, to its end even if the client disconnects. It unlocks the daemon
+// meanwhile: under systemd the restart waits for that, and the managers would replace the node's tasks.
+func (h Host) uninterrupted(ctx context.Context, command, unlockKey string) error {
+	line := fmt.Sprintf("flock -o %s sh -c %s >log 2>&1; code=$?; ", upgradeLock, sshconn.Quote(command))
+	if unlockKey != "" {
+		unlock := unlockCommand(unlockKey) + " >/dev/null 2>&1"
+		line = fmt.Sprintf(": >busy; { while [ -e busy ]; do sleep 1; %s; done; } & %s rm busy; wait; ", unlock, line)
+	}
+	_, err := h.must(ctx, line+"tail -n 20 log; exit $code")
+	return err
+}
+
+// Unlock unlocks the host's manager.
+func (h Host) Unlock(ctx context.Context, key string) error {
+	_, err := h.must(ctx, unlockCommand(key))
+	return err
+}
+
+func unlockCommand(key string) string {
+	return "echo " + sshconn.Quote(key) + " | timeout 60 skep unlock"
+}
