@@ -214,7 +214,7 @@ func (b *bench) addOperation(op operation, times map[string][]float64) {
 	if own := times[skepInMemory]; own != nil {
 		b.add(row{op.name + ", data root in memory", ratio(times[dockerEngine], own), "x", spread(own) + " ms", ""})
 	}
-	if op.floor != nil {
+	if op.floor != nil && times[dockerEngine] != nil {
 		b.add(row{
 			"floor, " + op.name, ratio(times[dockerEngine], times[floorName]), "x",
 			fmt.Sprintf("Docker's time over the %s ms of %s", number(quantile(times[floorName], 0.5)), op.floor.name), "",

@@ -71,7 +71,7 @@ func run(ctx context.Context) error {
 	flag.IntVar(&b.rounds, "rounds", 20, "rounds of killing the leader; a fifth as many for workers")
 	engines := flag.String("engines", "skep,docker,runtime,containerd,memory",
 		"what start measures: skep, userns (Skep with user namespaces), memory (Skep on a tmpfs), docker, "+
-			"containerd (with its own client), runtime (crun alone)")
+			"containerd (with its own client), runtime (crun alone); without docker, everyday, dns and health omit it too")
 	flag.StringVar(&b.nodes, "nodes", "1000,10000", "numbers of simulated nodes that scale runs with")
 	flag.IntVar(&b.tasks, "tasks", 0, "number of tasks that scale starts, in services of 2,000; 0 is 30 for each node of the largest swarm")
 	flag.StringVar(&b.paths, "ways", "task elsewhere;bare", "which ways connections measures: parts of their names, separated by semicolons")

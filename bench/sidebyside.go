@@ -8,7 +8,7 @@ import (
 )
 
 // sideBySide calls measure with a single-node swarm each of Skep, Docker Engine and, with -against, the other version.
-// more names further engines.
+// more names further engines. Those and Docker Engine run only if -engines has Docker Engine.
 func (b *bench) sideBySide(ctx context.Context, measure func(engines []*engine) error, more ...string) (err error) {
 	var engines []*engine
 	defer func() {
@@ -16,7 +16,11 @@ func (b *bench) sideBySide(ctx context.Context, measure func(engines []*engine) 
 			err = errors.Join(err, e.stop())
 		}
 	}()
-	for _, name := range slices.Concat(b.versions(), []string{dockerEngine}, more) {
+	names := b.versions()
+	if slices.Contains(b.engines, dockerEngine) {
+		names = slices.Concat(names, []string{dockerEngine}, more)
+	}
+	for _, name := range names {
 		e, err := b.startEngine(ctx, name)
 		if err != nil {
 			return err
