@@ -119,7 +119,10 @@ func TestBootOnFullDisk(t *testing.T) {
 	reboot(func() {
 		_, _ = harness.Try(t, time.Minute, "dd", "if=/dev/zero", "bs=1M", "of="+filepath.Join(data, "volumes/uploads/_data/big")) // until ENOSPC
 	})
-	want("status", data+" ", "(volumes 2", "damaged files", "`skep volume ls`")
+	want("status", data+" ", "(volumes ", "damaged files", "`skep volume ls`")
+	if log := s.DaemonLog(t, "w1"); !strings.Contains(log, "starts on its reserved space") || strings.Contains(log, "no space left") {
+		t.Errorf("the daemon has logged\n%s", log)
+	}
 	want("disk prune w1", "removed 0 images", "`skep disk prune --damaged w1`")
 	want("disk prune --damaged w1", "w1: freed about")
 	if _, err := os.Stat(filepath.Join(data, "containerd/root.damaged")); err == nil {

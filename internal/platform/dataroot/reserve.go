@@ -26,7 +26,7 @@ const (
 func FillReserve(root string) {
 	for n := range reserveFiles {
 		path := reservePath(root, n)
-		if info, err := os.Stat(path); err == nil && info.Size() == reserveFile {
+		if st := new(unix.Stat_t); unix.Stat(path, st) == nil && st.Blocks*512 >= reserveFile { // a copy may be sparse
 			continue
 		}
 		if bytes, _ := free(root); bytes < reserveMargin || os.MkdirAll(filepath.Dir(path), 0o700) != nil {

@@ -216,6 +216,9 @@ func (s *Store) ForgetDEKs() error {
 	for _, h := range []string{dekHeader, pendingHeader, wantedHeader} {
 		delete(headers, h)
 	}
+	if len(headers) == len(s.file.Headers) { // as at each start of a worker, whose disk may be full
+		return nil
+	}
 	return s.writeKey(headers)
 }
 

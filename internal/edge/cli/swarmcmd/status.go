@@ -245,7 +245,9 @@ func (s *status) addOverview(data []byte, o *skepv1.OverviewResponse) {
 	}
 	s.Managers.Needed = s.Managers.Total/2 + 1
 	s.Managers.Held = s.Managers.Reachable >= s.Managers.Needed
-	s.Problems = slices.DeleteFunc(s.Problems, func(own string) bool { return slices.Contains(o.GetProblems(), "node "+s.Node.Name+": "+own) })
+	s.Problems = slices.DeleteFunc(s.Problems, func(own string) bool { // the swarm may add advice
+		return slices.ContainsFunc(o.GetProblems(), func(p string) bool { return strings.HasPrefix(p, "node "+s.Node.Name+": "+own) })
+	})
 	s.Problems = append(s.Problems, o.GetProblems()...)
 	for _, note := range o.GetNotes() {
 		s.Notes = append(s.Notes, note.GetText())

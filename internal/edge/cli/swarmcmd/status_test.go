@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/api/types/system"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/health"
@@ -50,5 +52,17 @@ func TestProblemEntry(t *testing.T) {
 		if diff := cmp.Diff(c.want, entry(c.problem)); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}
+	}
+}
+
+func TestWarningsOfTheNode(t *testing.T) {
+	s := newStatus("", system.Info{
+		Name: "m1", Swarm: swarm.Info{LocalNodeState: swarm.LocalNodeStateActive},
+		Warnings: []string{"OCI runtime crun is not installed", "WARNING: No swap limit support", "the disk is full"},
+	})
+	want := []string{"node m1: the disk is full. Prune it"}
+	s.addOverview(nil, &skepv1.OverviewResponse{Problems: want})
+	if diff := cmp.Diff(want, s.Problems); diff != "" {
+		t.Error(diff)
 	}
 }

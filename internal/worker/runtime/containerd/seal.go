@@ -3,7 +3,6 @@ package containerd
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 
@@ -118,41 +117,37 @@ func (e *Engine) Unseal(ctx context.Context, keys runtime.Keys) error {
 	if err != nil {
 		return fmt.Errorf("open records of containers: %w", err)
 	}
-	var errs []error
 	for _, c := range e.all() {
-		errs = append(errs, e.unseal(ctx, c, all))
+		e.unseal(ctx, c, all)
 	}
-	return errors.Join(errs...)
+	return nil
 }
 
-// unseal opens a record and makes sure that it is sealed with the first key on disk. It does not wait for a transition of
-// the container, which lasts as long as containerd or the OCI runtime hangs: the record is then saved afterwards.
-func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) error {
+// unseal opens a record and seals it with the first key on disk. It does not wait for a transition of the container, which
+// lasts as long as containerd or the OCI runtime hangs: the record is then saved afterwards. A full disk does not fail it
+// either.
+func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) {
 	sealed := e.reveal(ctx, c, keys)
-	save := func() error {
-		if s := e.view(c); s.ofTask() && !s.locked && s.Status != container.StateRemoving {
-			return e.save(s)
-		}
-		return nil
-	}
-	if c.tryAcquire() {
+	saveAndRelease := func() {
 		defer c.release()
-		if sealed {
-			return nil
-		}
-		return save()
-	}
-	e.background(func(ctx context.Context) {
-		if c.acquire(ctx) != nil {
+		s := e.view(c)
+		if sealed || !s.ofTask() || s.locked || s.Status == container.StateRemoving {
 			return
 		}
-		defer c.release()
-		if err := save(); err != nil {
+		if err := e.save(s); err != nil {
 			e.log.LogAttrs(ctx, slog.LevelError, "record of a task's container was not saved", slog.String("container_id", c.id),
 				slog.Any("error", err))
 		}
+	}
+	if c.tryAcquire() {
+		saveAndRelease()
+		return
+	}
+	e.background(func(life context.Context) {
+		if c.acquire(life) == nil {
+			saveAndRelease()
+		}
 	})
-	return nil
 }
 
 // reveal opens a record if it is locked, and reports whether it is known to be sealed with the first key.
