@@ -25,6 +25,7 @@ func (s *Swarm) UseSmallDisk(t *testing.T, node string) (dataRoot string, reboot
 		Run(t, "sh", "-c", `mountpoint -q "$2" || mount --bind "$1" "$2"`, "sh", disk, dataRoot) // a kill unmounts it
 		whileOff()
 		s.Dev(t, "start", node)
+		s.Refresh(t)
 	}
 	s.Dev(t, "kill", node, "--containers")
 	Run(t, "cp", "-a", "--sparse=always", dataRoot+"/.", disk)
