@@ -38,7 +38,9 @@ func (e *Engine) watchSpace(ctx context.Context) error {
 		if low, used := checks.LowSpace(e.cfg.Root); !low {
 			e.space.Store(nil)
 		} else if last := e.space.Load(); last == nil || last.isOutdated(used) {
-			e.space.Store(e.measureSpace(ctx, used))
+			next := e.measureSpace(ctx, used)
+			next.first = last == nil
+			e.space.Store(next)
 		}
 		select {
 		case <-ctx.Done():
@@ -50,5 +52,5 @@ func (e *Engine) watchSpace(ctx context.Context) error {
 
 func (u *spaceUsage) isOutdated(used int64) bool {
 	age, changed := time.Since(u.measured), max(used-u.used, u.used-used) > u.used/measureChange
-	return age > measureRest*u.took && (changed || age > measureEvery)
+	return age > measureRest*u.took && (changed || u.first || age > measureEvery)
 }

@@ -29,6 +29,8 @@ type spaceUsage struct {
 	used          int64
 	measured      time.Time
 	took          time.Duration
+	// first is set for a measurement that is repeated, because a starting daemon replaces large files of the raft log.
+	first bool
 }
 
 // spaceUser is one kind of data.
