@@ -22,7 +22,7 @@ const (
 	reserveMargin = 4 * reserveFiles * reserveFile
 )
 
-// FillReserve allocates what the reserve lacks, if the disk has room. A node works without a reserve, so it ignores errors.
+// FillReserve allocates what the reserve lacks, if the disk has room. It ignores errors: a node works without one.
 func FillReserve(root string) {
 	for n := range reserveFiles {
 		path := reservePath(root, n)

@@ -1,5 +1,5 @@
-// Package disks serves `skep disk auto-prune`: it reads and writes the setting in the swarm's state, and has no state of its
-// own. Removing the images is left to the nodes, which learn the setting from control/copier when they are low on space.
+// Package disks serves `skep disk auto-prune`: it reads and writes the setting in the swarm's state, and has no state of
+// its own. Removing the images is left to the nodes, which get the setting from control/copier when space is low.
 package disks
 
 import (

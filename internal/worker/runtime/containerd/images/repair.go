@@ -98,8 +98,8 @@ func (s *Store) withScratch(ctx context.Context, parent string, f func([]mount.M
 	return errors.Join(f(mounts), sn.Remove(context.WithoutCancel(ctx), key))
 }
 
-// repairLayer compares layer n of an image with its blob if files in its directory are missing, have shrunk or have changed
-// since it was unpacked, and replaces those that differ.
+// repairLayer compares layer n of an image with its blob if files in its directory are missing, have shrunk or have
+// changed since it was unpacked, and replaces those that differ.
 func (s *Store) repairLayer(ctx context.Context, i *Image, n int, dir string, info snapshots.Info, recheck time.Duration) error {
 	select { // replicas that start together check it once
 	case s.repairing <- struct{}{}:
