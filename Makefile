@@ -238,7 +238,7 @@ full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; lon
 	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
 
 full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos; a node with a full, stalled or failed disk (root)
-	SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos|SickNode)$$' ./e2e/faults
+	SKEP_FULL=1 SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos|SickNode)$$' ./e2e/faults
 
 full-internet: deps-full-internet build $(BIN)/gotestsum ## nodes behind NAT through failures and idle minutes, and a swarm over a VPN (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestSites' ./e2e/network

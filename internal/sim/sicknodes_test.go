@@ -113,6 +113,22 @@ func TestFaultyNodeFailsNoRelease(t *testing.T) {
 	})
 }
 
+// A start-first update that has no room on the healthy nodes stops tasks first, as if the faulty node were not there.
+func TestFaultyNodeIsNoRoom(t *testing.T) {
+	inWorld(t, 874, 3, func(w *world) {
+		w.initSwarm(1)
+		w.machines[2].engine.SetFault(fake.DiskFull)
+		spec := service("web", 2)
+		spec.UpdateConfig = &swarm.UpdateConfig{Order: swarm.UpdateOrderStartFirst, Parallelism: 1, Monitor: time.Second}
+		spec.TaskTemplate.Placement = &swarm.Placement{MaxReplicas: 1}
+		web := w.mustCreate(spec)
+		w.await("it runs", time.Minute, w.converged)
+		if state, message := w.release(web); state != swarm.UpdateStateCompleted {
+			t.Errorf("the update is %s: %s", state, message)
+		}
+	})
+}
+
 // On the only node, a release fails after three attempts and names the node. The old tasks keep running, and the timeline has
 // the beginning and the end of the fault.
 func TestReleaseOnFaultyNodeOnly(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -57,7 +58,7 @@ func (h *host) runJob(ctx context.Context, action string, txt *skepv1.HostCertif
 				h.removeJob(ctx, action)
 				return nil
 			}
-			if state > api.TaskState_RUNNING {
+			if state > api.TaskState_RUNNING && !workload.StartIsRetried(t) {
 				return fmt.Errorf("job %s failed: an admin can run `skep explain %[1]s` and `skep logs %[1]s`", name)
 			}
 		}

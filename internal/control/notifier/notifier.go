@@ -198,7 +198,7 @@ func (t *term) evaluate(ctx context.Context) error {
 				problems[key] = t.cfg.Problems(ctx, view)
 			}
 			clock := t.cfg.Clock()
-			findings := append(notify.Findings(view, r.GetTarget(), problems[key]), notify.Outages(view, problems[key], clock)...)
+			findings := append(notify.Findings(view, r.GetTarget(), problems[key]), notify.Outages(view, clock)...)
 			plan := notify.Decide(notify.View{Record: r, Findings: findings, Since: one.since, Clock: clock, NewID: newID}, t.evaluated)
 			if err := t.write(ctx, one, r, plan.Record); err != nil {
 				return err

@@ -37,15 +37,16 @@ func TestShortOutages(t *testing.T) {
 		for i, step := range []struct {
 			node, service string
 			announced     bool
+			pause         time.Duration
 		}{
-			{"n1", "shop_db", true},
-			{"n1", "shop_db", false},
-			{"n2", "shop_db", true},
-			{"n1", "shop_db", true},   // 75 minutes after the first
-			{"n3", "shop_web", false}, // its problem has been announced
+			{"n1", "shop_db", true, 3 * time.Minute},
+			{"n1", "shop_db", false, 25 * time.Minute}, // its event replaces the first one in the timeline
+			{"n2", "shop_db", true, 25 * time.Minute},
+			{"n1", "shop_db", false, 15 * time.Minute},
+			{"n1", "shop_db", true, 5 * time.Minute}, // 68 minutes after the first
 		} {
 			w.loseNode(t, step.node, step.service)
-			w.lead(t, 25*time.Minute)
+			w.lead(t, step.pause)
 			got := w.hooks.take("/ops")
 			announced := len(got) == 1 && strings.Contains(got[0], "node "+step.node+" was lost") && strings.Contains(got[0], step.service)
 			if announced != step.announced || !announced && len(got) > 0 {

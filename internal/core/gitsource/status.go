@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -144,7 +145,7 @@ func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
 		if t.GetDesiredState() == api.TaskState_RUNNING && t.GetStatus().GetState() == api.TaskState_RUNNING {
 			return ""
 		}
-		if state := t.GetStatus().GetState(); state == api.TaskState_PENDING || state == api.TaskState_REJECTED {
+		if state := t.GetStatus().GetState(); state == api.TaskState_PENDING || state == api.TaskState_REJECTED && !workload.StartIsRetried(t) {
 			why = cmp.Or(why, t.GetStatus().GetErr())
 		}
 	}

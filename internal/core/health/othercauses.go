@@ -62,12 +62,17 @@ func (e *evaluation) wasJustDown(v *service, at time.Time) bool {
 		return false
 	}
 	released := later(timeOf(v.record.GetMeta().GetCreatedAt()).Add(outageLag), timeOf(v.rollout.GetReplaced()))
+	// A service that has gone down only after the problem began may be a victim of it. A lost node reports its tasks late.
+	servedAfter := func(t *api.Task) bool {
+		endedThere := ended(t) && t.GetStatus().GetState() != api.TaskState_ORPHANED && !reason.OfTask(t).Has(reason.NodeFault)
+		return endedThere && model.Started(t) && model.StatusTime(t).After(at)
+	}
 	var back time.Time
 	for _, s := range v.slots {
 		if s.state != serving {
 			continue
 		}
-		if !created(s.task).After(released) {
+		if !created(s.task).After(released) || slices.ContainsFunc(s.tasks, servedAfter) {
 			return false
 		}
 		back = model.Earlier(back, model.StatusTime(s.task))

@@ -35,6 +35,7 @@ func TestOtherCausesClearRelease(t *testing.T) {
 		"db has lost its node":          {"shop", loseNode, 1160, false},
 		"the db of another stack has":   {"blog", loseNode, 1160, true},
 		"db has just been restored":     {"shop", failOver, 1160, false},
+		"db has crashed since":          {"shop", func(w *world) { w.set(1120, "db1", shutdown, failed, "exit"); dbTask(w, 1125, "db2") }, 1160, true},
 		"db has been back for a while":  {"shop", failOver, 1500, true},
 		"db has crashed, and stays off": {"shop", func(w *world) { w.set(1095, "db1", shutdown, failed, "task: non-zero exit (1)") }, 1160, false},
 		"db has been off for a day":     {"shop", func(w *world) { w.set(-86400, "db1", shutdown, failed, "task: non-zero exit (1)") }, 1160, true},

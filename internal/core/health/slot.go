@@ -79,7 +79,7 @@ func (e *evaluation) current(v *api.Service, t *api.Task) bool {
 }
 
 // slots groups the tasks of a service, in a stable order. For a job these are the tasks of its latest run. A task
-// whose start is repeated on another node is left out, as if it had never been there.
+// whose start has been repeated on another node is left out, as if it had never been there.
 func (e *evaluation) slots(v *api.Service) []*slot {
 	byPlace := func(a, b *api.Task) int { return cmp.Compare(a.GetSlot(), b.GetSlot()) }
 	if isGlobal(v) {
@@ -88,8 +88,8 @@ func (e *evaluation) slots(v *api.Service) []*slot {
 	var tasks []*api.Task
 	for t := range e.State.TasksByService(v.GetId()) {
 		isOfOtherRun := model.IsJob(v.GetSpec()) && t.GetJobIteration().GetIndex() != v.GetJobStatus().GetJobIteration().GetIndex()
-		if t.GetDesiredState() < api.TaskState_REMOVE && !isOfOtherRun && !workload.StartIsRetried(t) {
-			tasks = append(tasks, t)
+		if t.GetDesiredState() < api.TaskState_REMOVE && !isOfOtherRun && (!workload.StartIsRetried(t) || wanted(t)) {
+			tasks = append(tasks, beforeRetry(t))
 		}
 	}
 	slices.SortFunc(tasks, byPlace)
@@ -108,6 +108,18 @@ func (e *evaluation) slots(v *api.Service) []*slot {
 		e.judge(v, s)
 	}
 	return list
+}
+
+// beforeRetry returns a task as pending if its node has rejected it, and its start is about to be repeated.
+func beforeRetry(t *api.Task) *api.Task {
+	if !workload.StartIsRetried(t) {
+		return t
+	}
+	pending := model.CopyTask(t)
+	pending.Status = &api.TaskStatus{
+		State: api.TaskState_PENDING, Timestamp: t.GetStatus().GetTimestamp(), Message: "waiting for another attempt on another node",
+	}
+	return pending
 }
 
 // last returns the newest task of a slot that matches, or nil.

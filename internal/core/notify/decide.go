@@ -95,7 +95,7 @@ func Decide(v View, now time.Time) Plan {
 	}
 	for key, a := range r.GetOpen() {
 		switch {
-		case present[key]:
+		case present[key], limitsOutages(a, v.Clock):
 		case a.GetEvent():
 			delete(r.GetOpen(), key)
 		default:
@@ -167,9 +167,7 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, n
 				}
 				a.AnnouncedAt = timestamppb.New(now)
 			}
-			if !f.Covered {
-				item.Keys = append(item.Keys, key)
-			}
+			item.Keys = append(item.Keys, key)
 		}
 		if n := len(item.GetKeys()); n > 0 {
 			item.Keys = item.GetKeys()[:min(n, maxKeys)]

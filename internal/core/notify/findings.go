@@ -40,8 +40,6 @@ type Finding struct {
 	Event, Urgent bool
 	// Dormant is set for an event that is not true at the moment, and must not be announced again when it is.
 	Dormant bool
-	// Covered is set for an event that a current problem describes, so that only the problem is announced.
-	Covered bool
 }
 
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to

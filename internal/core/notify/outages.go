@@ -17,13 +17,13 @@ import (
 const (
 	// outageInterval is the least time between two announced outages of one node.
 	outageInterval = time.Hour
-	// outageMemory is how long an outage remains a finding, so that its announcement is remembered for outageInterval.
-	outageMemory = outageInterval + 10*time.Minute
+	// outageMemory is how long an outage remains a finding, for a leader that is elected late.
+	outageMemory = 30 * time.Minute
 )
 
 // Outages returns a finding for each recent loss of a node that left services without a running task, whether or not they
-// run again. The snapshot and the problems are as for Findings.
-func Outages(s *store.Snapshot, problems []*skepv1.Problem, now time.Time) []Finding {
+// run again. The snapshot is as for Findings.
+func Outages(s *store.Snapshot, now time.Time) []Finding {
 	if !s.Allows(feature.LevelSafeguards) {
 		return nil
 	}
@@ -52,25 +52,20 @@ func Outages(s *store.Snapshot, problems []*skepv1.Problem, now time.Time) []Fin
 			Subjects: map[string]string{fmt.Sprintf("%s/%s/%d", timeline.ServiceOutage, node, at.Unix()): "node " + node},
 			Text: truncate(fmt.Sprintf("node %s was lost at %s, which left services without a running task: %s",
 				node, at.UTC().Format("15:04:05 MST"), strings.Join(slices.Sorted(slices.Values(o.services)), ", ")), maxText),
-			Covered: !slices.ContainsFunc(o.services, func(service string) bool { return !isDown(problems, service) }),
-			Dormant: now.Sub(at) > outageInterval/2,
 		})
 	}
 	return list
 }
 
-// isDown reports whether a problem says that a service is down.
-func isDown(problems []*skepv1.Problem, service string) bool {
-	return slices.ContainsFunc(problems, func(p *skepv1.Problem) bool {
-		own := p.GetKind() == "service" && p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN && slices.Contains(p.GetNames(), service)
-		return own || isDown(p.GetConsequences(), service)
-	})
+// limitsOutages reports whether an announcement is that of an outage, and so recent that no other of its node may follow.
+func limitsOutages(a *skepv1.Announcement, now time.Time) bool {
+	return a.GetAnnouncedAt() != nil && now.Sub(a.GetAnnouncedAt().AsTime()).Abs() < outageInterval
 }
 
 // outageIsRecent reports whether an outage of a node has been announced within outageInterval.
 func outageIsRecent(r *skepv1.NotifyRecord, subject string, now time.Time) bool {
 	for _, a := range r.GetOpen() {
-		if a.GetSubject() == subject && a.GetAnnouncedAt() != nil && now.Sub(a.GetAnnouncedAt().AsTime()) < outageInterval {
+		if a.GetSubject() == subject && limitsOutages(a, now) {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -49,10 +50,11 @@ func (w *work) unschedulableSlots(slots []*slot) int {
 }
 
 // blocksSuccessor reports whether the old task blocks the new task of a start-first update: the new task is
-// unschedulable, it might fit on the old task's node without that task, and no other task of the service is about to
-// free capacity.
+// unschedulable or fits only on a node that cannot start it, it might fit on the old task's node without that task, and no
+// other task of the service is about to free capacity.
 func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
-	needsItsRoom := refused(fresh) && w.roomWithout(old, fresh)
+	noOtherNode := refused(fresh) || w.backOnFaultyNode(fresh) && !nodespec.CannotStart(w.Nodes[old.GetNodeId()])
+	needsItsRoom := noOtherNode && w.roomWithout(old, fresh)
 	if !needsItsRoom || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
 		return false
 	}
@@ -62,7 +64,7 @@ func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
 
 // moving reports whether a task is starting or stopping.
 func (w *work) moving(i *item) bool {
-	if !i.mayRun() || i.excluded || w.nodeLost(i) {
+	if !i.mayRun() || i.excluded || w.nodeLost(i) || w.backOnFaultyNode(i) {
 		return false
 	}
 	return i.GetDesiredState() > api.TaskState_RUNNING || i.GetStatus().GetState() < api.TaskState_RUNNING

@@ -2,6 +2,7 @@ package orch
 
 import (
 	"cmp"
+	"math"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
@@ -9,7 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
-// series identifies the tasks of one revision in one slot.
+// series identifies the tasks of one template in one slot.
 type series struct {
 	slotKey
 
@@ -26,6 +27,9 @@ func (w *work) carryOver() {
 	last := map[series]*item{}
 	for _, i := range w.tasks { // oldest first
 		key := series{slotKey{number: i.GetSlot()}, i.GetSpecVersion().GetIndex(), i.GetJobIteration().GetIndex()}
+		if !model.IsJob(w.service.GetSpec()) && !w.dirty(i) { // scaling, for one, changes only the version
+			key.specVersion = math.MaxUint64
+		}
 		if byNode {
 			key.node = i.GetNodeId()
 		}

@@ -28,12 +28,20 @@ func (w *work) preparedOnFaultyNode(i *item) bool {
 	return i.heldBack() && i.GetStatus().GetState() == api.TaskState_READY && nodespec.CannotStart(w.Nodes[i.GetNodeId()])
 }
 
+// backOnFaultyNode reports whether a task waits out the backoff of a node that has just rejected its predecessor. The
+// scheduler returns to such a node only if no other fits.
+func (w *work) backOnFaultyNode(i *item) bool {
+	backsOff := i.GetStatus().GetState() == api.TaskState_PREPARING && i.GetStatus().GetErr() != ""
+	return backsOff && i.repeatsStart() && nodespec.CannotStart(w.Nodes[i.GetNodeId()])
+}
+
 // faultyNodeText describes a slot whose update waits for a node that cannot start tasks, and returns "" if there is none.
 func (w *work) faultyNodeText(slots []*slot) string {
 	for _, s := range slots {
 		if i := s.newest(); i != nil && w.ready(s) && w.preparedOnFaultyNode(i) {
 			n := w.Nodes[i.GetNodeId()]
-			return fmt.Sprintf("%s keeps its task, because node %s cannot start the new one: %s", s.name(), model.NodeName(n), nodespec.StartFault(n))
+			return fmt.Sprintf("%s keeps its task, because node %s cannot start the new one: %s",
+				s.name(), model.NodeName(n), nodespec.StartFault(n))
 		}
 	}
 	return ""

@@ -20,7 +20,7 @@ func (s *State) Reserve(standIns []*api.Task) {
 }
 
 // Together returns the least loaded of the allowed nodes that accepts all the stand-ins at once. Without one, it returns
-// why.
+// why. Nodes that cannot start tasks come last.
 func (s *State) Together(standIns []*api.Task, allowed func(nodeID string) bool) (nodeID, why string) {
 	pipes, counts := make([]pipeline, len(standIns)), make([][]int, len(standIns))
 	for i, t := range standIns {
@@ -28,7 +28,7 @@ func (s *State) Together(standIns []*api.Task, allowed func(nodeID string) bool)
 		counts[i] = make([]int, len(pipes[i]))
 	}
 	refused := -1
-	for _, n := range s.order.Items() {
+	for _, n := range healthyFirst(s.order.Items()) {
 		if !allowed(n.GetId()) || len(standIns) == 0 && !ready(n) {
 			continue
 		}

@@ -34,3 +34,16 @@ func (n *node) cannotStart(r revision, now time.Time) bool {
 	return nodespec.CannotStart(n.Node) ||
 		slices.ContainsFunc(n.failures[r], func(f failure) bool { return f.ofNode && now.Sub(f.at) < failureWindow })
 }
+
+// healthyFirst moves the nodes that cannot start tasks to the end of a list, which it otherwise keeps in order.
+func healthyFirst(nodes []*node) []*node {
+	var healthy, faulty []*node
+	for _, n := range nodes {
+		if nodespec.CannotStart(n.Node) {
+			faulty = append(faulty, n)
+		} else {
+			healthy = append(healthy, n)
+		}
+	}
+	return append(healthy, faulty...)
+}

@@ -12,6 +12,15 @@ import (
 	"github.com/skep-dev/skep/internal/core/reason"
 )
 
+func TestDataMovesToHealthyNode(t *testing.T) {
+	c := newCluster()
+	c.put(testNode("a", func(n *api.Node) { nodespec.SetStartFault(n.GetDescription(), "it has no OCI runtime") }))
+	c.put(testNode("b"))
+	if got, why := c.state.Together([]*api.Task{testTask("db", 1)}, func(string) bool { return true }); got != "b" {
+		t.Errorf("the target is %q: %s", got, why)
+	}
+}
+
 // A node that cannot start tasks gets those that fit nowhere else, and no others. That holds for each way to find a node.
 func TestFaultyNodeIsLastResort(t *testing.T) {
 	inZone := func(zone string) func(*api.Node) {

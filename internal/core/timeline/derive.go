@@ -20,6 +20,7 @@ import (
 // The types of events that this package treats specially.
 const (
 	leaderChanged    = "leader-changed"
+	nodeBack         = "node-back"
 	taskFailed       = "task-failed"
 	tasksRescheduled = "tasks-rescheduled"
 	tasksLost        = "tasks-lost"

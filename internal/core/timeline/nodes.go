@@ -35,7 +35,7 @@ func (d *deriver) node(old, n *api.Node) {
 	case is == api.NodeStatus_DOWN:
 		add(n, "node-down", Error, "stopped responding")
 	case was == api.NodeStatus_DOWN:
-		add(n, "node-back", Info, "came back")
+		add(n, nodeBack, Info, "came back")
 	}
 	d.incidents(old, n)
 	if orch.Lost(n) && !orch.Lost(old) {

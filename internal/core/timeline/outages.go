@@ -2,6 +2,7 @@ package timeline
 
 import (
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
@@ -15,8 +16,9 @@ import (
 // derived from the change itself, because a failover can be over before anything evaluates the swarm's health.
 const ServiceOutage = "service-outage"
 
-// outage notes that a running task was lost with its node, if it was the last one of its service.
-func (d *deriver) outage(lost *api.Task) {
+// outage notes that a running task was lost with its node, if it was the last one of its service. An outage that the timeline
+// has recorded since a time is the same one.
+func (d *deriver) outage(lost *api.Task, since time.Time) {
 	service := d.state.Service(lost.GetServiceId())
 	if service == nil || model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec()) ||
 		lost.GetStatus().GetState() != api.TaskState_RUNNING {
@@ -29,8 +31,7 @@ func (d *deriver) outage(lost *api.Task) {
 	}
 	about := aboutService(service.GetSpec().GetAnnotations())
 	about.Node = model.NodeName(d.state.Node(lost.GetNodeId()))
-	// A node that returns reports the end of the tasks that it was lost with.
-	known := Query{Type: ServiceOutage, Service: about.GetService(), Node: about.GetNode(), Since: model.StatusTime(lost), Limit: 1}
+	known := Query{Type: ServiceOutage, Service: about.GetService(), Node: about.GetNode(), Since: since, Limit: 1}
 	for _, e := range d.entries {
 		if known.matches(e.Event) {
 			return
@@ -44,4 +45,19 @@ func (d *deriver) outage(lost *api.Task) {
 // diedInCrash reports whether a task has ended because its node restarted without shutting down.
 func diedInCrash(t *api.Task) bool {
 	return reason.OfTask(t).Has(reason.NodeFault) && !strings.HasSuffix(t.GetStatus().GetErr(), lifecycle.NodeShutDown)
+}
+
+// reportDelay is how long after its return a node may take to report the tasks that it was lost with.
+const reportDelay = 2 * time.Minute
+
+// undisturbedSince returns since when a running task and its node have been up, as far as the timeline knows, apart from an
+// absence that has just ended.
+func (d *deriver) undisturbedSince(t *api.Task) time.Time {
+	since := model.StatusTime(t)
+	for _, back := range List(d.state, Query{Type: nodeBack, Node: model.NodeName(d.state.Node(t.GetNodeId())), Since: since}) {
+		if at := back.GetTime().AsTime(); d.at.Sub(at) > reportDelay {
+			return at
+		}
+	}
+	return since
 }

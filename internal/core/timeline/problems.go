@@ -62,7 +62,7 @@ func (p *Problems) Any() bool { return len(p.open) > 0 }
 // output of containers.
 func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time.Time) (events []*skepv1.Event) {
 	d, present := deriver{state: s}, map[string]bool{}
-	for _, problem := range withConsequences(current) {
+	for _, problem := range recorded(current) {
 		for _, e := range d.beginnings(problem, now) {
 			if present[e.GetProblem()] = true; p.open[e.GetProblem()] == nil {
 				p.open[e.GetProblem()], events = &openProblem{began: e}, append(events, e)
@@ -83,9 +83,12 @@ func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time
 	return events
 }
 
-func withConsequences(problems []*skepv1.Problem) (all []*skepv1.Problem) {
+// recorded returns the problems that the timeline records, with their consequences.
+func recorded(problems []*skepv1.Problem) (all []*skepv1.Problem) {
 	for _, p := range problems {
-		all = append(append(all, p), p.GetConsequences()...)
+		if p.GetCode() != problemcode.UserCertificate { // only admins may see the names of users
+			all = append(append(all, p), p.GetConsequences()...)
+		}
 	}
 	return all
 }

@@ -72,6 +72,9 @@ func TestServiceOutage(t *testing.T) {
 			})
 		}
 	}
+	back := func(w *world) {
+		edit(w, w.state.Node("n2"), func(n *api.Node) { n.Status = &api.NodeStatus{State: api.NodeStatus_READY} })
+	}
 	reports := func(cause string) func(*world) {
 		_, text := lifecycle.Exit{Code: 255, Error: cause}.Status()
 		return func(w *world) { edit(w, w.state.Task("t1"), ends(api.TaskState_FAILED, text)) }
@@ -80,11 +83,13 @@ func TestServiceOutage(t *testing.T) {
 		steps []func(*world)
 		want  []string
 	}{
-		"the node is lost":           {[]func(*world){down()}, []string{outage}},
-		"it restarts at once":        {[]func(*world){reports(lifecycle.NodeRestarted)}, []string{outage}},
-		"it is lost, and returns":    {[]func(*world){down(), reports(lifecycle.NodeRestarted)}, []string{outage}},
-		"it is shut down":            {steps: []func(*world){down(reason.ShutDown), reports(lifecycle.NodeShutDown)}},
-		"another node has a replica": {steps: []func(*world){func(w *world) { w.task("shop_web", "n1", keep) }, down()}},
+		"the node is lost":            {[]func(*world){down()}, []string{outage}},
+		"it restarts at once":         {[]func(*world){reports(lifecycle.NodeRestarted)}, []string{outage}},
+		"it is lost, and returns":     {[]func(*world){down(), reports(lifecycle.NodeRestarted)}, []string{outage}},
+		"it is cut off twice":         {[]func(*world){down(), back, down()}, []string{outage, outage}},
+		"it is cut off, then crashes": {[]func(*world){down(), back, reports(lifecycle.NodeRestarted)}, []string{outage, outage}},
+		"it is shut down":             {steps: []func(*world){down(reason.ShutDown), reports(lifecycle.NodeShutDown)}},
+		"another node has a replica":  {steps: []func(*world){func(w *world) { w.task("shop_web", "n1", keep) }, down()}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)

@@ -26,7 +26,7 @@ func (d *deriver) task(old, t *api.Task) {
 		about.Node = model.NodeName(d.state.Node(t.GetNodeId()))
 		d.add(about, taskFailed, Error, "Task of %s failed%s: %s", about.GetService(), onNode(about), whyFailed(t.GetStatus()))
 		if diedInCrash(t) {
-			d.outage(old)
+			d.outage(old, d.undisturbedSince(old))
 		}
 	}
 }
@@ -46,7 +46,7 @@ func (d *deriver) lostTasks(n *api.Node) {
 		}
 		d.add(about, code, Warning, "")
 		if !reason.OfNode(n).Has(reason.ShutDown) {
-			d.outage(t)
+			d.outage(t, d.at)
 		}
 	}
 }

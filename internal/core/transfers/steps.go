@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -39,6 +40,8 @@ func Check(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 		return Canceled
 	case len(t.GetSlots()) > 0 && from != to && to.GetSpec().GetAvailability() != api.NodeSpec_ACTIVE:
 		return "node " + t.GetTo() + " is drained or paused"
+	case len(t.GetSlots()) > 0 && from != to && HasSource(t) && nodespec.CannotStart(to): // the tasks would stop for nothing
+		return "node " + t.GetTo() + " cannot start tasks: " + nodespec.StartFault(to)
 	}
 	for _, slot := range t.GetSlots() {
 		c := volumes.Find(s, slot.GetService(), slot.GetSlot()).GetCurrent()

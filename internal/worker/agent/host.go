@@ -48,6 +48,8 @@ type hostMonitor struct {
 	requests chan chan<- error
 	// failed is signaled when a write has failed, and changed when the cause has changed.
 	failed, changed chan struct{}
+	// stopped is closed when run has returned.
+	stopped chan struct{}
 
 	mu    sync.Mutex
 	cause string // "" while the node can start tasks
@@ -59,7 +61,7 @@ func newHostMonitor(engine Engine, db *stallGuard, log *slog.Logger) *hostMonito
 	prober, _ := engine.(runtime.HostProber)
 	return &hostMonitor{
 		prober: prober, db: db, log: log,
-		requests: make(chan chan<- error), failed: make(chan struct{}, 1), changed: make(chan struct{}, 1),
+		requests: make(chan chan<- error), failed: make(chan struct{}, 1), changed: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
 }
 
@@ -110,31 +112,38 @@ func (h *hostMonitor) setCause(cause string) {
 	}
 }
 
-// check probes the host and returns its fault, or nil. It also returns nil when ctx ends.
+// check probes the host and returns its fault, or nil. It also returns nil when ctx ends, or the monitor has stopped.
 func (h *hostMonitor) check(ctx context.Context) error {
 	result := make(chan error, 1)
 	select {
 	case h.requests <- result:
+	case <-h.stopped:
 	case <-ctx.Done():
-		return nil
 	}
 	select {
 	case err := <-result:
 		return err
+	case <-h.stopped:
 	case <-ctx.Done():
-		return nil
 	}
+	return nil
 }
+
+// lowOnSpace reports whether little space is left in the data root.
+func (h *hostMonitor) lowOnSpace() bool { return h.prober != nil && h.prober.LowOnSpace() }
 
 // run probes the host until ctx ends. It calls recovered when a fault has ended.
 func (h *hostMonitor) run(ctx context.Context, recovered func()) {
+	defer close(h.stopped)
 	var p probes
+	signal(h.failed) // a fault may have outlived the previous daemon
 	for logged := ""; ; {
 		interval := idleProbeInterval
 		if h.fault() != "" {
 			interval = faultProbeInterval
 		}
 		var waiting []chan<- error
+		all := true
 		select {
 		case <-ctx.Done():
 			return
@@ -142,8 +151,9 @@ func (h *hostMonitor) run(ctx context.Context, recovered func()) {
 			waiting = h.waitingWith(first)
 		case <-h.failed:
 		case <-time.After(interval):
+			all = h.fault() != ""
 		}
-		err := h.probe(ctx, &p, len(waiting) > 0 || h.fault() != "")
+		err := h.probe(ctx, &p, all)
 		if ctx.Err() != nil {
 			return
 		}

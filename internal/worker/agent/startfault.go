@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -57,7 +58,8 @@ func (m *managed) runStep(ctx context.Context, step startStep) error {
 		case err := <-done:
 			return m.blame(ctx, err)
 		case <-probeDue.C:
-			go func() { probed <- m.w.host.check(call) }()
+			// A step that hangs must be given up even if the task is to stop.
+			go func() { probed <- m.w.host.check(context.WithoutCancel(ctx)) }()
 		case fault := <-probed:
 			if errors.Is(fault, errHangs) && !step.mustWait {
 				go m.undoLate(context.WithoutCancel(ctx), step, done)
@@ -97,10 +99,12 @@ func (m *managed) blame(ctx context.Context, err error) error {
 // errNoRoomForImage does not name the image, because all teams see the fault of a node.
 var errNoRoomForImage = errors.New("the disk of its data root has no room for an image")
 
-// pullStep makes an image available. A failed pull frees what it has written, so that the probes may find room.
+// pullStep makes an image available. A failed pull frees what it has written, so that the probes may find room. The node
+// is then the cause only if it is low on space: an image can be too large for any disk.
 func (m *managed) pullStep(ctx context.Context, spec *api.ContainerSpec) error {
 	err := m.runStep(ctx, startStep{run: func(ctx context.Context) error { return m.pull(ctx, spec) }})
-	if _, known := errors.AsType[*hostError](err); err == nil || known || !lacksSpace(err) {
+	_, known := errors.AsType[*hostError](err)
+	if triedToWrite := err != nil && wanted(err) == 0; !triedToWrite || known || !lacksSpace(err) || !m.w.host.lowOnSpace() {
 		return err
 	}
 	m.log.Warn("image does not fit on the disk", slog.Any("error", err))
@@ -113,10 +117,23 @@ func lacksSpace(err error) bool {
 	return strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error())
 }
 
+// runsOnce reports whether a task's program is meant to run only once.
+func runsOnce(task *api.Task) bool {
+	return task.GetJobIteration() != nil || model.RestartCondition(task.GetSpec()) != api.RestartPolicy_ANY
+}
+
 // mustNotOverlap reports whether a task could do harm if it ran for a moment beside its replacement.
 func mustNotOverlap(task *api.Task) bool {
-	return task.GetJobIteration() != nil || task.GetServiceAnnotations().GetLabels()[workload.RunOnceLabel] != "" ||
-		volumespec.HasWritableMount(task.GetSpec()) || fenced(task)
+	return runsOnce(task) || volumespec.HasWritableMount(task.GetSpec()) || fenced(task)
+}
+
+// confirmResumed returns a transient error for a task that must run only once and is known only from the database. Its
+// rejection may not have been stored, and another node may have run it since.
+func (m *managed) confirmResumed(task *api.Task) error {
+	if m.resumed && runsOnce(task) && !m.w.confirmed.Load() {
+		return model.Errorf(model.Unavailable, "waiting for a manager to confirm the task")
+	}
+	return nil
 }
 
 // awaitHost returns an error with a delay if the previous task of the slot has just been rejected by this node.
@@ -127,9 +144,11 @@ func (m *managed) awaitHost(task *api.Task) error {
 	return m.w.rejected.backoffError(slotPrefix(task))
 }
 
-// checkBeforeSwitch probes the host for a task that replaces a running one, which stops as soon as this one is prepared.
-func (m *managed) checkBeforeSwitch(ctx context.Context, task *api.Task) error {
-	if workload.Replaces(task) == "" || task.GetDesiredState() != api.TaskState_READY {
+// checkBeforeCommit probes the host for a task whose failure to start would be costly: it replaces a running one, which
+// stops as soon as this one is prepared, or its volumes tie its slot to this node once they are claimed.
+func (m *managed) checkBeforeCommit(ctx context.Context, task *api.Task) error {
+	replaces := workload.Replaces(task) != "" && task.GetDesiredState() == api.TaskState_READY
+	if !replaces && !volumespec.HasNodeVolume(task.GetSpec()) && !volumespec.Stays(task.GetServiceAnnotations()) {
 		return nil
 	}
 	if fault := m.w.host.check(ctx); fault != nil {

@@ -40,6 +40,8 @@ type managed struct {
 	log   *slog.Logger
 	wake  chan struct{} // signaled when task or removed changes
 	local localPaths
+	// resumed is set if the task comes from the database.
+	resumed bool
 	// launched is set once the container has started, which can be long before the task is running.
 	launched atomic.Bool
 
@@ -345,7 +347,7 @@ func (m *managed) prepare(ctx context.Context, task *api.Task) (*api.TaskStatus,
 	} else if id, err = m.pullAndCreate(ctx, task); err != nil {
 		return nil, err
 	}
-	if err := m.checkBeforeSwitch(ctx, task); err != nil {
+	if err := m.checkBeforeCommit(ctx, task); err != nil {
 		return nil, err
 	}
 	s := newStatus(task.GetStatus(), api.TaskState_READY, m.w.cfg.Clock())
@@ -431,6 +433,9 @@ func (m *managed) start(ctx context.Context, task *api.Task) (*api.TaskStatus, e
 	case c == nil:
 		return nil, errors.New("the task's container is gone")
 	case c.State.Status == container.StateCreated:
+		if err := m.confirmResumed(task); err != nil {
+			return nil, err
+		}
 		m.w.anonymous.add(m.id, c)
 		err := m.exclusively(ctx, task, func() error { return m.launch(ctx, task, c.ID) })
 		if errors.Is(err, runtime.ErrRecreate) && !m.discarded {

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -61,6 +62,8 @@ type worker struct {
 	// slots are held while a task that must run alone in its slot starts.
 	slots     keyed.Locks
 	anonymous anonymousVolumes
+	// confirmed is set once this process has applied a complete list of its tasks.
+	confirmed atomic.Bool
 
 	mu      sync.Mutex
 	tasks   map[string]*managed
@@ -121,15 +124,21 @@ func (w *worker) resume() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, t := range tasks {
-		w.begin(t, true)
+		m := w.manage(t)
+		m.stored, m.resumed = true, true
+		w.begin(m)
 	}
 }
 
-// begin starts the loop of a task. Callers hold mu.
-func (w *worker) begin(task *api.Task, stored bool) {
-	m := &managed{w: w, id: task.GetId(), task: task, stored: stored, retry: retries(), wake: make(chan struct{}, 1), log: w.cfg.Log.With(
+// manage returns a task whose loop has not started.
+func (w *worker) manage(task *api.Task) *managed {
+	return &managed{w: w, id: task.GetId(), task: task, retry: retries(), wake: make(chan struct{}, 1), log: w.cfg.Log.With(
 		slog.String("task_id", task.GetId()), slog.String("service_id", task.GetServiceId()))}
-	w.tasks[task.GetId()] = m
+}
+
+// begin starts the loop of a task. Callers hold mu.
+func (w *worker) begin(m *managed) {
+	w.tasks[m.id] = m
 	w.notify()
 	w.start(m)
 }
@@ -163,6 +172,9 @@ func (w *worker) assignAll(ctx context.Context, changes []*api.AssignmentChange)
 	w.assign(changes)
 	for _, m := range gone {
 		m.remove()
+	}
+	if !w.confirmed.Swap(true) {
+		w.wakeTasks()
 	}
 	w.sweep(ctx, keep)
 	w.wakePruner()
@@ -210,7 +222,9 @@ func (w *worker) beginAll(tasks []*api.Task) {
 	defer w.mu.Unlock()
 	for _, t := range tasks {
 		if w.tasks[t.GetId()] == nil {
-			w.begin(t, err == nil)
+			m := w.manage(t)
+			m.stored = err == nil
+			w.begin(m)
 		}
 	}
 }

@@ -7,6 +7,8 @@ import "context"
 type HostProber interface {
 	// ProbeDisk writes a file to the data root, and removes it.
 	ProbeDisk() error
-	// ProbeRuntime calls containerd, waiting for it if it is restarting, and runs the OCI runtime.
+	// ProbeRuntime calls containerd, waiting for it if it is restarting, runs the OCI runtime, and writes to the exec root.
 	ProbeRuntime(ctx context.Context) error
+	// LowOnSpace reports whether little space is left in the data root.
+	LowOnSpace() bool
 }

@@ -64,7 +64,7 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		if notify.Records().Resource(s, t.GetName()) != nil {
 			return model.Errorf(model.Exists, "notification target %s already exists: remove it first (skep notify rm %[1]s)", t.GetName())
 		}
-		past := append(notify.Events(s), notify.Outages(s, nil, tx.Now())...)
+		past := append(notify.Events(s), notify.Outages(s, tx.Now())...)
 		return notify.Records().Put(tx, o.random, t.GetName(), notify.NewRecord(t, past))
 	})
 	if err != nil {

@@ -11,20 +11,22 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/skep-dev/skep/internal/platform/checks"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/containerd/supervise"
 )
 
-// probeSize is more than a start writes, so that a disk which has failed a start also fails the probe.
-const probeSize = 1 << 20
+// The probes write more than a start does, so that a file system which has failed a start also fails its probe.
+const (
+	probeSize      = 1 << 20
+	stateProbeSize = 128 << 10
+)
 
 var _ runtime.HostProber = (*Engine)(nil)
 
 // ProbeDisk implements runtime.HostProber. The file is removed before the kernel writes it out, so an idle disk stays idle.
 func (e *Engine) ProbeDisk() error {
-	path := filepath.Join(e.cfg.Root, "write-probe")
-	err := os.WriteFile(path, make([]byte, probeSize), 0o600)
-	_ = os.Remove(path) // the next probe overwrites a file that stays
+	err := probeWrite(e.cfg.Root, probeSize)
 	errno, _ := errors.AsType[unix.Errno](err)
 	switch {
 	case err == nil:
@@ -36,6 +38,19 @@ func (e *Engine) ProbeDisk() error {
 	default:
 		return fmt.Errorf("its data root cannot be written: %w", err)
 	}
+}
+
+func probeWrite(dir string, size int) error {
+	path := filepath.Join(dir, "write-probe")
+	err := os.WriteFile(path, make([]byte, size), 0o600)
+	_ = os.Remove(path) // the next probe overwrites a file that stays
+	return err
+}
+
+// LowOnSpace implements runtime.HostProber.
+func (e *Engine) LowOnSpace() bool {
+	low, _ := checks.LowSpace(e.cfg.Root)
+	return low
 }
 
 // diskFull describes a full disk, with what takes its space once that has been measured.
@@ -61,6 +76,12 @@ func (e *Engine) ProbeRuntime(ctx context.Context) error {
 	}
 	if err := exec.CommandContext(ctx, oci.Path, "--version").Run(); err != nil {
 		return fmt.Errorf("its OCI runtime does not run: %w", err)
+	}
+	if _, err := os.Stat(e.shim); err != nil {
+		return fmt.Errorf("a program of Skep is missing, so install the package again: %w", err)
+	}
+	if err := probeWrite(e.cfg.State, stateProbeSize); err != nil {
+		return fmt.Errorf("its exec root cannot be written: %w", err)
 	}
 	return nil
 }

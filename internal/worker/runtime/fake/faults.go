@@ -54,3 +54,10 @@ func (e *Engine) ProbeRuntime(context.Context) error {
 	}
 	return nil
 }
+
+// LowOnSpace implements runtime.HostProber.
+func (e *Engine) LowOnSpace() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.fault == DiskFull
+}
