@@ -122,9 +122,11 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	facts := &daemonFacts{cfg: &cfg, id: id}
 	firewall, _ := cfg.Bridges.(skepapi.Firewall)
+	importer, _ := cfg.Engine.(skepapi.Importer)
 	front := server.NewAPI(server.APIConfig{
 		Daemon: facts, Swarm: swarm, Manager: swarm, Backups: swarm, Local: endpoints, Log: cfg.Log, Registerer: cfg.Registry,
 		Roles: roles, Audit: cfg.audit, Users: cfg.server.Users(), Browsers: cfg.server.Browsers(), Firewall: firewall, UI: swarm.uiConfig(),
+		Importer: importer,
 	})
 	started.Store(front)
 	group.Go(func() error { return endpoints.Run(ctx) })

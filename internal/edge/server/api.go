@@ -34,6 +34,7 @@ type APIConfig struct {
 	Users      Users
 	Browsers   skepapi.Browsers
 	Firewall   skepapi.Firewall
+	Importer   skepapi.Importer
 	Audit      *audit.Log
 	Registerer prometheus.Registerer
 	// UI configures the web UI. NewAPI sets its fields API, Needs and Summary.
@@ -88,6 +89,7 @@ func NewAPI(cfg APIConfig) *API {
 	a.own = &skepapi.API{
 		Manager: cfg.Manager, Membership: cfg.Swarm, Images: images, Docker: a, Summary: a.summary,
 		Audit: cfg.Audit, Backups: cfg.Backups, Users: cfg.Users, Browsers: cfg.Browsers, Firewall: cfg.Firewall, Builder: cfg.Local,
+		Importer: cfg.Importer,
 	}
 	a.Add(a.docker.Routes()...)
 	a.Add(a.own.Routes()...)

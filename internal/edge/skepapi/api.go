@@ -30,6 +30,7 @@ type API struct {
 	Browsers Browsers
 	Firewall Firewall
 	Builder  Builder
+	Importer Importer
 }
 
 // Membership is this node's membership in a swarm.
@@ -56,6 +57,7 @@ func (a *API) Sections() []Section {
 		{"Jobs", a.jobEndpoints()},
 		{"Secrets", a.secretEndpoints()},
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints(), a.volumeFileEndpoints())},
+		{"Imports from Docker Engine", a.importEndpoints()},
 		{"Project files", a.projectVolumeEndpoints()},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},

@@ -136,6 +136,8 @@ func (s *schemas) ofType(t reflect.Type) object {
 		return formatted("string", "byte")
 	case kind == reflect.Slice:
 		return object{"type": []string{"array", "null"}, "items": s.ofType(t.Elem())}
+	case kind == reflect.Map:
+		return object{"type": "object", "additionalProperties": s.ofType(t.Elem())}
 	case kind == reflect.Struct && strings.HasPrefix(t.PkgPath(), "github.com/moby/"):
 		return object{"type": "object", "description": fmt.Sprintf("%s of the Docker Engine API.", t)}
 	case kind == reflect.Struct:

@@ -202,19 +202,27 @@ func (m *Move) pull(ctx context.Context, ref string) error {
 	return err
 }
 
-// copyImage copies an image between engines and tags it as tag on the target.
 func (m *Move) copyImage(ctx context.Context, ref, tag string) error {
-	found, err := m.from.API.ImageInspect(ctx, ref)
+	if err := CopyImage(ctx, m.from.API, m.to.API, ref, tag, m.o.Progress); err != nil {
+		return err
+	}
+	m.o.Say("copied image %s", tag)
+	return nil
+}
+
+// CopyImage copies an image between engines, and tags it as tag on the target. progress receives a line every second.
+func CopyImage(ctx context.Context, from, to *client.Client, ref, tag string, progress func(format string, values ...any)) error {
+	found, err := from.ImageInspect(ctx, ref)
 	if err != nil {
 		return err
 	}
-	archive, err := m.from.API.ImageSave(ctx, []string{found.ID})
+	archive, err := from.ImageSave(ctx, []string{found.ID})
 	if err != nil {
 		return err
 	}
 	defer archive.Close() //nolint:errcheck // read to its end
-	counted := &counter{r: archive, report: func(n int64) { m.o.Progress("image %s: %d MB", ref, n/1e6) }}
-	loaded, err := m.to.API.ImageLoad(ctx, counted, client.ImageLoadWithQuiet(true))
+	counted := &counter{r: archive, report: func(n int64) { progress("image %s: %d MB", tag, n/1e6) }}
+	loaded, err := to.ImageLoad(ctx, counted, client.ImageLoadWithQuiet(true))
 	if err != nil {
 		return errors.Join(err, counted.err)
 	}
@@ -223,11 +231,8 @@ func (m *Move) copyImage(ctx context.Context, ref, tag string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := m.to.API.ImageTag(ctx, client.ImageTagOptions{Source: id, Target: tag}); err != nil {
-		return err
-	}
-	m.o.Say("copied image %s", tag)
-	return nil
+	_, err = to.ImageTag(ctx, client.ImageTagOptions{Source: id, Target: tag})
+	return err
 }
 
 // loadedImage parses the response to loading one untagged image, and returns its id.

@@ -54,6 +54,9 @@ func (s *Store) Mount(ctx context.Context, container string, mounts []Mount, wan
 		if err := s.checkUnlocked(m.Name); err != nil {
 			return err
 		}
+		if err := s.markMounted(m.Name); err != nil {
+			return err
+		}
 		v := s.get(m.Name)
 		if v == nil || !v.external() {
 			continue

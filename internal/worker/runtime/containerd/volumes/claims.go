@@ -37,6 +37,9 @@ func (s *Store) WithData(ctx context.Context, name string, f func(dir string) er
 	if err := s.checkUnlocked(name); err != nil {
 		return err
 	}
+	if err := s.markMounted(name); err != nil {
+		return err
+	}
 	return f(s.data(name))
 }
 

@@ -84,6 +84,8 @@ type Store struct {
 	senders      sync.Map    // the connected *treecopy.Sender of a volume, by its new ID
 	received     sync.Map    // a receivedRound, by the directory of the copy
 
+	imports localCopies
+
 	sealed chan struct{} // has a value when a standby was sealed
 
 	afterWrite func() error // nil except in tests
@@ -119,6 +121,9 @@ func Open(cfg Config) (*Store, error) {
 	}
 	if err := os.RemoveAll(filepath.Join(cfg.Dir, scratchDir)); err != nil {
 		cfg.Log.Warn("temporary files of backups not removed", slog.Any("error", err))
+	}
+	if err := s.removeExpiredImports(); err != nil {
+		cfg.Log.Warn("copies of unfinished imports not removed", slog.Any("error", err))
 	}
 	s.fillBallast()
 	err := cfg.Records.Load(func(name string, decode func(any) error) error {
