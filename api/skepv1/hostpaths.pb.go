@@ -140,9 +140,11 @@ type HostPath struct {
 	// The name of the node on which the swarm has created it. It may be missing now.
 	CreatedOn string `protobuf:"bytes,3,opt,name=created_on,json=createdOn,proto3" json:"created_on,omitempty"`
 	// True if the swarm has created it, or a task of one of the services has run on it.
-	Used          bool `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Used bool `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
+	// The names of the nodes on which a running container of Docker Engine has mounted it for writing.
+	DockerWritesOn []string `protobuf:"bytes,5,rep,name=docker_writes_on,json=dockerWritesOn,proto3" json:"docker_writes_on,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HostPath) Reset() {
@@ -201,6 +203,13 @@ func (x *HostPath) GetUsed() bool {
 		return x.Used
 	}
 	return false
+}
+
+func (x *HostPath) GetDockerWritesOn() []string {
+	if x != nil {
+		return x.DockerWritesOn
+	}
+	return nil
 }
 
 type ClaimDirectoriesRequest struct {
@@ -525,13 +534,14 @@ const file_skep_v1_hostpaths_proto_rawDesc = "" +
 	"\x05paths\x18\x01 \x03(\v2\x11.skep.v1.HostPathR\x05paths\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x02 \x03(\tR\n" +
-	"unanswered\"g\n" +
+	"unanswered\"\x91\x01\n" +
 	"\bHostPath\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12\x1d\n" +
 	"\n" +
 	"created_on\x18\x03 \x01(\tR\tcreatedOn\x12\x12\n" +
-	"\x04used\x18\x04 \x01(\bR\x04used\"\xbb\x01\n" +
+	"\x04used\x18\x04 \x01(\bR\x04used\x12(\n" +
+	"\x10docker_writes_on\x18\x05 \x03(\tR\x0edockerWritesOn\"\xbb\x01\n" +
 	"\x17ClaimDirectoriesRequest\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12J\n" +
 	"\bexisting\x18\x02 \x03(\v2..skep.v1.ClaimDirectoriesRequest.ExistingEntryR\bexisting\x1a;\n" +

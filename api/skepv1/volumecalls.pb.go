@@ -522,7 +522,9 @@ type VolumeReply struct {
 	// For DESCRIBE_STANDBY with verify; absent if the node is older than 1.1.0.
 	Verification *StandbyVerification `protobuf:"bytes,19,opt,name=verification,proto3" json:"verification,omitempty"`
 	// For CAPTURE: as in Standby.
-	CheckedFiles  uint64 `protobuf:"varint,20,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
+	CheckedFiles uint64 `protobuf:"varint,20,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
+	// For FIND_PATHS: those that a running container of Docker Engine has mounted for writing.
+	DockerWrites  []string `protobuf:"bytes,21,rep,name=docker_writes,json=dockerWrites,proto3" json:"docker_writes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -695,6 +697,13 @@ func (x *VolumeReply) GetCheckedFiles() uint64 {
 		return x.CheckedFiles
 	}
 	return 0
+}
+
+func (x *VolumeReply) GetDockerWrites() []string {
+	if x != nil {
+		return x.DockerWrites
+	}
+	return nil
 }
 
 // BackupRepository is what a node needs to open a restic repository.
@@ -1379,7 +1388,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x10DESCRIBE_STANDBY\x10\x16\x12\v\n" +
 	"\aCAPTURE\x10\x17\x12\b\n" +
 	"\x04SEAL\x10\x18\x12\x10\n" +
-	"\fTRIM_STANDBY\x10\x19\"\xaf\x05\n" +
+	"\fTRIM_STANDBY\x10\x19\"\xd4\x05\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1403,7 +1412,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\bcaptured\x18\x11 \x01(\bR\bcaptured\x12\x1b\n" +
 	"\x06output\x18\x12 \x01(\tB\x03\x80\x01\x01R\x06output\x12@\n" +
 	"\fverification\x18\x13 \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\x12#\n" +
-	"\rchecked_files\x18\x14 \x01(\x04R\fcheckedFiles\"\xcc\x01\n" +
+	"\rchecked_files\x18\x14 \x01(\x04R\fcheckedFiles\x12#\n" +
+	"\rdocker_writes\x18\x15 \x03(\tR\fdockerWrites\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +

@@ -19,3 +19,6 @@ func DockerDir(p string) string {
 	}
 	return ""
 }
+
+// IsDockerSocket reports whether a path is that of Docker Engine's socket.
+func IsDockerSocket(p string) bool { return p == "/var/run/docker.sock" || p == "/run/docker.sock" }

@@ -226,7 +226,7 @@ func internal() []Label {
 	add([]Object{Engine}, nodespec.CannotStartLabel)
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
-	add([]Object{Service}, ImportStopped)
+	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial)
 	return out
 }
 
@@ -365,6 +365,10 @@ func checkInternet(key, value, _ string) error {
 const (
 	// Import marks a service that is suspended, a helper container, and a copied volume.
 	Import = "skep.import"
-	// ImportStopped says when a service of Docker was stopped, and which other hosts have its volumes.
+	// ImportStopped says when a service of Docker was stopped, and which hosts have its volumes.
 	ImportStopped = "skep.import.stopped"
+	// ImportSocket is the path of Skep's socket, which a service mounts where its files name Docker's.
+	ImportSocket = "skep.import.socket"
+	// ImportTrial marks a service that was started with --live.
+	ImportTrial = "skep.import.trial"
 )

@@ -23,6 +23,7 @@ const (
 	FilesMissing    Code = "files-missing"
 	FileExposed     Code = "file-exposed"
 	SecondWriter    Code = "second-writer"
+	DockerWriter    Code = "docker-writer"
 	AnonymousVolume Code = "anonymous-volume"
 	ProtectionEnds  Code = "protection-ends"
 )
