@@ -21,7 +21,7 @@ import (
 const (
 	// justPulled is how long an image may wait for the container or service that it was pulled for.
 	justPulled = time.Minute
-	// ownLabel is on images that were loaded or built here, and pulled too.
+	// ownLabel is on images that were loaded, built or tagged here, and pulled too.
 	ownLabel = "skep.own"
 )
 
@@ -109,7 +109,7 @@ func (s *Store) markOwnBeforePull(ctx context.Context, here map[string]*namedIma
 	return nil
 }
 
-// markOwn labels an image as loaded or built here if it has a source in a registry, or, without ifPulled, if it has none.
+// markOwn labels an image as the user's own if it has a source in a registry, or, without ifPulled, if it has none.
 func (s *Store) markOwn(ctx context.Context, target digest.Digest, ifPulled bool) error {
 	store := s.cfg.Client.ContentStore()
 	info, err := store.Info(ctx, target)

@@ -39,7 +39,7 @@ func TestAutoPrune(t *testing.T) {
 		}
 	}
 	repositories[n.load(t, "loaded:1")], repositories[n.load(t, host+"/pushed:1")] = "loaded", "pushed"
-	if err := errors.Join(n.Tag(ctx, host+"/tagged:1", "mine:1"), n.Push(ctx, host+"/pushed:1", "", nil, nil)); err != nil {
+	if err := errors.Join(n.Tag(ctx, host+"/tagged:1", host+"/tagged:keep"), n.Push(ctx, host+"/pushed:1", "", nil, nil)); err != nil {
 		t.Fatal(err)
 	}
 	pull("pushed")

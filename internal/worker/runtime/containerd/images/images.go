@@ -108,8 +108,8 @@ type Store struct {
 	keptWhenLow runtime.NeededImages
 	waste       time.Time // when the last transfer failed, which may have left something; zero once that is removed
 	leases      []string  // to be ended
-	// checked are the last checks of layers, by chain.
-	checked map[string]layerCheck
+	// checked are the times of the last checks of layers, by chain.
+	checked map[string]time.Time
 	// incoming are the layers of the images that are being downloaded.
 	incoming map[layerOf]*incoming
 }
@@ -125,7 +125,7 @@ func New(cfg Config) *Store {
 	return &Store{
 		cfg: cfg, now: time.Now, pulls: newPulls(), changed: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
 		known: map[digest.Digest]*Image{}, sizes: map[string]int64{}, incoming: map[layerOf]*incoming{},
-		checked: map[string]layerCheck{},
+		checked: map[string]time.Time{},
 	}
 }
 

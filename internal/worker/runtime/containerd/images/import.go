@@ -68,7 +68,7 @@ func (s *Store) Import(ctx context.Context, r io.Reader, m Made) (id string, err
 		return "", err
 	}
 	if i, err := s.Resolve(ctx, id); err == nil { // else it is for another platform
-		s.repairLayers(ctx, i, began, recheckOnRequest)
+		return id, s.repairLayers(ctx, i, began, recheckOnRequest)
 	}
 	return id, nil
 }

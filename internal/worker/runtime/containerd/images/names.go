@@ -95,6 +95,9 @@ func (s *Store) Tag(ctx context.Context, source, target string) error {
 	if err != nil {
 		return err
 	}
+	if err := s.markOwn(ctx, i.target.Digest, true); err != nil {
+		return err
+	}
 	named = reference.TagNameOnly(named)
 	if err := s.setName(ctx, named.String(), i.target); err != nil {
 		return err

@@ -135,10 +135,12 @@ func (s *Store) pull(
 	if err != nil {
 		return fmt.Errorf("pull %s: %w", ref, err)
 	}
-	if via == nil {
-		s.repairLayers(ctx, i, began, recheckOnRequest)
-	} else {
-		s.repairLayers(ctx, i, began, recheckForSwarm)
+	recheck := recheckOnRequest
+	if via != nil {
+		recheck = recheckForSwarm
+	}
+	if err := s.repairLayers(ctx, i, began, recheck); err != nil {
+		return fmt.Errorf("pull %s: %w", ref, err)
 	}
 	s.event(events.ActionPull, ref, reference.FamiliarName(named), i.Config.Config.Labels)
 	progress(runtime.Progress{Status: "Digest: " + target.Digest.String()})

@@ -26,20 +26,24 @@ const (
 	recheckForSwarm  = 24 * time.Hour
 )
 
-// layerCheck is the last check of an unpacked layer.
-type layerCheck struct {
-	at time.Time
-	// compared is the state of its files when they were last known to match the blob; zero if they were never compared.
-	compared treeState
-}
+// comparedLabel of a layer's snapshot has the state of its files when they were last known to match the blob.
+const comparedLabel = "skep.compared"
+
+var errNotRepaired = errors.New("its unpacked files may be damaged, and were not repaired")
 
 // repairLayers repairs those unpacked layers of an image that are older than its transfer, which began at a time, and were
-// not checked within recheck. The caller holds a lease. The image may be intact, so a failure is only logged.
-func (s *Store) repairLayers(ctx context.Context, i *Image, began time.Time, recheck time.Duration) {
-	if err := s.repairOldLayers(ctx, i, began, recheck); err != nil && ctx.Err() == nil {
+// not checked within recheck. The caller holds a lease. It returns the failure of a repair that a user has requested. Other
+// failures are only logged, because the image may be intact, and must then keep starting tasks.
+func (s *Store) repairLayers(ctx context.Context, i *Image, began time.Time, recheck time.Duration) error {
+	err := s.repairOldLayers(ctx, i, began, recheck)
+	if errors.Is(err, errNotRepaired) && recheck == recheckOnRequest {
+		return fmt.Errorf("%w; remove the cause, and pull or load the image again", err)
+	}
+	if err != nil && ctx.Err() == nil {
 		s.cfg.Log.LogAttrs(ctx, slog.LevelWarn, "the unpacked layers of an image were not checked or repaired: pull or load it again",
 			slog.String("image_id", i.ID), slog.Any("error", err))
 	}
+	return nil
 }
 
 func (s *Store) repairOldLayers(ctx context.Context, i *Image, began time.Time, recheck time.Duration) error {
@@ -47,7 +51,7 @@ func (s *Store) repairOldLayers(ctx context.Context, i *Image, began time.Time, 
 	var dirs []string
 	for n, chain := range identity.ChainIDs(slices.Clone(i.Config.RootFS.DiffIDs)) {
 		key := chain.String()
-		if time.Since(s.lastCheck(key).at) < recheck {
+		if time.Since(s.lastCheck(key)) < recheck {
 			continue
 		}
 		info, err := sn.Stat(ctx, key)
@@ -69,7 +73,7 @@ func (s *Store) repairOldLayers(ctx context.Context, i *Image, began time.Time, 
 	return nil
 }
 
-func (s *Store) lastCheck(key string) layerCheck {
+func (s *Store) lastCheck(key string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.checked[key]
@@ -107,11 +111,11 @@ func (s *Store) repairLayer(ctx context.Context, i *Image, n int, dir string, in
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	check := s.lastCheck(info.Name)
-	if time.Since(check.at) < recheck {
+	if time.Since(s.lastCheck(info.Name)) < recheck {
 		return nil
 	}
-	unpacked, err := s.cfg.Client.SnapshotService(s.cfg.Snapshotter).Usage(ctx, info.Name)
+	sn := s.cfg.Client.SnapshotService(s.cfg.Snapshotter)
+	unpacked, err := sn.Usage(ctx, info.Name)
 	if err != nil {
 		return err
 	}
@@ -120,18 +124,21 @@ func (s *Store) repairLayer(ctx context.Context, i *Image, n int, dir string, in
 		return err
 	}
 	isSuspect := state.bytes < unpacked.Size || state.inodes < unpacked.Inodes || state.changed > info.Created.UnixNano()
-	if isSuspect && state != check.compared { // file systems that compress, and moved data roots, have false suspects
+	if isSuspect && state.String() != info.Labels[comparedLabel] { // compression, and moved data roots, cause false suspects
 		if err := s.restoreLayer(ctx, i, n, dir, info.Parent); err != nil {
+			return fmt.Errorf("%w: %w", errNotRepaired, err)
+		}
+		if state, err = readTreeState(ctx, dir); err != nil {
 			return err
 		}
-		if check.compared, err = readTreeState(ctx, dir); err != nil {
+		info.Labels = map[string]string{comparedLabel: state.String()}
+		if _, err := sn.Update(ctx, info, "labels."+comparedLabel); err != nil {
 			return err
 		}
 	}
-	check.at = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.checked[info.Name] = check
+	s.checked[info.Name] = time.Now()
 	return nil
 }
 

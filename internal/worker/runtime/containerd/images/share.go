@@ -189,7 +189,9 @@ func (s *Store) TakeImage(ctx context.Context, ref string, from runtime.ImageSou
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", ref, err)
 	}
-	s.repairLayers(ctx, i, began, recheckForSwarm)
+	if err := s.repairLayers(ctx, i, began, recheckForSwarm); err != nil {
+		return fmt.Errorf("copy %s: %w", ref, err)
+	}
 	s.event(events.ActionPull, reference.FamiliarString(named), reference.FamiliarName(named), i.Config.Config.Labels)
 	s.cfg.Log.LogAttrs(ctx, slog.LevelInfo, "image copied from another node", slog.String("image", reference.FamiliarString(named)))
 	return nil

@@ -89,7 +89,9 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		if err := s.markOwn(ctx, img.Target.Digest, true); err != nil {
 			return refs, fmt.Errorf("load %s: %w", img.Name, err)
 		}
-		s.repairLayers(ctx, i, began, recheckOnRequest)
+		if err := s.repairLayers(ctx, i, began, recheckOnRequest); err != nil {
+			return refs, fmt.Errorf("load %s: %w", img.Name, err)
+		}
 		name := i.ID
 		if named, err := reference.ParseNormalizedNamed(img.Name); err == nil && named.Name() != danglingName {
 			name = reference.FamiliarString(named)

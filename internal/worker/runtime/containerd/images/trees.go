@@ -3,6 +3,7 @@ package images
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,6 +19,9 @@ type treeState struct {
 	// changed is when a file was last changed, in Unix nanoseconds.
 	changed int64
 }
+
+// String returns the form in which a state is stored.
+func (s treeState) String() string { return fmt.Sprintf("%d,%d,%d", s.bytes, s.inodes, s.changed) }
 
 func readTreeState(ctx context.Context, dir string) (state treeState, _ error) {
 	linked := map[uint64]bool{}
