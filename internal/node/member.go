@@ -54,6 +54,8 @@ type member struct {
 	renewer *enroll.Renewer
 	agent   *agent.Agent
 	peers   *directPeers
+	// taskKeys wraps keys for the agent and the engine.
+	taskKeys taskKeys
 	// founding is set on the first manager of a new swarm.
 	founding *manager.Bootstrap
 	forceNew bool
@@ -118,12 +120,13 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Connect: m.connectCall,
 	})
 	m.peers = newDirectPeers(m)
+	m.taskKeys.Keys = keys
 	m.agent = agent.New(agent.Config{
 		NodeID: m.creds.NodeID(), Hostname: cfg.Hostname, Dir: filepath.Join(dir, "worker"),
 		Engine: cfg.Engine, Connect: m.connectSession, Describe: m.describe, OnSession: m.onSession, Networks: cfg.Networks,
 		Attachments: cfg.Attachments, Trust: cfg.trust, Leases: cfg.Leases, Router: cfg.Router, Tunnels: cfg.tunnels,
 		SocketDir: filepath.Join(cfg.ExecRoot, "api"), Remount: func(ctx context.Context, socket string) { remount(ctx, cfg, socket) },
-		Plugins: cfg.ManagedPlugins, Keys: keys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
+		Plugins: cfg.ManagedPlugins, Keys: &m.taskKeys, Clock: cfg.Clock, Log: cfg.Log, Registerer: cfg.Registry,
 		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
 		Docker:     hostfs.Docker{DataRoot: cfg.DataRoot},
 		LogArchive: &logarchive.Archive{Dir: filepath.Join(dir, "worker", "logs"), MaxAge: cfg.LogRetention},
@@ -179,7 +182,7 @@ func (m *member) run(ctx context.Context) error {
 // runAgent runs the node's tasks. Nothing else in a member waits for the container runtime.
 func (m *member) runAgent(ctx context.Context) error {
 	if engine, ok := m.cfg.Engine.(runtime.Sealer); ok {
-		if err := engine.Unseal(ctx, m.keys); err != nil {
+		if err := m.taskKeys.unseal(ctx, engine); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,11 @@ package runtime
 
 import (
 	"context"
+	"errors"
 )
+
+// ErrNotResealed reports that a record may still be sealed with an older key.
+var ErrNotResealed = errors.New("not all records of containers are sealed with the current key")
 
 // A Sealer encrypts the on-disk records of task containers, because their configuration is
 // the swarm's data.
@@ -10,7 +14,7 @@ type Sealer interface {
 	// Unseal supplies the keys, which are queried again whenever a record is written. Until then,
 	// task containers keep running, without names and labels, and cannot be started. When it
 	// returns without an error, all records that can be decrypted are sealed with the first
-	// key.
+	// key. After ErrNotResealed they are usable too, but the older keys must be kept.
 	Unseal(ctx context.Context, keys Keys) error
 }
 

@@ -118,36 +118,46 @@ func (e *Engine) Unseal(ctx context.Context, keys runtime.Keys) error {
 		return fmt.Errorf("open records of containers: %w", err)
 	}
 	for _, c := range e.all() {
-		e.unseal(ctx, c, all)
+		if !e.unseal(ctx, c, all) {
+			err = runtime.ErrNotResealed
+		}
 	}
-	return nil
+	return err
 }
 
-// unseal opens a record and seals it with the first key on disk. It does not wait for a transition of the container, which
-// lasts as long as containerd or the OCI runtime hangs: the record is then saved afterwards. A full disk does not fail it
-// either.
-func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) {
-	sealed := e.reveal(ctx, c, keys)
-	saveAndRelease := func() {
+// unseal opens a record, seals it with the first key on disk, and reports whether that is done. It does not wait for a
+// transition of the container, which lasts as long as containerd or the OCI runtime hangs: the record is then saved
+// afterwards.
+func (e *Engine) unseal(ctx context.Context, c *record, keys [][]byte) bool {
+	if sealed := e.reveal(ctx, c, keys); sealed || !needsSealing(e.view(c)) {
+		return true
+	}
+	saveAndRelease := func() bool {
 		defer c.release()
 		s := e.view(c)
-		if sealed || !s.ofTask() || s.locked || s.Status == container.StateRemoving {
-			return
+		if !needsSealing(s) {
+			return true
 		}
-		if err := e.save(s); err != nil {
+		err := e.save(s)
+		if err != nil {
 			e.log.LogAttrs(ctx, slog.LevelError, "record of a task's container was not saved", slog.String("container_id", c.id),
 				slog.Any("error", err))
 		}
+		return err == nil
 	}
 	if c.tryAcquire() {
-		saveAndRelease()
-		return
+		return saveAndRelease()
 	}
 	e.background(func(life context.Context) {
 		if c.acquire(life) == nil {
 			saveAndRelease()
 		}
 	})
+	return false
+}
+
+func needsSealing(s saved) bool {
+	return s.ofTask() && !s.locked && s.Status != container.StateRemoving
 }
 
 // reveal opens a record if it is locked, and reports whether it is known to be sealed with the first key.

@@ -89,6 +89,10 @@ func TestSealedContainer(t *testing.T) {
 	if c, err := b.Inspect(t.Context(), id); err != nil || c.Name != "/"+id {
 		t.Errorf("with another key: %+v, %v", c, err)
 	}
+	if err := b.Unseal(t.Context(), &someKeys{keys: [][]byte{make([]byte, 33), one}}); !errors.Is(err, runtime.ErrNotResealed) {
+		t.Errorf("with a key that cannot seal: %v", err)
+	}
+	b.restart(t)
 	keys := &someKeys{keys: [][]byte{two, one}}
 	if err := b.Unseal(t.Context(), keys); err != nil {
 		t.Fatal(err)
