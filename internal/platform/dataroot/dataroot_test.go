@@ -3,6 +3,7 @@ package dataroot
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -119,5 +120,27 @@ func TestReserveLastsForSeveralStarts(t *testing.T) {
 		if bytes, _ := free(root); bytes < enoughBytes {
 			t.Fatalf("%d bytes are free", bytes)
 		}
+	}
+}
+
+func TestReserveIsKeptWhileRootHasRoom(t *testing.T) {
+	root, image := t.TempDir(), filepath.Join(t.TempDir(), "disk")
+	const script = `mkfs.ext4 -q -m 20 "$0" 256M && mount -o loop "$0" "$1"`
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", script, image, root).CombinedOutput(); err != nil {
+		t.Skipf("needs to mount ext4: %v: %s", err, out)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(root, unix.MNT_DETACH) })
+	FillReserve(root)
+	filler, err := os.CreateTemp(root, "filler")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer filler.Close()
+	bytes, _ := free(root)
+	if err := unix.Fallocate(int(filler.Fd()), 0, 0, int64(bytes)); err != nil || ReleaseReserve(root) {
+		t.Fatalf("released while root has room: %v", err)
+	}
+	if err := unix.Fallocate(int(filler.Fd()), 0, 0, 256<<20); !errors.Is(err, unix.ENOSPC) || !ReleaseReserve(root) {
+		t.Errorf("nothing was released: %v", err)
 	}
 }

@@ -42,6 +42,9 @@ func FillReserve(root string) {
 // ReleaseReserve frees a part of the reserve if the disk is full, and reports whether it did.
 func ReleaseReserve(root string) (released bool) {
 	bytes, inodes := free(root)
+	if bytes < enoughBytes && canAllocate(root, enoughBytes) {
+		bytes = enoughBytes
+	}
 	// Some file systems count freed space only later, so it is not measured again.
 	for n := 0; n < reserveFiles && (bytes < enoughBytes || inodes < enoughInodes); n++ {
 		if os.Remove(reservePath(root, n)) == nil {
@@ -54,9 +57,16 @@ func ReleaseReserve(root string) (released bool) {
 	return released
 }
 
+// canAllocate reports whether this process can allocate space, which may be among the blocks that are reserved for root.
+// The number of free blocks does not tell, because on ext4 it includes up to 16 MiB that not even root can use.
+func canAllocate(dir string, bytes int64) bool {
+	f, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_WRONLY, 0o600)
+	return err == nil && errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, bytes), f.Close()) == nil
+}
+
 func reservePath(root string, n int) string { return filepath.Join(root, reserveDir, strconv.Itoa(n)) }
 
-// free returns what is free on the file system of dir. What is unknown or unlimited is large.
+// free returns what any user can allocate on the file system of dir. What is unknown or unlimited is large.
 func free(dir string) (bytes, inodes uint64) {
 	var fs unix.Statfs_t
 	if unix.Statfs(dir, &fs) != nil {

@@ -92,11 +92,11 @@ func (e *Engine) runBoot(ctx context.Context) {
 	if _, err := e.runtimes.current(ctx); err != nil {
 		e.log.LogAttrs(ctx, slog.LevelError, "no container can start", slog.Any("error", err))
 	}
-	resumePlugins := sync.OnceFunc(func() { e.plugins.Resume(ctx) }) // before containers start, which may need them
+	e.plugins.Resume(ctx) // they do not need containerd, and containers may need them
+	hasReleased := false
 	for retry := backoff.NewRetries(e.log, "container runtime"); ; {
 		err := e.reachContainerd(ctx)
 		if err == nil {
-			resumePlugins()
 			err = e.reconcile(ctx, true)
 		}
 		if err == nil {
@@ -111,6 +111,10 @@ func (e *Engine) runBoot(ctx context.Context) {
 		if backoff.Sleep(ctx, retry.Failed(err)) != nil {
 			return
 		}
+		// Something may have taken the space that the daemon has released. The rest is for `skep disk prune`.
+		if e.own != nil && !hasReleased {
+			hasReleased = dataroot.ReleaseReserve(e.cfg.Root)
+		}
 	}
 	close(e.boot.done)
 	e.finishFound(ctx)
@@ -122,9 +126,6 @@ func (e *Engine) reachContainerd(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	if e.own != nil {
-		if e.boot.last.Load() != nil { // something may have taken the space that the daemon has released
-			dataroot.ReleaseReserve(e.cfg.Root)
-		}
 		return e.own.Start(ctx)
 	}
 	if _, err := e.client.Version(ctx); err != nil {

@@ -3,6 +3,8 @@ package containerd_test
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -126,10 +128,17 @@ func TestContainerdDoesNotStart(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, nil).withBusybox(t)
 	id := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}}, nil)
-	pid := b.state(t, id).Pid
+	retried := b.run(t, &container.Config{Cmd: []string{"sleep", "1000"}},
+		&container.HostConfig{RestartPolicy: container.RestartPolicy{Name: container.RestartPolicyOnFailure, MaximumRetryCount: 1}})
+	pid, retriedPID := b.state(t, id).Pid, b.state(t, retried).Pid
 	b.cutPower(t)
 	killAll(t, b.cfg.Root)
 	b.edit(t, id, func(record map[string]any) { record["BootID"] = "another" })
+	b.edit(t, retried, func(record map[string]any) { record["BootID"] = "another" })
+	leftover := filepath.Join(b.cfg.Root, "plugins", "tmp-old")
+	if err := errors.Join(unix.Kill(retriedPID, unix.SIGKILL), os.MkdirAll(leftover, 0o700)); err != nil {
+		t.Fatal(err)
+	}
 	inTheWay := filepath.Join(b.cfg.Root, "containerd/config.toml")
 	if err := errors.Join(unix.Kill(pid, unix.SIGKILL), os.Remove(inTheWay), os.Mkdir(inTheWay, 0o700)); err != nil {
 		t.Fatal(err)
@@ -138,9 +147,24 @@ func TestContainerdDoesNotStart(t *testing.T) {
 	if s, why := b.state(t, id), b.finding(t, "containerd"); s.Running || s.Error != lifecycle.NodeRestarted || !strings.Contains(why, inTheWay) {
 		t.Errorf("container %+v; the check says %q", s, why)
 	}
+	if _, err := os.Stat(leftover); err == nil {
+		t.Error("the plugins were not resumed")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second) // in which a restart is due
+	defer cancel()
+	_, load := b.Load(ctx, strings.NewReader(""))
+	_, imported := b.ImportImage(ctx, strings.NewReader(""), runtime.NewImage{})
+	_, commit := b.Commit(ctx, id, false, runtime.NewImage{})
+	build := b.Build(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/build", nil), "/build")
+	for what, err := range map[string]error{"load": load, "import": imported, "commit": commit, "build": build} {
+		if err == nil || !strings.Contains(err.Error(), "the container runtime is not available") {
+			t.Errorf("%s before the boot: %v", what, err)
+		}
+	}
 	if err := os.Remove(inTheWay); err != nil {
 		t.Fatal(err)
 	}
+	until(t, "on-failure:1 has its attempt", func() bool { return b.state(t, retried).Status == container.StateRunning })
 	until(t, "containerd runs", func() bool { return b.finding(t, "containerd") == "" })
 	if err := b.Start(t.Context(), id); err != nil {
 		t.Error(err)

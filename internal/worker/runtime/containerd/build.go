@@ -60,6 +60,9 @@ func (e *Engine) buildProfile() (string, error) {
 
 // Build implements runtime.Builder.
 func (e *Engine) Build(w http.ResponseWriter, r *http.Request, path string) error {
+	if err := e.boot.await(r.Context()); err != nil {
+		return err
+	}
 	return e.builder.Serve(w, r, path)
 }
 

@@ -19,6 +19,9 @@ var _ runtime.ImageMaker = (*Engine)(nil)
 
 // Commit implements runtime.ImageMaker.
 func (e *Engine) Commit(ctx context.Context, ref string, pause bool, img runtime.NewImage) (_ string, err error) {
+	if err := e.boot.await(ctx); err != nil {
+		return "", err
+	}
 	c, err := e.find(ref)
 	if err != nil {
 		return "", err
@@ -57,6 +60,9 @@ func (e *Engine) Commit(ctx context.Context, ref string, pause bool, img runtime
 
 // ImportImage implements runtime.ImageMaker.
 func (e *Engine) ImportImage(ctx context.Context, archive io.Reader, img runtime.NewImage) (string, error) {
+	if err := e.boot.await(ctx); err != nil {
+		return "", err
+	}
 	m, err := made(img, &container.Config{})
 	if err != nil {
 		return "", err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -127,7 +128,7 @@ type Engine struct {
 	runtime.VolumeGuard
 	runtime.VolumeFiles
 	runtime.Standbys
-	runtime.Images // implemented by images, except Pull
+	runtime.Images // implemented by images, except Pull and Load
 	runtime.ImageEditor
 	runtime.ImageCleaner
 	runtime.ImageSharer // except TakeImage
@@ -334,6 +335,14 @@ func (e *Engine) Pull(ctx context.Context, ref, platform string, auth *registry.
 	}
 	defer done()
 	return e.images.Pull(ctx, ref, platform, auth, progress)
+}
+
+// Load implements runtime.Images. It waits for the boot, which drops the leases of all transfers.
+func (e *Engine) Load(ctx context.Context, r io.Reader) ([]string, error) {
+	if err := e.boot.await(ctx); err != nil {
+		return nil, err
+	}
+	return e.images.Load(ctx, r)
 }
 
 // PullAll implements runtime.Registries. It ends when Close is called, which waits for it.

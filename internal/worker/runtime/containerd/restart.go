@@ -48,6 +48,9 @@ func (e *Engine) restartLogLevel(c *record) slog.Level {
 }
 
 func (e *Engine) restart(ctx context.Context, c *record) {
+	if e.boot.cause() != nil { // the boot resumes it, and a failure now would use up an attempt
+		return
+	}
 	if err := c.acquire(ctx); err != nil {
 		return
 	}
