@@ -20,10 +20,9 @@ for arch in $3; do
 	if [ "$arch" != "$($go env GOHOSTARCH)" ]; then programs=$bin/linux-$arch; fi
 	GOARCH=$arch make --no-print-directory programs buildkit BIN="$programs"
 	export RUNC="$bin/linux-$arch/runc"
-	if [ "$4" != deb ]; then ./tools/runc/build.sh "$arch" "$RUNC"; fi
+	./tools/runc/build.sh "$arch" "$RUNC"
 	./packaging/package.sh "$arch" "$programs" "$dist" "${formats[@]}"
 	for program in "$programs"/{skep,skep-containerd,containerd-shim-skep-v1,skep-keeper,skep-router,skep-git,skep-init,skep-buildkit} "$RUNC"; do
-		if [ ! -e "$program" ]; then continue; fi # the .deb needs no runc
 		"$bin/cyclonedx-gomod" bin -json -std -noserial -notimestamp \
 			-output "$dist/$(basename "$program")-$version-linux-$arch.cdx.json" "$program" 2>/dev/null
 	done

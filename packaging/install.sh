@@ -73,7 +73,9 @@ install_node() {
 	fi
 	if has apt-get && download "skep_${version}_$arch\\.deb"; then
 		apt-get -qq update >/dev/null 2>&1 || true # the next command reports what is missing
-		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y "./$file" -o DPkg::Lock::Timeout=300 # new servers update themselves
+		# New servers update themselves, which holds the lock. dpkg cannot ask about an edited skep.yaml, so it keeps it.
+		DEBIAN_FRONTEND=noninteractive apt-get -qq install -y "./$file" -o DPkg::Lock::Timeout=300 \
+			-o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold
 	elif has dnf && download "skep-$version\\.$machine\\.rpm"; then
 		dnf -q install -y "./$file"
 	elif download "skep-$version-linux-$arch\\.tar\\.gz"; then

@@ -28,9 +28,10 @@ scripts:
   postremove: packaging/scripts/postremove.sh
 overrides:
   deb:
-    # Not runc: Docker's containerd.io provides it, and takes it away when it is removed.
-    depends: [crun, passwd]
-    recommends: [ca-certificates, restic]
+    # The package includes runc, so removing Docker's, which containerd.io provides, does not affect it. The
+    # recommendation keeps the runtime that a host has, and installs crun only where there is none.
+    depends: [passwd]
+    recommends: [crun | runc, ca-certificates, restic]
     suggests: [docker-cli]
   rpm:
     depends: [shadow-utils]

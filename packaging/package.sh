@@ -4,7 +4,7 @@
 #   BIN     directory with the programs for it
 #   OUT     directory for the packages
 #   FORMAT  deb, rpm or tar.gz
-# RUNC is the OCI runtime bundled with the .rpm and the .tar.gz; Debian has one. SOURCE_DATE_EPOCH is the
+# RUNC is the OCI runtime bundled with the packages. SOURCE_DATE_EPOCH is the
 # date of everything in the packages: the same programs and date give the same bytes. RELEASE numbers
 # packages of the same version, so that a package manager treats the later one as newer.
 set -euo pipefail
@@ -14,7 +14,7 @@ export ARCH=$1 RELEASE="${RELEASE:-}"
 bin=$(realpath "$2")
 out=$(mkdir -p "$3" && realpath "$3")
 shift 3
-if [ -n "${RUNC:-}" ]; then RUNC=$(realpath -m "$RUNC"); fi
+RUNC=$(realpath -m "${RUNC:?must be the runc for $ARCH}")
 cd "$(dirname "$0")/.."
 VERSION=$(sed -n 's/^const version = "\(.*\)"$/\1/p' cmd/skep/version.go)
 work=$(mktemp -d)
@@ -32,10 +32,10 @@ for format in "$@"; do
 	TREE=$work/$format # installed to /usr or /usr/local
 	export VERSION TREE
 	cp -al "$work/common" "$TREE"
-	if [ "$format" != deb ]; then install -m 755 "${RUNC:?must be the runc for $ARCH}" "$TREE/lib/skep/runc"; fi
+	install -m 755 "$RUNC" "$TREE/lib/skep/runc"
 	mkdir -p "$TREE/share/doc/skep"
 	./packaging/licences.sh "$TREE/bin/skep" "$TREE"/lib/skep/* > "$TREE/share/doc/skep/copyright"
-	if [ "$format" != deb ]; then cat "$RUNC.copyright" >> "$TREE/share/doc/skep/copyright"; fi
+	cat "$RUNC.copyright" >> "$TREE/share/doc/skep/copyright"
 	case $format in
 	tar.gz) install -m 644 packaging/skep.yaml "$TREE/share/doc/skep/" ;;
 	deb | rpm) install -D -m 644 -t "$TREE/lib/systemd/system" internal/platform/systemd/unitfiles/*.service ;;&

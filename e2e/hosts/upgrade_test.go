@@ -19,7 +19,7 @@ func makeRelease(t *testing.T) string {
 	t.Helper()
 	release := t.TempDir()
 	shell{"DIR=" + release, "ARCH=" + runtime.GOARCH, "SOURCE_DATE_EPOCH=1766500000"}.run(t,
-		`cd "$SOURCE"; packaging/package.sh $ARCH bin "$DIR" deb; packaging/release.sh bin "$DIR" linux-$ARCH`)
+		`cd "$SOURCE"; tools/test-package.sh $ARCH bin "$DIR" deb; packaging/release.sh bin "$DIR" linux-$ARCH`)
 	return release
 }
 

@@ -37,7 +37,7 @@ type hosts struct {
 func makeRelease(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	shell(t, []string{"SOURCE_DATE_EPOCH=1766500000"}, `packaging/package.sh "$2" bin "$1" deb; packaging/release.sh bin "$1" "linux-$2"`,
+	shell(t, []string{"SOURCE_DATE_EPOCH=1766500000"}, `tools/test-package.sh "$2" bin "$1" deb; packaging/release.sh bin "$1" "linux-$2"`,
 		dir, runtime.GOARCH)
 	return dir
 }

@@ -14,7 +14,7 @@ func TestShopTutorial(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	// The sandbox has no network, so the images have to be in the cache.
-	shell(t, []string{"SOURCE_DATE_EPOCH=1766500000"}, `tools/shop-images.sh; packaging/package.sh "$2" bin "$1" deb`, dir, runtime.GOARCH)
+	shell(t, []string{"SOURCE_DATE_EPOCH=1766500000"}, `tools/shop-images.sh; tools/test-package.sh "$2" bin "$1" deb`, dir, runtime.GOARCH)
 	script := filepath.Join(dir, "tutorial.sh")
 	if err := os.WriteFile(script, []byte(scriptOf(t, readFile(t, "../../examples/shop/README.md"), new(string))), 0o600); err != nil {
 		t.Fatal(err)

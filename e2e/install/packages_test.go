@@ -49,7 +49,7 @@ func TestPackage(t *testing.T) {
 	dir := t.TempDir()
 	env := []string{"SOURCE_DATE_EPOCH=1766500000", "GNUPGHOME=" + filepath.Join(dir, "gpg")}
 	shell(t, env, `
-		packaging/package.sh "$2" bin "$1/old" deb
+		tools/test-package.sh "$2" bin "$1/old" deb
 		mkdir -m 700 "$GNUPGHOME"
 		gpg --batch --quiet --passphrase '' --quick-generate-key packages@skep.example
 		dpkg-deb -R "$1"/old/*.deb "$1/tree"
@@ -78,14 +78,12 @@ func TestRPM(t *testing.T) {
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	env := []string{"SOURCE_DATE_EPOCH=1766500000", "GNUPGHOME=" + filepath.Join(dir, "gpg"), "RUNC=" + filepath.Join(dir, "runc")}
+	env := []string{"SOURCE_DATE_EPOCH=1766500000", "GNUPGHOME=" + filepath.Join(dir, "gpg")}
 	t.Log(shell(t, env, `
-		cp "$(command -v runc)" "$RUNC"
-		touch "$RUNC.copyright"
 		mkdir -m 700 "$GNUPGHOME"
 		gpg --batch --quiet --passphrase '' --quick-generate-key packages@skep.example
-		RELEASE=1 packaging/package.sh "$2" bin "$1/old" rpm
-		RELEASE=2 packaging/package.sh "$2" bin "$1/new" rpm
+		RELEASE=1 tools/test-package.sh "$2" bin "$1/old" rpm
+		RELEASE=2 tools/test-package.sh "$2" bin "$1/new" rpm
 		for version in old new; do
 			packaging/repository.sh "$1/$version" "$1/$version/repository" packages@skep.example http://127.0.0.1:8000
 		done
@@ -122,7 +120,10 @@ func checkPackage(t *testing.T, dir string) {
 		test -s usr/share/fish/vendor_completions.d/skep.fish
 		test -s usr/share/man/man1/skep-deploy.1.gz
 		grep -q '^github.com/containerd/containerd/v2@' usr/share/doc/skep/copyright
+		test -x usr/lib/skep/runc
+		if grep -E '^Depends:.*(crun|runc)' DEBIAN/control; then exit 1; fi
 		for program in usr/bin/skep usr/lib/skep/*; do
+			if [ "$program" = usr/lib/skep/runc ]; then continue; fi # this host's
 			if ldd "$program" >/dev/null 2>&1; then echo "$program needs libraries of the machine"; exit 1; fi
 		done`, dir)
 }

@@ -25,6 +25,7 @@ func TestInstallScript(t *testing.T) {
 	defer server.Close()
 	for _, c := range []struct{ name, uname, uid, has, args, want string }{
 		{"deb", "Linux x86_64", "0", "apt-get dnf", "URL", "apt-get -qq install -y ./skep_1.2.3_amd64.deb"},
+		{"edited configuration", "Linux x86_64", "0", "apt-get", "URL", "--force-confdef -o Dpkg::Options::=--force-confold"},
 		{"rpm", "Linux aarch64", "0", "dnf", "URL/", "dnf -q install -y ./skep-1.2.3-1.aarch64.rpm"},
 		{"archive", "Linux x86_64", "0", "tar", "URL", "tar -xzf skep-1.2.3-linux-amd64.tar.gz -C /usr/local"},
 		{"directory", "Linux aarch64", "0", "apt-get", release, "./skep_1.2.3_arm64.deb"},
