@@ -178,6 +178,9 @@ func (c *Client) open(ctx context.Context, r request) (io.ReadCloser, error) {
 	if resp.StatusCode == http.StatusOK {
 		return resp.Body, nil
 	}
+	if resp.StatusCode == http.StatusServiceUnavailable { // the next connection may go to another manager
+		defer c.http.CloseIdleConnections()
+	}
 	defer resp.Body.Close() //nolint:errcheck // only read
 	return nil, c.errorOf(resp, u.Path)
 }

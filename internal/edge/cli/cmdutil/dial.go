@@ -39,9 +39,6 @@ func Dial(e Endpoint) (*client.Client, error) {
 // Dial is like the function Dial, but also accepts ssh:// hosts, and fails requests to a daemon that stops responding.
 // Over SSH and TLS, all requests share one connection, which ends with the command.
 func (a *App) Dial(e Endpoint) (*client.Client, error) {
-	if e.hasProxy() {
-		return Dial(e)
-	}
 	l, err := a.newLink(e, timeouts{connect: 10 * time.Second, silence: 30 * time.Second})
 	if err != nil {
 		return nil, err

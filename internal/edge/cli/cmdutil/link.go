@@ -16,8 +16,9 @@ import (
 	"github.com/skep-dev/skep/internal/edge/multiplex"
 )
 
-// timeouts bound the wait for a connection, and for any data from a daemon.
-type timeouts struct{ connect, silence time.Duration }
+// timeouts bound the wait for a connection, and for any data from a daemon. answer bounds the wait for each response
+// during the choice of a manager.
+type timeouts struct{ connect, answer, silence time.Duration }
 
 // link opens the connections of a command to one daemon.
 type link struct {
@@ -25,6 +26,8 @@ type link struct {
 
 	timeouts timeouts
 	isTLS    bool
+	// proxied is set if the daemon is reached through a proxy. Docker's client then opens the connections itself.
+	proxied *Endpoint
 }
 
 // newLink does not connect yet. The link ends with the command.
@@ -32,6 +35,13 @@ func (a *App) newLink(e Endpoint, limits timeouts) (*link, error) {
 	w := &watchdog{host: e.Host, timeout: limits.silence, warn: a.Warn, canProbe: func() bool { return !a.NoWatchdog }}
 	l := &link{watchdog: w, timeouts: limits}
 	a.sessions = append(a.sessions, w)
+	if e.hasProxy() {
+		l.proxied = &e
+		w.dial = func(context.Context) (net.Conn, error) {
+			return nil, fmt.Errorf("a running command cannot switch to %s, which is behind a proxy: repeat the command", e.Host)
+		}
+		return l, nil
+	}
 	if strings.HasPrefix(e.Host, sshconn.Scheme) {
 		server, err := a.SSHServer(e.Host)
 		if err != nil {
@@ -76,15 +86,25 @@ func dialWithin(timeout time.Duration, dial dialFunc) dialFunc {
 }
 
 // client returns a client that has the link's address, and gets its connections from dial.
-func (l *link) client(dial dialFunc) (*client.Client, error) {
+func (l *link) client(dial dialFunc) (c *client.Client, _ error) {
+	if l.proxied != nil {
+		return Dial(*l.proxied)
+	}
 	open := func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
 	// Docker's client takes DialContext for the connections that it upgrades.
 	transport := &http.Transport{DialContext: open, DialTLSContext: open, DisableCompression: strings.HasPrefix(l.host, "unix://")}
-	if l.isTLS {
-		return newClient(l.host, client.WithHost(l.host), client.WithScheme("https"), withTransport(transport))
+	reconnect := func(r *http.Response) {
+		if r.StatusCode == http.StatusServiceUnavailable { // the next connection may go to another manager
+			_ = c.Close() // only idle connections
+		}
 	}
-	transport.MaxIdleConns, transport.IdleConnTimeout = 6, 30*time.Second // as in Docker's client
-	return newClient(l.host, client.WithHost(l.host), withTransport(transport))
+	opts := []client.Opt{client.WithHost(l.host), client.WithHTTPResponseHook(reconnect)}
+	if l.isTLS {
+		opts = append(opts, client.WithScheme("https"))
+	} else {
+		transport.MaxIdleConns, transport.IdleConnTimeout = 6, 30*time.Second // as in Docker's client
+	}
+	return newClient(l.host, append(opts, withTransport(transport))...)
 }
 
 // Warn prints a warning on standard error.

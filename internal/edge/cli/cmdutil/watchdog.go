@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,7 @@ type watchdog struct {
 	// received is set when data arrives, and uploaded counts the bytes of bulk writes. Each tick resets both.
 	received atomic.Bool
 	uploaded atomic.Int64
-	// suspect is set when a connection has ended without a response.
+	// suspect is set when a connection has ended without a response, or the daemon has responded that it is unavailable.
 	suspect atomic.Bool
 
 	mu       sync.Mutex
@@ -180,7 +181,9 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 		c.answered.Store(true)
 		c.watchdog.received.Store(true)
 	}
-	if err != nil && !c.answered.Load() && !c.closed.Load() {
+	// Several HTTP clients use these connections. Other data that looks like this status only causes a check.
+	isUnavailable := bytes.HasPrefix(p[:n], []byte("HTTP/1.1 503 "))
+	if isUnavailable || err != nil && !c.answered.Load() && !c.closed.Load() {
 		c.watchdog.suspect.Store(true)
 	}
 	return n, c.explain(err)
