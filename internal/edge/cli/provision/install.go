@@ -34,7 +34,7 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 	}
 	h.printf("installing %s", name)
 	if err = h.Stage(ctx, from, version); err == nil {
-		_, err = h.must(ctx, installCommand(from, version))
+		_, err = h.must(ctx, installCommand(version))
 	}
 	if err != nil {
 		return fmt.Errorf("install %s from %s, which must be the URL or the directory of a release: %w", name, from, err)
@@ -44,38 +44,34 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 
 func isURL(from string) bool { return strings.Contains(from, "://") }
 
-// installCommand returns the command line of the install script.
-func installCommand(from, version string, flags ...string) string {
+// installCommand returns the command line of the install script, for the files in the shell's directory.
+func installCommand(version string, flags ...string) string {
 	if version != "" {
 		flags = append(flags, "--version", version)
 	}
-	if !isURL(from) {
-		from = "."
-	}
-	return "sh install.sh " + sshconn.Quote(append(flags, from)...)
+	return "sh install.sh " + sshconn.Quote(append(flags, ".")...)
 }
 
-// Stage puts the files on the host that an installation needs, except those that the install script downloads.
+// Stage puts the files of a release on the host that an installation needs.
 func (h Host) Stage(ctx context.Context, from, version string) error {
 	name, err := h.choosePackage(ctx, from, version)
-	if err != nil || isURL(from) {
+	if err != nil {
 		return err
 	}
-	h.printf("uploading %s", name)
-	return h.upload(ctx, from, name)
+	if isURL(from) {
+		h.printf("downloading %s", name)
+	} else {
+		h.printf("uploading %s", name)
+	}
+	return h.transfer(ctx, from, name)
 }
 
 // choosePackage puts the install script on the host, and returns the name of the package that it would install.
-func (h Host) choosePackage(ctx context.Context, from, version string) (name string, err error) {
-	if isURL(from) {
-		url := sshconn.Quote(strings.TrimSuffix(from, "/") + "/install.sh")
-		_, err = h.must(ctx, fmt.Sprintf("if command -v curl >/dev/null; then curl -fsSL %s; else wget -nv -O- %[1]s; fi >install.sh", url))
-	} else {
-		err = errors.Join(h.upload(ctx, from, "install.sh"), h.upload(ctx, from, "SHA256SUMS"))
+func (h Host) choosePackage(ctx context.Context, from, version string) (string, error) {
+	if err := errors.Join(h.transfer(ctx, from, "install.sh"), h.transfer(ctx, from, "SHA256SUMS")); err != nil {
+		return "", err
 	}
-	if err == nil {
-		name, err = h.must(ctx, installCommand(from, version, "--which"))
-	}
+	name, err := h.must(ctx, installCommand(version, "--which"))
 	if err != nil {
 		return "", err
 	}
@@ -86,8 +82,17 @@ func (h Host) choosePackage(ctx context.Context, from, version string) (name str
 	return name, nil
 }
 
-func (h Host) upload(ctx context.Context, dir, name string) error {
-	data, err := os.ReadFile(filepath.Join(dir, name))
+// transfer puts a file of a release into the shell's directory.
+func (h Host) transfer(ctx context.Context, from, name string) error {
+	if isURL(from) {
+		const download = "if command -v curl >/dev/null; then curl -fsSL %s; else wget -nv -O- %[1]s; fi >%s"
+		url := strings.TrimSuffix(from, "/") + "/" + name
+		if _, err := h.must(ctx, fmt.Sprintf(download, sshconn.Quote(url), sshconn.Quote(name))); err != nil {
+			return fmt.Errorf("download %s: %w", name, err)
+		}
+		return nil
+	}
+	data, err := os.ReadFile(filepath.Join(from, name))
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 )
@@ -15,20 +16,39 @@ const upgradeLock = "/run/skep-upgrade.lock"
 // packageVersion matches the start of a package's name. A .deb and an .rpm write ~dev.
 var packageVersion = regexp.MustCompile(`^skep[_-](\d+\.\d+\.\d+)(?:[-~](dev))?[-_.]`)
 
-// Offered returns the version that a release would install on the host.
-func (h Host) Offered(ctx context.Context, from string) (string, error) {
+// Offered returns the version that a release would install on the host. It fails if that would not replace the version
+// that is running.
+func (h Host) Offered(ctx context.Context, from, running string) (string, error) {
 	name, err := h.choosePackage(ctx, from, "")
 	if err != nil {
 		return "", fmt.Errorf("read %s, which must be the URL or the directory of a release: %w", from, err)
 	}
-	switch m := packageVersion.FindStringSubmatch(name); {
-	case m == nil:
+	m := packageVersion.FindStringSubmatch(name)
+	if m == nil {
 		return "", fmt.Errorf("the name of the package %q in %s has no version: use an unchanged release", name, from)
-	case m[2] != "":
-		return m[1] + "-dev", nil
-	default:
-		return m[1], nil
 	}
+	version := m[1]
+	if m[2] != "" {
+		version += "-dev"
+	}
+	if version == running {
+		return version, nil
+	}
+	return version, h.checkReplaces(ctx, name)
+}
+
+// checkReplaces fails if a package would be installed beside the host's skep, as a .deb is beside one from the archive.
+func (h Host) checkReplaces(ctx context.Context, name string) error {
+	target := "/usr/bin/skep"
+	if strings.HasSuffix(name, ".tar.gz") {
+		target = "/usr/local/bin/skep"
+	}
+	other, err := h.query(ctx, `path=$(command -v skep) && ! [ "$path" -ef `+target+` ] && echo "$path"`)
+	if err != nil || other == "" {
+		return err
+	}
+	return fmt.Errorf("it has Skep in %s, which %s would not replace, so nothing was changed: "+
+		"leave the server out, and upgrade it in the way that it was installed", other, name)
 }
 
 // AwaitUpgrade waits for the step that an interrupted upgrade has left running on the host.
@@ -43,8 +63,8 @@ func (h Host) AwaitUpgrade(ctx context.Context) error {
 
 // Upgrade installs a version that Stage has prepared, and restarts the daemon unless the package has done so. Only
 // the daemon can tell whether that has worked. unlockKey may be empty.
-func (h Host) Upgrade(ctx context.Context, from, version, unlockKey string) error {
-	if err := h.uninterrupted(ctx, installCommand(from, version), unlockKey); err != nil {
+func (h Host) Upgrade(ctx context.Context, version, unlockKey string) error {
+	if err := h.uninterrupted(ctx, installCommand(version), unlockKey); err != nil {
 		return err
 	}
 	d, err := h.Daemon(ctx)

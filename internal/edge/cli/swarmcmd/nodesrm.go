@@ -27,6 +27,8 @@ func nodesRemoveCommand(a *cmdutil.App) *cobra.Command {
 so the host has to join again. Make sure that it is off: if it is only unreachable, its tasks may still run
 and write to their volumes. It stops them when it reaches a manager.
 
+Run it through another manager than the node itself.
+
 It first lists the volumes on the node, the replicas that keep waiting for a restore or a release, and
 those that will start without their data. It also says how to save the node's audit log.`,
 		Example: `  skep nodes rm server3
@@ -35,13 +37,17 @@ those that will start without their data. It also says how to save the node's au
   skep nodes rm server3 --force`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			d, err := a.Manager(c.Context())
+			d, self, err := a.ManagerInfo(c.Context())
 			if err != nil {
 				return err
 			}
 			found, err := d.NodeInspect(c.Context(), given[0], client.NodeInspectOptions{})
 			if err != nil {
 				return err
+			}
+			if found.Node.ID == self.NodeID { // once demoted, it could not serve the removal
+				return fmt.Errorf("node %s is the manager that this command is connected to, so nothing was changed: "+
+					"run the command on another manager, or select one with -H", given[0])
 			}
 			if found.Node.Status.State != swarm.NodeStateDown && !force {
 				printAuditAdvice(a, found.Node)

@@ -32,15 +32,17 @@ func nodesUpgradeCommand(a *cmdutil.App) *cobra.Command {
 the workers. Containers keep running. Docker Engines, and nodes that run the release or a newer one, are
 skipped. The plan names the nodes that stay old, and the step after which managers cannot be downgraded.
 
-After each server, the command waits until its daemon reports the new version, the node is ready, and all
-services that were healthy are healthy. Otherwise it stops at the timeout. With three or more managers, it
-never restarts one whose loss would end the quorum. If the swarm locks its managers, it first asks for the
-unlock key, and unlocks each one after its restart.
+After each server, the command waits until its daemon reports the new version, the node is ready and can
+start tasks, and all services that were healthy are healthy. Otherwise it stops at the timeout. With three or
+more managers, it never restarts one whose loss would end the quorum. If the swarm locks its managers, it
+first asks for the unlock key, and unlocks each one after its restart.
 
-The SSH user must be root, or have sudo. --from is the URL of a release, which the servers download, or a
-directory on this machine, from which the packages are uploaded.
+Select a manager with -H, SKEP_HOST or a context, as for other commands. The SSH user must be root, or have
+sudo. --from is the URL of a release, which the servers download, or a directory on this machine, from which
+the packages are uploaded. It must have install.sh, SHA256SUMS and the package for each server.
 
-After a failure or an interrupt, repeat the command: it continues with the nodes that are still old.`,
+After a failure or an interrupt, repeat the command: it continues with the nodes that are still old. Once
+a node runs the release, it continues only if all services work, or with --ignore-unhealthy.`,
 		Example: `  skep nodes upgrade ssh://root@server1 ssh://root@server2 ssh://root@server3 --from dist --plan
   skep nodes upgrade ssh://root@server{1..5} --from https://example.com/skep`,
 		Args: func(c *cobra.Command, given []string) error {
@@ -61,6 +63,7 @@ After a failure or an interrupt, repeat the command: it continues with the nodes
 	c.Flags().BoolVar(&u.planOnly, "plan", false, "show the steps, and change nothing")
 	c.Flags().StringVar(&u.keyFile, "unlock-key", "", "file with the unlock key; - is standard input (default: ask on the terminal)")
 	c.Flags().DurationVar(&u.view.Timeout, "timeout", 3*time.Minute, "how long to wait for a node or a service to recover")
+	c.Flags().BoolVar(&u.view.IgnoreUnhealthy, "ignore-unhealthy", false, "continue an upgrade although services are unhealthy at the start")
 	c.Flags().BoolVarP(&u.yes, "yes", "y", false, "do not prompt for confirmation")
 	return c
 }
@@ -136,7 +139,7 @@ func (u *nodesUpgrade) printPlan(steps []upgrade.Step, limit string) error {
 		u.app.Infof("With fewer than three managers, the swarm accepts no changes while one restarts.")
 	}
 	for _, s := range u.view.Services {
-		if !s.Works() {
+		if !s.Works() && !u.view.NeedsAllServices() {
 			u.app.Infof("Service %s is %s already, so it will not stop the upgrade.", s.Name, s.Health)
 		}
 	}
@@ -200,7 +203,7 @@ func (u *nodesUpgrade) apply(ctx context.Context) error {
 			return nil
 		case upgrade.Stop:
 			return errors.Join(installErr, fmt.Errorf("the upgrade has stopped after waiting %s: %s\n"+
-				"see `skep status`, remove the cause, and repeat this command", u.view.Timeout, d.Reason))
+				"see `skep status`, remove the cause, and repeat this command", u.view.Waited.Round(time.Second), d.Reason))
 		case upgrade.Wait:
 			if d.Reason != shown && d.Reason != "" && u.view.Waited > upgrade.SettleTime {
 				shown = d.Reason
@@ -211,14 +214,16 @@ func (u *nodesUpgrade) apply(ctx context.Context) error {
 			}
 		case upgrade.Proceed:
 			s := u.serverOf(d.Node.ID)
-			if !s.isStaged { // an upload takes long enough for the decision to be outdated
+			if !s.isStaged { // a transfer takes long enough for the decision to be outdated
 				if err := s.Stage(ctx, u.from, u.view.Target); err != nil {
 					return fmt.Errorf("%s: %w", s.address, err)
 				}
 				s.isStaged, began = true, time.Now()
 				continue
 			}
+			u.view.Before = u.view.Services
 			installErr = u.install(ctx, s, d.Node)
+			u.view.InstallerFailed = installErr != nil
 			if installErr != nil && (ctx.Err() != nil || s.runsOtherThan(ctx, u.view.Target)) {
 				return cmdutil.Hint(installErr, "remove the cause, and repeat this command")
 			}
@@ -233,7 +238,7 @@ func (u *nodesUpgrade) install(ctx context.Context, s *server, n upgrade.Node) e
 	if n.Manager {
 		key = u.unlockKey
 	}
-	err := s.Upgrade(ctx, u.from, u.view.Target, key)
+	err := s.Upgrade(ctx, u.view.Target, key)
 	if err != nil && ctx.Err() == nil {
 		u.app.Warn("the installer has failed on " + n.Name + ": check its packages")
 	}

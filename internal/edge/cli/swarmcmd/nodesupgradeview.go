@@ -14,6 +14,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/engineversion"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/provision"
 	"github.com/skep-dev/skep/internal/edge/cli/upgrade"
@@ -126,7 +127,7 @@ func (u *nodesUpgrade) checkServers(ctx context.Context) error {
 		case s.version == "":
 			return fmt.Errorf("%s: `skep` does not reach its daemon as root: unset SKEP_HOST there, or leave the server out", s.address)
 		}
-		offered, err := s.Offered(ctx, u.from)
+		offered, err := s.Offered(ctx, u.from, s.version)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.address, err)
 		}
@@ -199,7 +200,7 @@ func (u *nodesUpgrade) readSwarm(ctx context.Context) error {
 		version := provision.Release(engineversion.Skep(n.Description.Engine.EngineVersion))
 		node := upgrade.Node{
 			ID: n.ID, Name: n.Description.Hostname, Version: version, Registered: version, Engine: isDockerEngine(n),
-			Ready: n.Status.State == swarm.NodeStateReady,
+			Ready: n.Status.State == swarm.NodeStateReady, StartFault: n.Description.Engine.Labels[nodespec.CannotStartLabel],
 		}
 		if m := n.ManagerStatus; m != nil {
 			node.Manager, node.Leader, node.Reachable = true, m.Leader, m.Reachability == swarm.ReachabilityReachable

@@ -28,10 +28,14 @@ type View struct {
 	Nodes []Node
 	// Voters counts the managers that vote, and Reachable those of them that the leader reaches.
 	Voters, Reachable int
-	// Before has the services at the start of the upgrade, and Services the current ones.
+	// Before has the services before the last installer ran, or at the start, and Services the current ones.
 	Before, Services []Service
+	// IgnoreUnhealthy is set if the user accepts the services that do not work at the start.
+	IgnoreUnhealthy bool
 	// Last is the ID of the node whose installer ran last; empty before the first.
 	Last string
+	// InstallerFailed is set if that installer has failed. Its node may still return, and is unlocked meanwhile.
+	InstallerFailed bool
 	// Waited is the time since then, or since the start, and Calm the part of it since Obstacle last returned something.
 	Waited, Calm, Timeout time.Duration
 }
@@ -64,6 +68,8 @@ func Next(v View) Decision {
 		return Decision{Verdict: Stop, Reason: obstacle}
 	case obstacle != "", v.Last != "" && v.Calm < SettleTime:
 		return Decision{Verdict: Wait, Reason: obstacle}
+	case v.InstallerFailed:
+		return Decision{Verdict: Stop, Reason: "the node runs " + v.Target + ", but its installation may be incomplete"}
 	case len(steps) > 0 && steps[0].Action == Install:
 		return Decision{Verdict: Proceed, Node: steps[0].Node}
 	}
@@ -84,11 +90,22 @@ func Obstacle(v View) string {
 		if !s.Works() && slices.ContainsFunc(v.Before, func(was Service) bool { return was.ID == s.ID && was.Health == health.Healthy }) {
 			return fmt.Sprintf("service %s was healthy, and is now %s", s.Name, s.Health)
 		}
+		if !s.Works() && v.NeedsAllServices() {
+			return fmt.Sprintf("service %s is %s, and some nodes run %s already (give --ignore-unhealthy if that is not the cause)",
+				s.Name, s.Health, v.Target)
+		}
 	}
 	if steps := Plan(v.Target, v.Nodes); RestartsManager(steps) {
 		return v.quorumRisk(steps[0].Node)
 	}
 	return ""
+}
+
+// NeedsAllServices reports whether the upgrade begins only if all services work, because an earlier run may have broken one.
+func (v View) NeedsAllServices() bool {
+	isUpgraded := func(n Node) bool { return !n.Engine && n.Version == v.Target }
+	isResumed := slices.ContainsFunc(v.Nodes, isUpgraded) && Names(Plan(v.Target, v.Nodes), Install) != nil
+	return isResumed && v.Last == "" && !v.IgnoreUnhealthy
 }
 
 // faultOf says what is wrong with a node that takes part in the upgrade.
@@ -104,6 +121,8 @@ func (v View) faultOf(n Node) string {
 		return "has not registered with the managers since its restart"
 	case n.Manager && !n.Reachable:
 		return "is not reachable as a manager"
+	case n.StartFault != "" && n.Version == v.Target:
+		return "cannot start tasks: " + n.StartFault
 	}
 	return ""
 }

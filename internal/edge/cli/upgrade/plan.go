@@ -27,6 +27,8 @@ type Node struct {
 	// Ready is set if it has a session with the leader, and Reachable if it takes part in Raft.
 	Ready     bool `json:"-"`
 	Reachable bool `json:"-"`
+	// StartFault is why it cannot start tasks; empty if it can.
+	StartFault string `json:"-"`
 }
 
 // Action is what an upgrade does with a node.

@@ -29,6 +29,9 @@ func nodes(text string) (list []Node) {
 		if n.Registered = n.Version; has("stale") {
 			n.Registered = old
 		}
+		if has("faulty") {
+			n.StartFault = "no runtime"
+		}
 		if has("omitted") {
 			n.Host = ""
 		}
@@ -86,6 +89,11 @@ func TestNext(t *testing.T) {
 		{name: "two managers", swarm: "m1:leader m2", want: "m2"},
 		{name: "service fails", swarm: three, last: "m2", edit: web("healthy", "degraded"), want: "web was healthy, and is now degraded", wait: true},
 		{name: "service had failed", swarm: three, last: "m2", edit: web("down", "down"), want: "m3"},
+		{name: "service has failed in an earlier run", swarm: three, edit: web("down", "down"), want: "--ignore-unhealthy", wait: true},
+		{name: "failed service is accepted", swarm: three, edit: func(v *View) { web("down", "down")(v); v.IgnoreUnhealthy = true }, want: "m3"},
+		{name: "service had failed before any upgrade", swarm: "m1:leader m2 m3", edit: web("down", "down"), want: "m2"},
+		{name: "cannot start", swarm: "m1:leader m2:new,faulty m3", last: "m2", want: "m2 cannot start tasks: no runtime", wait: true},
+		{name: "old node cannot start", swarm: "m1:leader m2:faulty m3", want: "m2"},
 		{name: "service scales to zero", swarm: three, last: "m2", edit: web("healthy", "idle"), want: "m3"},
 		{name: "service is removed", swarm: three, edit: func(v *View) { v.Before = []Service{{"s", "web", "healthy"}} }, want: "m3"},
 	} {
@@ -115,6 +123,15 @@ func TestNext(t *testing.T) {
 				t.Errorf("before the swarm has settled: %+v", Next(v))
 			}
 		})
+	}
+}
+
+func TestFailedInstallerStops(t *testing.T) {
+	for _, swarm := range []string{"w1:new", "w1:new w2"} {
+		v := View{Target: target, Nodes: nodes(swarm), Last: "w1", InstallerFailed: true, Calm: SettleTime, Timeout: time.Minute}
+		if d := Next(v); d.Verdict != Stop {
+			t.Errorf("%s: %+v", swarm, d)
+		}
 	}
 }
 
