@@ -317,7 +317,8 @@ func devKill(a *cmdutil.App, o *devOptions) *cobra.Command {
 		Use:   "kill NODE",
 		Short: "Kill the daemon of a node",
 		Long: `Kill the daemon of a node with SIGKILL. Its containers keep running. With --containers, everything on the
-node is killed, as when a machine loses power.`,
+node is killed, as when a machine loses power. That also unmounts everything in the node's directory,
+including a disk that you have mounted on its data directory: mount it again before you start the node.`,
 		Example: `  skep dev kill w1
   skep dev kill w1 --containers`,
 	}, func(ctx context.Context, s *devnet.Swarm, n devnet.Node) error {
