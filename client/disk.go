@@ -45,7 +45,7 @@ func (c *Client) PruneDisks(ctx context.Context, nodes []string) ([]NodeDisk, er
 	return callList[NodeDisk](ctx, c, post("/disks/prune", params(map[string]any{"node": nodes}), nil))
 }
 
-// RemoveDamagedFiles removes the damaged files that nodes have set aside, or that all have without any, and returns their
+// RemoveDamagedFiles removes the damaged files that one or more named nodes have set aside, and returns their
 // disk usage afterwards. These may include the file systems of standalone containers. Raft logs and audit logs are kept.
 func (c *Client) RemoveDamagedFiles(ctx context.Context, nodes []string) ([]NodeDisk, error) {
 	return callList[NodeDisk](ctx, c, del("/disks/damaged", params(map[string]any{"node": nodes})))

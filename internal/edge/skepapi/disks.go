@@ -43,7 +43,11 @@ func (a *API) diskEndpoints() []Endpoint {
 			Pattern: "DELETE /skep/v1/disks/damaged", Role: users.Admin, Query: query, Summary: "removed the damaged files of",
 			Doc: "Removes the damaged files that nodes have set aside, and returns their disk usage.",
 		}, func(r *http.Request, _ *noBody) ([]client.NodeDisk, error) {
-			authz.SetObject(r, cmp.Or(strings.Join(r.URL.Query()["node"], ", "), "all nodes"))
+			nodes := r.URL.Query()["node"]
+			if len(nodes) == 0 {
+				return nil, model.Errorf(model.Invalid, "name the nodes whose damaged files to remove")
+			}
+			authz.SetObject(r, strings.Join(nodes, ", "))
 			return a.onDisks(r, (*client.Client).RemoveDamagedFiles)
 		}),
 		forward(a, Endpoint{

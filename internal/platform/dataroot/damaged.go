@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -75,6 +76,17 @@ func Repairs(root string) (list []Repair) {
 		}
 	}
 	return list
+}
+
+// FileSystemsSetAside returns when file systems of containers were last set aside, or zero if none are left. A container
+// that has run since before may still use them.
+func FileSystemsSetAside(root string) (last time.Time) {
+	for _, r := range Repairs(root) {
+		if strings.HasPrefix(r.pattern, "containerd/") && r.Time.After(last) {
+			last = r.Time
+		}
+	}
+	return last
 }
 
 func removable(root string) (paths []string) {

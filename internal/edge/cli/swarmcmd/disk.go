@@ -3,6 +3,7 @@ package swarmcmd
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -19,14 +20,22 @@ func diskCommand(a *cmdutil.App) *cobra.Command {
 		Long: `Show the size and the free space of the file system of each node's data root, and what uses it. IMAGES
 includes their compressed layers, and CONTAINERS their logs. RECLAIMABLE estimates what skep disk prune
 would free. skep volume ls shows the size of each volume, and the old copies that moves and restores have
-kept, which VOLUMES omits.`,
+kept, which VOLUMES omits. The command fails if no node responds.`,
 		Example: `  skep disk
   skep disk prune`,
 		Args: cmdutil.Args(0, -1),
 		RunE: func(c *cobra.Command, nodes []string) error {
-			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).ListDisks, nodes), func(disks []skepclient.NodeDisk) error {
-				return printDisks(a, disks)
-			})
+			disks, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListDisks, nodes))
+			if err != nil {
+				return err
+			}
+			if err := a.PrintResponse(disks, func() error { return printDisks(a, disks) }); err != nil {
+				return err
+			}
+			if !slices.ContainsFunc(disks, func(d skepclient.NodeDisk) bool { return d.Error == "" }) {
+				return errors.New("no node has reported its disk: see `skep status`")
+			}
+			return nil
 		},
 	}
 	c.AddCommand(diskPruneCommand(a), diskAutoPruneCommand(a))
@@ -44,8 +53,9 @@ from another node or built by a deployment.
 It keeps each image that a container uses, or that a service or one of its revisions names, so rollbacks
 still work. It never removes volumes, logs, or the images that you have loaded or built by hand.
 
-With --damaged, it instead removes the damaged files that nodes have set aside in a repair. They may
-include the file systems of standalone containers. Raft logs and audit logs are kept.`,
+With --damaged, it instead removes the damaged files that the named nodes have set aside in a repair.
+They may include the file systems of standalone containers, so a node refuses while a container has run
+since before that repair. Raft logs and audit logs are kept.`,
 		Example: `  skep disk prune
   skep disk prune w1
   skep disk prune --damaged w1`,
@@ -53,6 +63,9 @@ include the file systems of standalone containers. Raft logs and audit logs are 
 		RunE: func(c *cobra.Command, nodes []string) error {
 			prune := (*skepclient.Client).PruneDisks
 			if damaged {
+				if len(nodes) == 0 {
+					return errors.New("--damaged needs the names of nodes: `skep disk` shows which have damaged files")
+				}
 				prune = (*skepclient.Client).RemoveDamagedFiles
 			}
 			disks, err := cmdutil.Call(c.Context(), a, cmdutil.With(prune, nodes))
@@ -85,7 +98,7 @@ func diskAutoPruneCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Show or set whether nodes remove images when space is low",
 		Long: `Show or set whether nodes that are low on space remove pulled images, the oldest first, until they have
 enough. They keep each image that a container uses, or that a service or one of its revisions names, and
-all images that were loaded or built. Each removal is in the node's log.
+all images that were loaded, built or tagged. Each removal is in the node's log.
 
 It is on in swarms that Skep 1.1.0 or later has created.`,
 		Example:   `  skep disk auto-prune on`,

@@ -8,10 +8,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
+	"time"
 
+	"github.com/moby/moby/api/types/container"
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 	"github.com/skep-dev/skep/internal/platform/dataroot"
 	"github.com/skep-dev/skep/internal/worker/runtime"
@@ -44,11 +48,35 @@ func (a *API) pruneDisk(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) removeDamaged(w http.ResponseWriter, r *http.Request) error {
+	containers, err := a.engine.List(r.Context())
+	if err != nil {
+		return err
+	}
+	if err := checkDamagedUnused(a.cfg.DataRoot, containers); err != nil {
+		return err
+	}
 	disk := client.NodeDisk{Freed: dataroot.DamagedSize(r.Context(), a.cfg.DataRoot)}
 	if err := dataroot.RemoveDamaged(a.cfg.DataRoot); err != nil {
 		return err
 	}
 	return a.respondWithDisk(w, r, disk)
+}
+
+// checkDamagedUnused fails if a container may run on a file system that was set aside.
+func checkDamagedUnused(dataRoot string, containers []*container.InspectResponse) error {
+	setAside := dataroot.FileSystemsSetAside(dataRoot)
+	var users []string
+	for _, c := range containers {
+		started, _ := time.Parse(time.RFC3339Nano, c.State.StartedAt) // an unknown time counts as early
+		if c.State.Running && !c.State.Restarting && started.Before(setAside) {
+			users = append(users, strings.TrimPrefix(c.Name, "/"))
+		}
+	}
+	if len(users) == 0 {
+		return nil
+	}
+	return model.Errorf(model.Conflict, "containers that have run since before the repair may still use the damaged files: %s; "+
+		"copy what you need from them, stop them, and try again", strings.Join(users, ", "))
 }
 
 // pruneBuildCache removes what no running build uses, and returns its size without the layers that images keep.

@@ -65,7 +65,7 @@ func (e *Engine) measureSpace(ctx context.Context, used int64) *spaceUsage {
 		spaceUser{"volumes", volumes, "delete files in volumes or enlarge the disk: `skep volume ls` shows their sizes"},
 		spaceUser{"logs", size("containers") + size("swarm/worker/logs"), "lower the log option max-size of the services that log most"},
 		spaceUser{"the swarm's state and its backups", size("swarm/raft") + size("backups"), "enlarge the disk"},
-		spaceUser{"damaged files", dataroot.DamagedSize(ctx, e.cfg.Root), "run `skep disk prune --damaged`"},
+		spaceUser{"damaged files", dataroot.DamagedSize(ctx, e.cfg.Root), "run `skep disk prune --damaged NODE`"},
 	)
 	u := describeUsers(users, used)
 	u.measured, u.took = time.Now(), time.Since(begin)
