@@ -22,6 +22,8 @@ const pathsPerRequest = 256
 type hostPaths struct {
 	// nodes are the names of the nodes that have each path.
 	nodes map[string][]string
+	// dockerWrites are the names of the nodes on which a container of Docker Engine can write to each path.
+	dockerWrites map[string][]string
 	// unanswered are the names of the nodes that could not answer.
 	unanswered []string
 	// denied is set if the user may not mount one of the paths. Only those in permitted are known then.
@@ -37,7 +39,7 @@ type hostPaths struct {
 
 // findHostPaths asks the nodes which of some paths they have. None has a path that is not absolute on Linux.
 func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPaths, error) {
-	found := hostPaths{nodes: map[string][]string{}, createdOn: map[string]string{}}
+	found := hostPaths{nodes: map[string][]string{}, dockerWrites: map[string][]string{}, createdOn: map[string]string{}}
 	paths = slices.DeleteFunc(slices.Sorted(slices.Values(paths)), func(source string) bool { return !path.IsAbs(source) })
 	for part := range slices.Chunk(slices.Compact(paths), pathsPerRequest) {
 		resp, err := p.requestHostPaths(ctx, part...)
@@ -64,7 +66,7 @@ func (p *Deployment) findPermittedPaths(ctx context.Context) (hostPaths, error) 
 	}
 	responses, errs := make([]*skepv1.FindHostPathsResponse, len(sources)), make([]error, len(sources))
 	parallel.ForEach(p.o.Concurrency, sources, func(i int, source string) { responses[i], errs[i] = p.requestHostPaths(ctx, source) })
-	found := hostPaths{nodes: map[string][]string{}, createdOn: map[string]string{}, denied: true}
+	found := hostPaths{nodes: map[string][]string{}, dockerWrites: map[string][]string{}, createdOn: map[string]string{}, denied: true}
 	for i, err := range errs {
 		if err == nil {
 			found.permitted = append(found.permitted, sources[i])
@@ -92,7 +94,7 @@ func (h *hostPaths) isDenied(source string) bool {
 func (h *hostPaths) add(resp *skepv1.FindHostPathsResponse) {
 	h.unanswered = slices.Compact(slices.Sorted(slices.Values(append(h.unanswered, resp.GetUnanswered()...))))
 	for _, one := range resp.GetPaths() {
-		h.createdOn[one.GetPath()] = one.GetCreatedOn()
+		h.createdOn[one.GetPath()], h.dockerWrites[one.GetPath()] = one.GetCreatedOn(), one.GetDockerWritesOn()
 		if len(one.GetNodes()) > 0 {
 			h.nodes[one.GetPath()] = one.GetNodes()
 		}

@@ -29,11 +29,13 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.keepImportedSockets(deployed)
 	state := p.newProjectState(ctx, deployed)
 	found, err := p.findSources(ctx, &state)
 	if err != nil {
 		return err
 	}
+	defer p.warnOfDockerWriters(found)
 	chosen := p.copiesFiles(state.Services)
 	if chosen && p.o.NoCopyFiles {
 		return fmt.Errorf("stack %s copies its files, and --copy-files=false cannot undo that: to mount a path of a node, write it as an "+

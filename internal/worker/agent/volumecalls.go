@@ -48,6 +48,7 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		reply.Anonymous = a.worker.measureAnonymous(ctx, call.GetNames())
 	case skepv1.VolumeCall_FIND_PATHS:
 		reply.Paths, err = hostfs.Find(ctx, call.GetNames(), a.cfg.Docker)
+		reply.DockerWrites = a.cfg.Docker.Writes(ctx, reply.GetPaths())
 	case skepv1.VolumeCall_PULL:
 		_, err = a.pullFor(ctx, call)
 	case skepv1.VolumeCall_LOCK:

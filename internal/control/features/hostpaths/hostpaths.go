@@ -73,6 +73,9 @@ func (o *Server) FindHostPaths(ctx context.Context, req *skepv1.FindHostPathsReq
 			if slices.Contains(reply.GetPaths(), p.GetPath()) {
 				p.Nodes = append(p.Nodes, model.NodeName(nodes[i]))
 			}
+			if slices.Contains(reply.GetDockerWrites(), p.GetPath()) {
+				p.DockerWritesOn = append(p.DockerWritesOn, model.NodeName(nodes[i]))
+			}
 		}
 	}
 	return resp, nil

@@ -36,10 +36,11 @@ func TestNodesThatCannotAnswer(t *testing.T) {
 			if id == "slow" {
 				<-ctx.Done()
 			}
-			return &skepv1.VolumeReply{Paths: []string{"/a", "/unasked"}}, ctx.Err()
+			return &skepv1.VolumeReply{Paths: []string{"/a", "/unasked"}, DockerWrites: []string{"/a", "/unasked"}}, ctx.Err()
 		}).FindHostPaths(t.Context(), request("/a", "/b"))
 		want := &skepv1.FindHostPathsResponse{
-			Paths: []*skepv1.HostPath{{Path: "/a", Nodes: []string{"new"}}, {Path: "/b"}}, Unanswered: []string{"docker", "down", "old", "slow"},
+			Paths:      []*skepv1.HostPath{{Path: "/a", Nodes: []string{"new"}, DockerWritesOn: []string{"new"}}, {Path: "/b"}},
+			Unanswered: []string{"docker", "down", "old", "slow"},
 		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); err != nil || diff != "" {
 			t.Error(err, diff)
