@@ -1,6 +1,10 @@
 package client
 
-import "context"
+import (
+	"context"
+	"io"
+	"time"
+)
 
 // ImportAction is a step in moving a volume between Docker Engine and a Skep node on the same host.
 type ImportAction string
@@ -48,6 +52,8 @@ type VolumeImportResult struct {
 	Size   int64 `json:"size"`
 	Staged int64 `json:"staged"`
 	Free   int64 `json:"free"`
+	// Changed is the last change of a file or directory in Docker's volume. Only ImportInspect sets it.
+	Changed time.Time `json:"changed,omitzero"`
 	// Kept is the directory in which ImportReturn has kept Docker's former data.
 	Kept string `json:"kept,omitempty"`
 }
@@ -56,4 +62,25 @@ type VolumeImportResult struct {
 // cannot see Docker's data root. A step can take as long as copying the volume does.
 func (c *Client) ImportVolume(ctx context.Context, req VolumeImport) (*VolumeImportResult, error) {
 	return call[VolumeImportResult](ctx, c, post("/imports/volumes", nil, req))
+}
+
+// VolumeArchiveRoot is the only top-level entry in the archive of an imported volume: the directory with its data.
+const VolumeArchiveRoot = "_data"
+
+// VolumeArchive describes the volume that ImportVolumeArchive creates. The fields are those of VolumeImport.
+type VolumeArchive struct {
+	Volume  string
+	Labels  map[string]string
+	Replace bool
+}
+
+// ImportVolumeArchive is ImportInstall for a Docker Engine on another host. It reads the data from an uncompressed tar archive
+// of VolumeArchiveRoot. The node's volume stays as it is if the archive is truncated, or reading it fails.
+func (c *Client) ImportVolumeArchive(ctx context.Context, req VolumeArchive, archive io.Reader) error {
+	query := params(map[string]any{"volume": req.Volume, "replace": req.Replace})
+	for key, value := range req.Labels {
+		query.Add("label", key+"="+value)
+	}
+	_, err := call[VolumeImportResult](ctx, c, post("/imports/volumes/archive", query, archive))
+	return err
 }

@@ -2,18 +2,24 @@ package skepapi
 
 import (
 	"context"
+	"io"
 	"net/http"
+	"reflect"
+	"strings"
 
 	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
+	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
-// Importer moves volumes between Docker Engine and this node, on one host.
+// Importer moves volumes between Docker Engine and this node.
 type Importer interface {
 	// ImportVolume does what client.ImportAction describes.
 	ImportVolume(ctx context.Context, req *client.VolumeImport) (*client.VolumeImportResult, error)
+	// ImportVolumeArchive does what the method of client.Client describes.
+	ImportVolumeArchive(ctx context.Context, req client.VolumeArchive, from io.Reader) error
 }
 
 func (a *API) importEndpoints() []Endpoint {
@@ -31,5 +37,36 @@ func (a *API) importEndpoints() []Endpoint {
 			return nil, model.Errorf(model.Unimplemented, "this node cannot import volumes")
 		}
 		return a.Importer.ImportVolume(r.Context(), req)
-	})}
+	}), {
+		Pattern: "POST /skep/v1/imports/volumes/archive", Role: users.Admin, AnyNode: true, Summary: "imported volume",
+		Query: []Param{
+			{"volume", String, "The name of the volume on this node. Required."},
+			{"label", List, "A label of the volume, as KEY=VALUE."},
+			{"replace", Boolean, "Replace a volume that a container may have mounted."},
+		},
+		Consumes: "application/octet-stream", Response: reflect.TypeFor[client.VolumeImportResult](), Handler: a.importVolumeArchive,
+		Doc: "Makes a volume of a tar archive of the directory `_data`. A truncated archive changes nothing.",
+	}}
+}
+
+func (a *API) importVolumeArchive(w http.ResponseWriter, r *http.Request) (err error) {
+	req := client.VolumeArchive{Volume: r.URL.Query().Get("volume"), Labels: map[string]string{}}
+	authz.SetObject(r, req.Volume)
+	if req.Replace, err = httpapi.StrictBool(r, "replace"); err != nil {
+		return err
+	}
+	if req.Replace {
+		authz.SetChange(r, "replacing")
+	}
+	for _, label := range r.URL.Query()["label"] {
+		key, value, _ := strings.Cut(label, "=")
+		req.Labels[key] = value
+	}
+	if a.Importer == nil {
+		return model.Errorf(model.Unimplemented, "this node cannot import volumes")
+	}
+	if err := a.Importer.ImportVolumeArchive(r.Context(), req, r.Body); err != nil {
+		return err
+	}
+	return writeBody(w, new(client.VolumeImportResult))
 }

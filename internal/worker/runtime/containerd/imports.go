@@ -2,6 +2,7 @@ package containerd
 
 import (
 	"context"
+	"io"
 
 	"github.com/skep-dev/skep/client"
 )
@@ -14,4 +15,12 @@ func (e *Engine) ImportVolume(ctx context.Context, req *client.VolumeImport) (*c
 	}
 	defer done()
 	return e.volumes.ImportVolume(ctx, req)
+}
+
+// ImportVolumeArchive makes a volume of a tar archive.
+func (e *Engine) ImportVolumeArchive(ctx context.Context, req client.VolumeArchive, from io.Reader) error {
+	if err := e.boot.await(ctx); err != nil { // not a step, because a shutdown must not wait for the sender
+		return err
+	}
+	return e.volumes.ImportVolumeArchive(e.ns(ctx), req, from)
 }

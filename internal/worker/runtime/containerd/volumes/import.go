@@ -109,6 +109,9 @@ func (s *Store) inspectImport(ctx context.Context, req *client.VolumeImport) (*c
 		if result.Size += allocated(&e.Stat) / int64(max(1, linksOf(e))); !e.Is(unix.S_IFDIR) {
 			result.Files++
 		}
+		if changed := time.Unix(e.Stat.Ctim.Unix()); changed.After(result.Changed) {
+			result.Changed = changed
+		}
 		return nil
 	})
 }
