@@ -1,8 +1,11 @@
 package interop
 
 import (
+	"io"
+	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +35,7 @@ func TestInteropImport(t *testing.T) {
 		"--detach", "--quiet", "--label", label, "--network", "shop_back", "--secret", "shop_key", "--config", "source=shop_conf,target=/conf",
 		"--constraint", "node.hostname==d1", "--constraint", "node.labels.disk==ssd", "--mount", "type=volume,source=shop_data,target=/data",
 		"--mount", "type=volume,source=shop_share,target=/share,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=" + share,
-		"--stop-grace-period", "1s", "--update-monitor", "500ms",
+		"--mount", "type=volume,target=/cache", "--stop-grace-period", "1s", "--update-monitor", "500ms",
 	}, "serve")
 	s.CreateService(t, "d1", "shop_web", []string{
 		"--detach", "--quiet", "--label", label, "--mode", "global", "--network", "shop_back",
@@ -41,7 +44,7 @@ func TestInteropImport(t *testing.T) {
 	s.WantRunning(t, "d1", "shop_db", 1, time.Minute)
 	execTask(t, s, "d1", "shop_db", `cd /data && echo old > f && ln f hard && ln -s f soft && chown 70:71 . f && chmod 4750 f && `+
 		`chmod 0700 . && touch -d '2001-02-03 04:05:06' f`)
-	execTask(t, s, "d1", "shop_db", "echo shared > /share/f")
+	execTask(t, s, "d1", "shop_db", "echo shared > /share/f && echo cached > /cache/f")
 	const look = `cd /data && stat -c '%n %a %u:%g %Y %h' . f hard soft | sed '1s/ [0-9]* [0-9]*$//; 4s/ [0-9]* [0-9]*$//' && ` +
 		`cat soft && md5sum /run/secrets/shop_key /conf`
 	before := execTask(t, s, "d1", "shop_db", look)
@@ -67,15 +70,10 @@ func TestInteropImport(t *testing.T) {
 			append([]string{"-H", "unix://" + m.Socket, "import", "unix://" + d.Socket, "--yes"}, args...)...)
 	}
 	// Docker keeps working meanwhile.
-	out := skep()
-	var secret string
-	for line := range strings.Lines(out) {
-		if strings.Contains(line, " secret create ") {
-			secret = strings.TrimSpace(line)
-		}
+	wantTexts(t, skep(), "created secret shop_key", "copied the bulk of volume shop_data", "the files at /cache in container shop_db.1")
+	if out := s.Docker(t, "m1", "volume", "ls", "--quiet"); strings.Contains(out, "shop_data") {
+		t.Error("the copy of a volume in use is visible")
 	}
-	harness.Run(t, "sh", "-c", secret)
-	skep()
 	if out := s.Docker(t, "m1", "service", "ls", "--format", "{{.Name}} {{.Replicas}}"); sortLines(out) != "shop_db 0/0\nshop_web 0/0" {
 		t.Errorf("before the migration:\n%s", out)
 	}
@@ -86,7 +84,12 @@ func TestInteropImport(t *testing.T) {
 		t.Errorf("Docker has\n%s\nand had\n%s", now, before)
 	}
 
-	skep("--stop-source", "--start")
+	wantTexts(t, skep("--stop-source", "--start"), "To roll back")
+	if out := skep("--stop-source", "--start"); strings.Contains(out, "To roll back") {
+		t.Errorf("a cutover that moves nothing:\n%s", out)
+	} else {
+		wantTexts(t, out, "No service was moved", "the files of a task that was stopped")
+	}
 	if got := execTask(t, s, "m1", "shop_db", look); got != before {
 		t.Errorf("Skep has\n%s\nand Docker had\n%s", got, before)
 	}
@@ -132,11 +135,12 @@ func TestInteropImportTwoHosts(t *testing.T) {
 	s := harness.NewSwarm(t, 1, 1)
 	addDocker(t, s, "d1")
 	addDocker(t, s, "d2")
-	s.LoadImages(t)
+	s.Docker(t, "d2", "load", "-i", harness.Images(t)) // the second step must bring the image
 	s.Docker(t, "d1", "swarm", "init", "--advertise-addr", s.Node(t, "d1").Addr)
 	joinSwarm(t, s, "d2", "d1", "worker")
 	s.CreateService(t, "d1", "db", append(on("d2"), "--mount", "source=data,target=/data", "--stop-grace-period", "1s",
 		"--update-monitor", "500ms"), "serve")
+	s.Docker(t, "d1", "image", "prune", "--all", "--force")
 	skep := func(to, from string, args ...string) (string, error) {
 		return harness.Try(t, time.Minute, harness.SkepBinary(t), append([]string{
 			"-H", "unix://" + s.Node(t, to).Socket, "import", "unix://" + s.Node(t, from).Socket, "--yes", "--node", "d2=w1",
@@ -155,7 +159,15 @@ func TestInteropImportTwoHosts(t *testing.T) {
 		if out, err := skep("m1", "d1", "--start"); err == nil || !strings.Contains(out, "volume data has not been copied from d2") {
 			t.Fatalf("the %s start without the volume: %v\n%s", value, err, out)
 		}
-		must("w1", "d2", "copied volume data", "--replace-volumes")
+		if value == "first" {
+			must("w1", "d2", "as a trial", "--live")
+		} else {
+			must("w1", "d2", "--replace-volumes deletes that data")
+		}
+		if out, err := skep("m1", "d1", "--start"); err == nil {
+			t.Fatalf("the %s start on a trial copy or an old one:\n%s", value, out)
+		}
+		must("w1", "d2", "copied volume data", "--replace-volumes="+strconv.FormatBool(value == "second"))
 		must("m1", "d1", "started service db", "--start")
 		if got := execTask(t, s, "w1", "db", "cat /data/f"); got != value {
 			t.Errorf("Skep has %q, want %q", got, value)
@@ -163,4 +175,99 @@ func TestInteropImportTwoHosts(t *testing.T) {
 		s.WantProblem(t, "m1", time.Minute)
 		must("m1", "d1", "starting service db on Docker again", "--back")
 	}
+}
+
+// TestInteropImportTrial runs a trial and then the cutover, with a Docker Engine that is reached as on another host.
+func TestInteropImportTrial(t *testing.T) {
+	s := harness.NewSwarm(t, 1, 0)
+	addDocker(t, s, "d1")
+	d, m := s.Node(t, "d1"), s.Node(t, "m1")
+	s.Docker(t, "d1", "load", "-i", harness.Images(t))
+	s.Docker(t, "d1", "swarm", "init", "--advertise-addr", d.Addr)
+	s.CreateService(t, "d1", "db", strings.Fields("--mount source=data,target=/data --stop-grace-period 1s --update-monitor 500ms"), "serve")
+	s.WantRunning(t, "d1", "db", 1, time.Minute)
+	execTask(t, s, "d1", "db", "echo first >/data/f && chown 70:71 /data && chmod 0750 /data")
+	command := []string{"-H", "unix://" + m.Socket, "import", "tcp://" + forward(t, d.Socket), "--yes", "--start"}
+	skep := func(args ...string) (string, error) {
+		return harness.Try(t, time.Minute, harness.SkepBinary(t), append(command, args...)...)
+	}
+
+	out, err := skep("--live")
+	if err != nil {
+		t.Fatalf("the trial: %v\n%s", err, out)
+	}
+	out, _ = s.Skep(t, "m1", "volume", "ls")
+	wantTexts(t, out, "data on m1 is a trial copy")
+	execTask(t, s, "d1", "db", "echo second >/data/f")
+	if out, err = skep("--stop-source"); err == nil {
+		t.Fatalf("the cutover accepts the trial:\n%s", out)
+	}
+	wantTexts(t, out, "trial copy", "--replace-volumes")
+	if out, err = skep("--stop-source", "--replace-volumes"); err != nil {
+		t.Fatalf("the cutover: %v\n%s", err, out)
+	}
+	if got := execTask(t, s, "m1", "db", "cat /data/f && stat -c '%a %u:%g' /data"); got != "second\n750 70:71" {
+		t.Errorf("Skep has %q", got)
+	}
+	s.WantProblem(t, "m1", time.Minute)
+
+	t.Run("DockerWritesToBindMount", func(t *testing.T) {
+		dir := t.TempDir()
+		file := filepath.Join(t.TempDir(), "compose.yaml")
+		if err := os.WriteFile(file, []byte("services: {app: {image: "+testimage.V1+", volumes: ['"+dir+":/data']}}"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		warns := func() bool {
+			out, _ := s.Skep(t, "m1", "deploy", "--plan", "--resolve-image", "never", "--name", "app", file)
+			wantTexts(t, out, "app_app")
+			return strings.Contains(out, "mounts "+dir+", which a running container of Docker Engine on m1")
+		}
+		s.Docker(t, "d1", "run", "--detach", "--name", "old", "--network", "none", "--volume", dir+":/data", testimage.V1, "serve")
+		if !warns() {
+			t.Error("there is no warning")
+		}
+		s.Docker(t, "d1", "rm", "--force", "old")
+		if warns() {
+			t.Error("the warning stays without the container")
+		}
+	})
+}
+
+func wantTexts(t *testing.T, out string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(out, text) {
+			t.Errorf("the output lacks %q:\n%s", text, out)
+		}
+	}
+}
+
+// forward returns a loopback address that leads to the socket of an engine of the test.
+func forward(t *testing.T, socket string) string {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { l.Close() })
+	pipe := func(to, from net.Conn) {
+		io.Copy(to, from)
+		to.Close()
+	}
+	go func() {
+		for {
+			client, err := l.Accept()
+			if err != nil {
+				return
+			}
+			engine, err := net.Dial("unix", socket)
+			if err != nil {
+				client.Close()
+				continue
+			}
+			go pipe(engine, client)
+			go pipe(client, engine)
+		}
+	}()
+	return l.Addr().String()
 }

@@ -40,21 +40,23 @@ func Command(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [DOCKER]",
 		Short: "Migrate images, volumes, networks and services from Docker Engine",
-		Long: `Import networks, configs, node labels, images, volumes with their data, and services from a Docker Engine
-and its swarm. DOCKER is a docker context or an address (unix:///PATH, tcp://HOST:PORT, ssh://USER@HOST);
-the default is the local Docker Engine. The destination is the local Skep node, or the one given by -H or
-SKEP_HOST.
+		Long: `Import networks, configs, secrets, node labels, images, volumes with their data, and services from a
+Docker Engine and its swarm. DOCKER is a docker context or an address (unix:///PATH, tcp://HOST:PORT,
+ssh://USER@HOST); the default is the local Docker Engine. The destination is the local Skep node, or the one
+given by -H or SKEP_HOST.
 
-The command shows its plan and asks for confirmation. Unless you pass --stop-source, it only reads from
-Docker, and the services there keep running. Objects that already exist on Skep are left unchanged, so you
-can rerun the command at any time to resume.
+The command shows its plan, with whatever stays behind, and asks for confirmation. Unless you pass
+--stop-source, the services on Docker keep running. You can rerun the command at any time to resume.
 
 Services are first imported without tasks. To migrate them, run the command with --stop-source and
 --start: it stops the services on Docker, copies their volumes, and starts them on Skep. --back stops
 them on Skep and restarts them on Docker; data written in the meantime stays on Skep.
 
-Secret values cannot be read through the API. For each secret, the output includes a command that sets
-its value.
+A service starts only on complete copies that were made after their last writer stopped. A volume that
+a task of Skep may have written to is replaced only with --replace-volumes.
+
+The value of a secret is copied from a running container on Docker's host. For other secrets, the output
+includes a command that sets the value.
 
 With --json the command prints the plan, and does nothing without --yes.`,
 		Example: `  # See what would be imported
@@ -88,7 +90,7 @@ With --json the command prints the plan, and does nothing without --yes.`,
 	c.Flags().BoolVar(&o.Live, "live", false,
 		"for a trial: copy volumes while containers write to them, and start services that are still running on Docker")
 	c.Flags().BoolVar(&o.ReplaceVolumes, "replace-volumes", false,
-		"copy volumes that already exist on Skep again, deleting their current contents")
+		"copy volumes again even if tasks of Skep have written to them, deleting their current contents")
 	c.Flags().BoolVar(&o.back, "back", false, "stop the services on Skep, and start them on Docker again")
 	c.Flags().BoolVar(&o.Jobs, "jobs", false, "also import jobs; they run again")
 	c.Flags().BoolVar(&o.AllImages, "all-images", false, "copy all named images, not only those used by services and containers")
@@ -156,7 +158,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	}
 	showWarnings(a, to)
 	if o.dryRun || !todo {
-		showNext(a, plan.Steps, o, again)
+		showNext(a, plan, o, again)
 		return notStarted(plan.Steps, o)
 	}
 	if n := countWaiting(plan.Steps); o.StopSource && !o.partial && n > 0 {
@@ -183,7 +185,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 	if a.JSON {
 		return a.PrintJSON(plan.Steps)
 	}
-	showNext(a, plan.Steps, o, again)
+	showNext(a, plan, o, again)
 	return notStarted(plan.Steps, o)
 }
 
@@ -281,7 +283,7 @@ func showPlan(a *cmdutil.App, steps []takeover.Step) (todo bool, err error) {
 	var rows [][]string
 	there := 0
 	for _, s := range steps {
-		if s.State == takeover.There && !strings.Contains(s.Why, "skep import") { // with a step on another host
+		if s.State == takeover.There && !s.Notable {
 			there++
 			continue
 		}
@@ -333,17 +335,19 @@ func showSecrets(a *cmdutil.App, steps []takeover.Step) bool {
 }
 
 // showNext prints the next steps.
-func showNext(a *cmdutil.App, steps []takeover.Step, o importOptions, again string) {
-	rests := slices.ContainsFunc(steps, func(s takeover.Step) bool {
-		return s.Kind == "service" && (s.State == takeover.Copy || s.State == takeover.There && s.Why != "")
-	})
+func showNext(a *cmdutil.App, plan *takeover.Move, o importOptions, again string) {
 	switch {
-	case showSecrets(a, steps), o.dryRun:
-	case o.Start:
+	case showSecrets(a, plan.Steps), o.dryRun:
+	case o.Start && plan.Reversible:
 		a.Infof("\nTo roll back: %s --back", again)
-	case rests && o.StopSource:
+	case o.Start && !slices.ContainsFunc(plan.Steps, func(s takeover.Step) bool { return s.State == takeover.Start }):
+		a.Infof("\nNo service was moved.")
+	case o.Start && o.Live:
+		a.Infof("\nThis is a trial. To delete its data and move the services: %s --stop-source --start --replace-volumes", again)
+	case o.Start:
+	case plan.Suspended && o.StopSource:
 		a.Infof("\nTo start the services: %s --start", again)
-	case rests:
+	case plan.Suspended:
 		a.Infof("\nTo move the services: %s --stop-source --start", again)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
@@ -135,6 +136,11 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 		}
 		if text := b.GetLastTest().GetError(); text != "" {
 			a.Infof("last restore test of %s: %q", volumes.SlotName(b.GetSlot()), text)
+		}
+	}
+	for _, v := range o.GetVolumes() {
+		if takeover.IsTrial(v.GetLabels()) {
+			a.Infof("%s on %s is a trial copy of `skep import --live`.", v.GetName(), v.GetHostname())
 		}
 	}
 	for _, warning := range o.GetWarnings() {

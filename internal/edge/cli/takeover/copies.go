@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -18,44 +19,77 @@ import (
 // This file makes sure that a service starts on the data that it had when it stopped, although other runs of the command
 // copy the volumes of other hosts.
 
-// A stamp is the value of a label: a time by the source's clock, and host names. On a service, it says when that was
-// stopped and which other hosts have its volumes. On a volume, it says when and from where that was copied.
-type stamp struct {
-	at    time.Time
-	hosts []string
-}
-
-func (s stamp) String() string {
-	return strings.Join(append([]string{s.at.UTC().Format(time.RFC3339Nano)}, s.hosts...), " ")
-}
-
-// parseStamp returns the zero stamp for any other text.
-func parseStamp(text string) stamp {
-	first, rest, _ := strings.Cut(text, " ")
-	at, err := time.Parse(time.RFC3339Nano, first)
-	if err != nil {
-		return stamp{}
-	}
-	return stamp{at, strings.Fields(rest)}
-}
-
-// now returns the time at which the engine was read.
-func (s *Side) now() time.Time { return parseStamp(s.Info.SystemTime).at }
-
-// stopped returns when a service of the source was or is being stopped, and on which other hosts it has volumes.
+// stopped returns when a service of the source was or is being stopped, and on which hosts it has volumes.
 func (m *Move) stopped(s *swarm.Service) stamp {
-	if resting(&s.Spec) {
-		return parseStamp(s.Spec.Labels[labels.ImportStopped])
+	if !resting(&s.Spec) {
+		if len(localVolumes(s)) == 0 {
+			return stamp{at: m.from.now()}
+		}
+		return stamp{at: m.from.now(), hosts: m.taskHosts(s)}
 	}
-	result := stamp{at: m.from.now()}
+	stop := parseStamp(s.Spec.Labels[labels.ImportStopped])
+	// The label stays if a user scales the service up and down. Docker itself updates a global service after the stop.
+	if s.Spec.Mode.Replicated != nil && s.UpdatedAt.After(stop.at) {
+		stop.at = s.UpdatedAt
+	}
+	return stop
+}
+
+// stoppedNow is stopped for a service that stops now. Its tasks may have moved while the bulk of the volumes was copied.
+func (m *Move) stoppedNow(ctx context.Context, s *swarm.Service) (stop stamp, err error) {
+	tasks, err := m.from.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", s.ID)})
+	if err != nil {
+		return stop, fmt.Errorf("list tasks: %w", err)
+	}
+	planned := m.farHosts(m.stopped(s).hosts)
+	m.from.tasks = append(slices.DeleteFunc(m.from.tasks, func(t swarm.Task) bool { return t.ServiceID == s.ID }), tasks.Items...)
+	stop = m.stopped(s)
+	if far := m.farHosts(stop.hosts); m.o.Start && !slices.Equal(far, planned) {
+		return stop, fmt.Errorf("its tasks have moved to %s since the plan was made", strings.Join(far, ", "))
+	}
+	stop.at, err = m.from.readClock(ctx)
+	return stop, err
+}
+
+// taskHosts returns the host of each task of a service that has not ended. Without any, it returns the host of the last
+// one that had a container.
+func (m *Move) taskHosts(s *swarm.Service) (hosts []string) {
+	var last swarm.Task
 	for _, t := range m.from.tasks {
-		if len(localVolumes(s)) > 0 && t.ServiceID == s.ID && t.NodeID != "" && t.NodeID != m.from.Info.Swarm.NodeID && !ended(t.Status.State) {
-			result.hosts = append(result.hosts, m.from.hostname(t.NodeID))
+		switch {
+		case t.ServiceID != s.ID || t.NodeID == "":
+		case !ended(t.Status.State):
+			hosts = append(hosts, m.from.hostname(t.NodeID))
+		case containerOf(t) != "" && !t.CreatedAt.Before(last.CreatedAt):
+			last = t
 		}
 	}
-	slices.Sort(result.hosts)
-	result.hosts = slices.Compact(result.hosts)
-	return result
+	if len(hosts) == 0 && last.NodeID != "" {
+		return []string{m.from.hostname(last.NodeID)}
+	}
+	slices.Sort(hosts)
+	return hosts
+}
+
+func containerOf(t swarm.Task) string {
+	if t.Status.ContainerStatus == nil {
+		return ""
+	}
+	return t.Status.ContainerStatus.ContainerID
+}
+
+// farHosts returns some sorted hosts without the source's own, each once.
+func (m *Move) farHosts(hosts []string) []string {
+	own := m.from.hostname(m.from.Info.Swarm.NodeID)
+	return slices.Compact(slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return host == own }))
+}
+
+// stillRuns reports whether a service of the source has a task that may be writing.
+func (m *Move) stillRuns(s *swarm.Service) bool {
+	return slices.ContainsFunc(m.from.tasks, func(t swarm.Task) bool {
+		down := slices.ContainsFunc(m.from.nodes, func(n swarm.Node) bool { return n.ID == t.NodeID && n.Status.State == swarm.NodeStateDown })
+		return t.ServiceID == s.ID && t.NodeID != "" && !ended(t.Status.State) && !down
+	})
 }
 
 // readCopies lists the volumes on all nodes of the target.
@@ -69,23 +103,32 @@ func (s *Side) readCopies(ctx context.Context) ([]*skepv1.NodeVolume, error) {
 
 // copiedSince returns the copies of a volume that were made after a time.
 func copiedSince(list []*skepv1.NodeVolume, name string, since time.Time) []*skepv1.NodeVolume {
-	prefix, _, templated := strings.Cut(name, "{{")
 	return slices.DeleteFunc(slices.Clone(list), func(v *skepv1.NodeVolume) bool {
 		at := parseStamp(v.GetLabels()[labels.Import]).at
-		return at.IsZero() || at.Before(since) || v.GetName() != name && (!templated || !strings.HasPrefix(v.GetName(), prefix))
+		return at.IsZero() || at.Before(since) || v.GetName() != name
 	})
 }
 
-// uncopied says which volume of a stopped service has not been copied from another host since, or returns "".
+// uncopied says which volume of a stopped service has no complete copy from another host since, or returns "".
 func (m *Move) uncopied(s *swarm.Service) string {
+	if len(volumesOf(s)) > 0 && m.stillRuns(s) {
+		return "it still has tasks on Docker: wait until they have stopped, or scale it to 0 there"
+	}
 	stop := m.stopped(s)
-	for _, host := range stop.hosts {
-		for _, name := range localVolumes(s) {
-			if !slices.ContainsFunc(copiedSince(m.copies, name, stop.at), func(v *skepv1.NodeVolume) bool {
-				return slices.Contains(parseStamp(v.GetLabels()[labels.Import]).hosts, host)
-			}) {
+	for _, host := range m.farHosts(stop.hosts) {
+		for _, source := range localVolumes(s) {
+			copied, want := map[string]bool{}, 1
+			for _, v := range m.copies {
+				if namesVolume(s, source, v.GetName()) && parseStamp(v.GetLabels()[labels.Import]).completeSince(host, stop.at) {
+					copied[v.GetName()] = true
+				}
+			}
+			if strings.Contains(source, ".Task.Slot") {
+				want = len(slices.DeleteFunc(slices.Clone(stop.hosts), func(other string) bool { return other != host }))
+			}
+			if len(copied) < want {
 				return fmt.Sprintf("volume %s has not been copied from %s since the service stopped: run `skep import` there, "+
-					"with --replace-volumes if Skep has an earlier copy", name, host)
+					"without --live, and with --replace-volumes if Skep has an earlier copy", source, host)
 			}
 		}
 	}

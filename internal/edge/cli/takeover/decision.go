@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
@@ -22,7 +22,14 @@ type decision struct {
 	state State
 	why   string
 	stop  bool // stop its tasks on the source
+	// endTrial stops its tasks on the target first.
+	endTrial bool
 }
+
+// moves reports whether the service stops on the source, or starts on the target.
+func (f *decision) moves() bool { return f.stop || f.state == Start }
+
+func joinNotes(notes []string) string { return strings.Join(notes, "; ") }
 
 // decisions returns the decisions for all services. It never stops a service that could not start on the target.
 func (m *Move) decisions() []*decision {
@@ -34,35 +41,64 @@ func (m *Move) decisions() []*decision {
 	for changed := true; changed; {
 		changed = false
 		for _, f := range out {
-			if !f.stop && f.state != Start {
-				continue
-			}
-			for _, name := range volumesOf(f.s) {
-				if v := m.from.volume(name); v != nil {
-					if state, why := m.volume(v, out); state == Waits {
-						f.state, f.why, f.stop, changed = Waits, "volume "+name+" waits: "+why, false, true
-					}
-				}
+			if why := m.waitingVolume(f, out); why != "" {
+				*f, changed = decision{s: f.s, state: Waits, why: why}, true
 			}
 		}
 	}
 	return out
 }
 
+// waitingVolume says which volume keeps a service from moving, or returns "".
+func (m *Move) waitingVolume(f *decision, all []*decision) string {
+	for _, v := range m.from.volumes {
+		if !f.moves() || !mountsVolume(f.s, v.Name) {
+			continue
+		}
+		switch state, why := m.volume(&v, all); {
+		case state == Waits:
+			return "volume " + v.Name + " waits: " + why
+		case v.Driver != localDriver && m.to.volume(v.Name) == nil: // a task would get an empty local volume
+			return "volume " + v.Name + " comes from the driver " + v.Driver + ": create it on Skep"
+		}
+	}
+	return ""
+}
+
 func (m *Move) decision(s *swarm.Service) *decision {
 	f := &decision{s: s, state: Copy}
 	here := m.to.service(s.Spec.Name)
 	_, problems, notes := m.translate(s)
-	job := s.Spec.Mode.ReplicatedJob != nil || s.Spec.Mode.GlobalJob != nil
+	job := isJob(&s.Spec)
 	runs := !job && !resting(&s.Spec)
-	far := strings.Join(m.stopped(s).hosts, ", ")
+	runsHere := here != nil && !resting(&here.Spec)
+	replacesTrial := runsHere && runs && m.o.StopSource && m.onTrial(here)
+	far := strings.Join(m.farHosts(m.stopped(s).hosts), ", ")
+	if why := m.missingImage(s); why != "" {
+		// Between the stop and the start, the import on another host can still bring the image.
+		if m.o.Start || m.o.StopSource && runs && len(m.farHosts(m.taskHosts(s))) == 0 {
+			problems = append(problems, why)
+		} else {
+			notes = append(notes, why)
+		}
+	}
+	if len(localVolumes(s)) > 0 && len(m.stopped(s).hosts) == 0 && len(m.from.nodes) > 1 {
+		notes = append(notes, "not checked: whether other hosts have its volumes")
+	}
+	if m.o.Live && m.o.Start {
+		notes = append([]string{"as a trial"}, notes...)
+	}
 	switch {
-	case here != nil && !resting(&here.Spec):
-		f.state = There
+	case runsHere && !replacesTrial:
+		if f.state = There; m.onTrial(here) {
+			f.why = "it runs on Skep as a trial"
+		} else if runs && m.stillRuns(s) {
+			f.why = "it runs on both Skep and Docker, and stays as it is on both"
+		}
 	case job && !m.o.Jobs:
 		f.state, f.why = Left, "a job runs when it is created: --jobs takes jobs over, which then run again"
 	case len(problems) > 0:
-		f.state, f.why = Waits, strings.Join(problems, "; ")
+		f.state, f.why = Waits, joinNotes(problems)
 	case m.o.Start && resting(&s.Spec) && !m.o.Live && m.uncopied(s) != "":
 		f.state, f.why = Waits, m.uncopied(s)
 	case m.o.Start && m.o.StopSource && runs && far != "":
@@ -71,7 +107,7 @@ func (m *Move) decision(s *swarm.Service) *decision {
 	case m.o.Start && runs && !m.o.StopSource && !m.o.Live:
 		f.state, f.why = Waits, "it runs on Docker: --stop-source stops it there, --live lets it run on both"
 	case m.o.Start:
-		f.state, f.stop, f.why = Start, runs && m.o.StopSource, strings.Join(notes, "; ")
+		f.state, f.stop, f.why = Start, runs && m.o.StopSource, joinNotes(notes)
 	case job:
 		f.state, f.why = Waits, "a job runs when it is created: --start does that"
 	default:
@@ -82,9 +118,50 @@ func (m *Move) decision(s *swarm.Service) *decision {
 		if far != "" && m.o.StopSource {
 			notes = append(notes, "run `skep import` on "+far+" first, for its volumes")
 		}
-		f.why = strings.Join(append([]string{"without tasks until --start"}, notes...), "; ")
+		f.why = joinNotes(append([]string{withoutTasks}, notes...))
 	}
+	f.endTrial = replacesTrial && f.stop
 	return f
+}
+
+// withoutTasks begins the reason of a service that is imported, and not started.
+const withoutTasks = "without tasks until --start"
+
+func isJob(spec *swarm.ServiceSpec) bool {
+	return spec.Mode.ReplicatedJob != nil || spec.Mode.GlobalJob != nil
+}
+
+// wantsTasks reports whether a service that is not a job has tasks, unless it is suspended.
+func wantsTasks(spec *swarm.ServiceSpec) bool {
+	if resting(spec) {
+		return spec.Labels[RestLabel] != "0"
+	}
+	r := spec.Mode.Replicated
+	return spec.Mode.Global != nil || r != nil && (r.Replicas == nil || *r.Replicas > 0)
+}
+
+// mountsVolume reports whether tasks of a service may mount a volume.
+func mountsVolume(s *swarm.Service, name string) bool {
+	return slices.ContainsFunc(volumesOf(s), func(source string) bool { return namesVolume(s, source, name) })
+}
+
+var (
+	anyTemplate         = regexp.MustCompile(`\{\{.*?\}\}`)
+	serviceNameTemplate = regexp.MustCompile(`\{\{\s*\.Service\.Name\s*\}\}`)
+)
+
+// namesVolume reports whether the source of a mount, which may have templates, can stand for a volume.
+func namesVolume(s *swarm.Service, source, name string) bool {
+	source = serviceNameTemplate.ReplaceAllLiteralString(source, s.Spec.Name)
+	parts := anyTemplate.Split(source, -1)
+	if len(parts) == 1 {
+		return source == name
+	}
+	for i := range parts {
+		parts[i] = regexp.QuoteMeta(parts[i])
+	}
+	matches, _ := regexp.MatchString("^"+strings.Join(parts, ".+")+"$", name) // false for invalid UTF-8
+	return matches
 }
 
 // localVolumes returns the volumes of a service that exist on one host only. Those backed by a mount or a driver are
@@ -114,40 +191,6 @@ func volumesOf(s *swarm.Service) (out []string) {
 	return out
 }
 
-// serviceLabel is the label that Docker sets on task containers.
-const serviceLabel = "com.docker.swarm.service.name"
-
-// user is a running container that uses a volume.
-type user struct {
-	name    string
-	service bool
-}
-
-// users returns the containers of an engine that currently use a volume.
-func (s *Side) users(volume string) (out []user) {
-	for _, c := range s.containers {
-		active := c.State == container.StateRunning || c.State == container.StatePaused || c.State == container.StateRestarting
-		if !active || !slices.ContainsFunc(c.Mounts, func(p container.MountPoint) bool {
-			return p.Type == mount.TypeVolume && p.Name == volume
-		}) {
-			continue
-		}
-		if service := c.Labels[serviceLabel]; service != "" {
-			out = append(out, user{service, true})
-		} else {
-			out = append(out, user{containerName(c), false})
-		}
-	}
-	return out
-}
-
-func containerName(c container.Summary) string {
-	if len(c.Names) == 0 {
-		return c.ID
-	}
-	return strings.TrimPrefix(c.Names[0], "/")
-}
-
 // stop plans to stop the tasks of the source's services.
 func (m *Move) stop(decisions []*decision) {
 	stopping := map[string]string{}
@@ -157,9 +200,13 @@ func (m *Move) stop(decisions []*decision) {
 		}
 		stopping[f.s.ID] = f.s.Spec.Name
 		m.add(Step{Kind: "service", Name: f.s.Spec.Name, State: Stop, Why: "on Docker", do: func(ctx context.Context) error {
-			err := change(ctx, m.from.API, f.s.ID, func(spec *swarm.ServiceSpec) error {
+			stop, err := m.stoppedNow(ctx, f.s)
+			if err != nil {
+				return err
+			}
+			err = change(ctx, m.from.API, f.s.ID, func(spec *swarm.ServiceSpec) error {
 				rest(spec)
-				spec.Labels[labels.ImportStopped] = m.stopped(f.s).String()
+				spec.Labels[labels.ImportStopped] = stop.String()
 				return nil
 			})
 			if err == nil {
@@ -180,14 +227,30 @@ func (m *Move) stop(decisions []*decision) {
 	}
 }
 
-// start plans the services on the target.
+// create plans the services that the target gets without tasks. That precedes the stop, so that a refusal does too.
+func (m *Move) create(decisions []*decision) {
+	for _, f := range decisions {
+		do := func(ctx context.Context) error { return m.makeService(ctx, f.s, false) }
+		if f.state == Copy {
+			m.add(Step{Kind: "service", Name: f.s.Spec.Name, State: Copy, Why: f.why, do: do})
+		} else if f.state == Start && f.stop && m.to.service(f.s.Spec.Name) == nil {
+			m.add(Step{Kind: "service", Name: f.s.Spec.Name, State: Copy, Why: "without tasks", do: do})
+		}
+	}
+}
+
+// start plans the other services.
 func (m *Move) start(decisions []*decision) {
 	for _, f := range decisions {
-		s := Step{Kind: "service", Name: f.s.Spec.Name, State: f.state, Why: f.why}
-		if f.state == Copy || f.state == Start {
-			s.do = func(ctx context.Context) error { return m.makeService(ctx, f.s, f.state == Start) }
+		s := Step{Kind: "service", Name: f.s.Spec.Name, State: f.state, Why: f.why, Notable: f.why != "" && f.why != withoutTasks}
+		if f.state == Start {
+			s.do = func(ctx context.Context) error { return m.makeService(ctx, f.s, true) }
 		}
-		m.add(s)
+		if f.state != Copy {
+			m.add(s)
+		}
+		m.Suspended = m.Suspended || strings.HasPrefix(f.why, withoutTasks)
+		m.Reversible = m.Reversible || f.stop || f.state == Start && resting(&f.s.Spec)
 	}
 }
 
@@ -208,6 +271,10 @@ func (m *Move) makeService(ctx context.Context, s *swarm.Service, start bool) er
 		done = "created service %s, without tasks"
 	} else if err := m.acceptCopies(ctx, s); err != nil {
 		return err
+	}
+	if start && m.o.Live {
+		setLabel(&spec, labels.ImportTrial, "true")
+		done += ", as a trial"
 	}
 	auth := ""
 	if m.o.Auth != nil {

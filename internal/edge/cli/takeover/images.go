@@ -21,6 +21,9 @@ import (
 // registryTimeout is the timeout for a registry to deliver an image or return an error.
 const registryTimeout = 15 * time.Minute
 
+// lookupTimeout is the timeout for a registry to describe an image.
+const lookupTimeout = 30 * time.Second
+
 // images plans to fetch the images that services and containers use.
 func (m *Move) images(ctx context.Context) error {
 	wanted := map[string]bool{}
@@ -34,21 +37,14 @@ func (m *Move) images(ctx context.Context) error {
 			wanted[c.Image] = true
 		}
 	}
-	if m.o.AllImages {
-		list, err := m.from.API.ImageList(ctx, client.ImageListOptions{})
-		if err != nil {
-			return fmt.Errorf("list images: %w", err)
-		}
-		for _, i := range list.Items {
-			for _, tag := range i.RepoTags {
-				wanted[tag] = tag != "<none>:<none>"
-			}
-		}
+	unused, err := m.unusedImages(ctx)
+	if err != nil {
+		return err
+	}
+	for _, tag := range unused {
+		wanted[tag] = true
 	}
 	for _, ref := range slices.Sorted(maps.Keys(wanted)) {
-		if !wanted[ref] {
-			continue
-		}
 		step, err := m.image(ctx, ref)
 		if err != nil {
 			return err
@@ -56,6 +52,44 @@ func (m *Move) images(ctx context.Context) error {
 		m.add(step)
 	}
 	return nil
+}
+
+// unusedImages returns the images to copy although nothing may use them. A worker does not know the services, and has no
+// containers once they are stopped, so it copies the images that no registry has, unless Skep has their names.
+func (m *Move) unusedImages(ctx context.Context) (tags []string, _ error) {
+	isWorker := m.from.Info.Swarm.NodeID != "" && len(m.from.nodes) == 0
+	if !m.o.AllImages && !isWorker {
+		return nil, nil
+	}
+	list, err := m.from.API.ImageList(ctx, client.ImageListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list images: %w", err)
+	}
+	for _, i := range list.Items {
+		for _, tag := range i.RepoTags {
+			if tag != "<none>:<none>" && (m.o.AllImages || len(i.RepoDigests) == 0 && m.lacksImage(ctx, tag)) {
+				tags = append(tags, tag)
+			}
+		}
+	}
+	return tags, nil
+}
+
+func (m *Move) lacksImage(ctx context.Context, ref string) bool {
+	here, err := layers(ctx, m.to.API, ref)
+	return err == nil && here == nil
+}
+
+// canFind reports whether the target finds an image in its registry, or on another node.
+func (m *Move) canFind(ctx context.Context, ref string) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	o := client.DistributionInspectOptions{}
+	if m.o.Auth != nil {
+		o.EncodedRegistryAuth, _ = m.o.Auth(ref) // makeService reports the error
+	}
+	_, err := m.to.API.DistributionInspect(ctx, ref, o)
+	return err == nil
 }
 
 // isID reports whether a container's image has lost its name, in which case Docker shows its id.
@@ -92,8 +126,12 @@ func (m *Move) image(ctx context.Context, ref string) (Step, error) {
 		if there == nil {
 			s.Why = "from its registry, since this Docker Engine does not have it"
 		}
+	case there == nil && m.canFind(ctx, ref):
+		s.State, s.Why = There, "in its registry, or on another node"
+		return s, nil
 	case there == nil:
-		s.State, s.Why = Waits, "this Docker Engine does not have it: run `skep import` on the machine that does, unless a registry has it"
+		m.unavailable[ref] = true
+		s.State, s.Why = Waits, "this Docker Engine does not have it: run `skep import` on the host that does"
 		return s, nil
 	}
 	s.do = func(ctx context.Context) error { return m.getImage(ctx, ref, there != nil) }

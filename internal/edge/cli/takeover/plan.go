@@ -25,9 +25,9 @@ type Options struct {
 	// Start starts the services' tasks on the target.
 	Start bool
 	// Live proceeds although containers of the source are running: volumes are copied while they are being written,
-	// and services run on both sides.
+	// and services run on both sides. Both are marked as trials.
 	Live bool
-	// ReplaceVolumes copies volumes that already exist on the target again, if they are not in use there.
+	// ReplaceVolumes copies volumes again although tasks of the target may have written to them, if they are not in use.
 	ReplaceVolumes bool
 	// Jobs includes jobs, which run when they are created.
 	Jobs bool
@@ -53,6 +53,8 @@ const (
 	Waits State = "waits" // blocked; Why has the reason
 	Left  State = "left"  // is not imported
 	Yours State = "yours" // the user must do it
+	// Unchecked marks what cannot be seen from this host. It blocks nothing.
+	Unchecked State = "unchecked"
 )
 
 // A Step is what a takeover does with one object.
@@ -63,6 +65,8 @@ type Step struct {
 	Why   string `json:"why,omitempty"`
 	// Command is the command for the user to run, for manual steps.
 	Command string `json:"command,omitempty"`
+	// Notable is set if a user should read Why even if the state is There.
+	Notable bool `json:"-"`
 
 	do func(context.Context) error
 }
@@ -70,13 +74,28 @@ type Step struct {
 // A Move is a planned takeover.
 type Move struct {
 	Steps []Step
+	// Suspended is set if it leaves services without tasks on the target, and Reversible if Back can undo a step.
+	Suspended, Reversible bool
 
 	from, to *Side
 	o        Options
 	copied   map[string]string    // image of the source to its name on the target, where that differs
 	started  []string             // ids of the services on the target that were started
-	copies   []*skepv1.NodeVolume // on all nodes of the target; only read if services are to start
+	copies   []*skepv1.NodeVolume // on all nodes of the target; only read if services are to stop or start
 	silent   map[string]bool      // registries that did not respond
+
+	unavailable map[string]bool       // images that neither the source, the target nor a registry has
+	paths       map[string][]string   // the target's nodes that have the source of a bind mount, if that is known
+	inspected   map[string]inspection // by volume
+	oldTarget   bool                  // the target lacks the endpoints for volumes
+	helperImage string
+}
+
+func newMove(from, to *Side, o Options) *Move {
+	return &Move{
+		from: from, to: to, o: o, copied: map[string]string{}, silent: map[string]bool{}, unavailable: map[string]bool{},
+		paths: map[string][]string{}, inspected: map[string]inspection{},
+	}
 }
 
 // New plans a takeover, and changes nothing.
@@ -88,7 +107,10 @@ func New(ctx context.Context, from, to *Side, o Options) (*Move, error) {
 		o.Say("this Skep node is not a manager, so only images and volumes are imported")
 		from = from.machine()
 	}
-	m := &Move{from: from, to: to, o: o, copied: map[string]string{}, silent: map[string]bool{}}
+	m := newMove(from, to, o)
+	if err := m.inspect(ctx); err != nil {
+		return nil, err
+	}
 	m.networks()
 	m.configs()
 	m.secrets()
@@ -96,20 +118,40 @@ func New(ctx context.Context, from, to *Side, o Options) (*Move, error) {
 	if err := m.images(ctx); err != nil {
 		return nil, err
 	}
-	if o.Start && slices.ContainsFunc(from.services, func(s swarm.Service) bool { return len(m.stopped(&s).hosts) > 0 }) {
-		var err error
-		if m.copies, err = to.readCopies(ctx); err != nil {
-			return nil, err
-		}
-	}
 	decisions := m.decisions()
+	volumes := m.volumes(decisions)
+	keep, anonymous := m.anonymousVolumes(ctx, decisions)
+	// Services are down from their stop to their start, so everything else comes before or after.
+	var last []Step
+	if o.Start && !slices.ContainsFunc(decisions, func(f *decision) bool { return f.stop }) {
+		last, volumes.others = volumes.others, nil
+	}
+	m.create(decisions)
+	m.add(slices.Concat(volumes.others, volumes.bulk, keep)...)
+	m.endTrials(decisions)
 	m.stop(decisions)
-	m.volumes(decisions)
+	m.add(volumes.needed...)
 	m.start(decisions)
+	m.add(slices.Concat(last, anonymous, m.containers(), m.otherHosts())...)
 	return m, nil
 }
 
-func (m *Move) add(s Step) { m.Steps = append(m.Steps, s) }
+// inspect reads what a plan needs besides the two sides.
+func (m *Move) inspect(ctx context.Context) (err error) {
+	m.findPaths(ctx)
+	hasFarVolumes := slices.ContainsFunc(m.from.services, func(s swarm.Service) bool { return len(m.farHosts(m.stopped(&s).hosts)) > 0 })
+	if hasFarVolumes && (m.o.Start || m.o.StopSource) {
+		if m.copies, err = m.to.readCopies(ctx); err != nil {
+			return err
+		}
+	}
+	if err := m.from.readDetails(ctx); err != nil {
+		return err
+	}
+	return m.inspectVolumes(ctx)
+}
+
+func (m *Move) add(steps ...Step) { m.Steps = append(m.Steps, steps...) }
 
 // coming reports whether the takeover will create an object.
 func (m *Move) coming(kind, name string) bool {

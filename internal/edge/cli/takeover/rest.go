@@ -49,11 +49,15 @@ func rest(spec *swarm.ServiceSpec) {
 		p.Constraints = append(slices.Clone(p.Constraints), nowhere)
 		spec.TaskTemplate.Placement = &p
 	}
-	spec.Labels = maps.Clone(spec.Labels)
-	if spec.Labels == nil {
-		spec.Labels = map[string]string{}
-	}
-	spec.Labels[RestLabel] = had
+	setLabel(spec, RestLabel, had)
+}
+
+// setLabel sets a label without changing the map that a spec may share.
+func setLabel(spec *swarm.ServiceSpec, key, value string) {
+	all := map[string]string{}
+	maps.Copy(all, spec.Labels)
+	all[key] = value
+	spec.Labels = all
 }
 
 // wake undoes rest.

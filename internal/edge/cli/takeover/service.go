@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/runs"
 )
 
@@ -26,10 +27,11 @@ func (m *Move) translate(s *swarm.Service) (spec swarm.ServiceSpec, problems, no
 	if c == nil {
 		return spec, []string{"it is a plugin: install that on the machines"}, nil
 	}
-	t := &translation{m: m}
+	t := &translation{m: m, idle: !wantsTasks(&spec) && !isJob(&spec)}
 	t.networks(&spec)
 	t.files(c)
-	t.mounts(c.Mounts)
+	t.mounts(&spec)
+	t.ports(&spec)
 	if p := spec.TaskTemplate.Placement; p != nil {
 		for i, text := range p.Constraints {
 			p.Constraints[i] = t.constraint(text)
@@ -63,6 +65,12 @@ func clone(from, to any) error {
 type translation struct {
 	m               *Move
 	problems, notes []string
+	// idle is set if the service has no tasks, which need no node then.
+	idle bool
+}
+
+func (t *translation) note(format string, values ...any) {
+	t.notes = append(t.notes, fmt.Sprintf(format, values...))
 }
 
 func (t *translation) problem(format string, values ...any) {
@@ -89,7 +97,7 @@ func (t *translation) files(c *swarm.ContainerSpec) {
 	for _, r := range c.Secrets {
 		if have := t.m.to.secret(r.SecretName); have != nil {
 			r.SecretID = have.ID
-		} else {
+		} else if !t.m.coming("secret", r.SecretName) {
 			t.problem("secret %s has no value yet", r.SecretName)
 		}
 	}
@@ -102,7 +110,8 @@ func (t *translation) files(c *swarm.ContainerSpec) {
 	}
 }
 
-func (t *translation) mounts(list []mount.Mount) {
+func (t *translation) mounts(spec *swarm.ServiceSpec) {
+	list := spec.TaskTemplate.ContainerSpec.Mounts
 	for i, o := range list {
 		switch o.Type {
 		case mount.TypeVolume:
@@ -115,7 +124,8 @@ func (t *translation) mounts(list []mount.Mount) {
 			}
 		case mount.TypeBind:
 			socket, ok := strings.CutPrefix(t.m.to.Host, "unix://")
-			if ok && slices.Contains([]string{"/var/run/docker.sock", "/run/docker.sock"}, o.Source) {
+			if ok && hostpath.IsDockerSocket(o.Source) {
+				setLabel(spec, labels.ImportSocket, socket)
 				list[i].Source = socket
 				t.notes = append(t.notes, "it talks to Skep instead of Docker, at "+socket)
 				continue
@@ -124,7 +134,7 @@ func (t *translation) mounts(list []mount.Mount) {
 				t.notes = append(t.notes, fmt.Sprintf("%s is stale once Docker is stopped: rename it then, and the mount leads to Skep's data", dir))
 				continue
 			}
-			t.notes = append(t.notes, fmt.Sprintf("the nodes need %s, which is not copied", o.Source))
+			t.bind(o)
 		case mount.TypeTmpfs, mount.TypeImage:
 		default:
 			t.problem("mounts of type %s do not exist here", o.Type)
@@ -147,6 +157,9 @@ func (t *translation) constraint(text string) string {
 	case strings.EqualFold(key, "node.id"):
 		value = t.m.from.hostname(value)
 	case !strings.EqualFold(key, "node.hostname"):
+		if operator == "==" {
+			t.require(key, value)
+		}
 		return text
 	}
 	here := t.m.nodeHere(value)

@@ -1,10 +1,13 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
@@ -31,6 +34,14 @@ type Side struct {
 	tasks      []swarm.Task
 	volumes    []volume.Volume
 	containers []container.Summary
+	details    map[string]details // by container ID; only read for the source
+}
+
+// details are what the list of containers lacks.
+type details struct {
+	started time.Time
+	// restarts is set if the engine starts the container when it starts itself, even after a stop.
+	restarts bool
 }
 
 // Read fetches the state that a takeover needs from an engine.
@@ -51,16 +62,59 @@ func Read(ctx context.Context, api *client.Client, docker ...string) (*Side, err
 		return nil, fmt.Errorf("list volumes: %w", err)
 	}
 	s.volumes = volumes.Items
-	containers, err := api.ContainerList(ctx, client.ContainerListOptions{All: true})
-	if err != nil {
-		return nil, fmt.Errorf("list containers: %w", err)
+	slices.SortFunc(s.volumes, func(a, b volume.Volume) int { return cmp.Compare(a.Name, b.Name) })
+	if err := s.readContainers(ctx, nil); err != nil {
+		return nil, err
 	}
-	s.containers = containers.Items
 	if !s.Manages() {
 		return s, nil
 	}
 	return s, s.readSwarm(ctx)
 }
+
+func (s *Side) readContainers(ctx context.Context, filters client.Filters) error {
+	containers, err := s.API.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: filters})
+	if err != nil {
+		return fmt.Errorf("list containers: %w", err)
+	}
+	s.containers = containers.Items
+	return nil
+}
+
+func (s *Side) readDetails(ctx context.Context) error {
+	s.details = map[string]details{}
+	for _, c := range s.containers {
+		if isHelper(c) {
+			continue
+		}
+		found, err := s.API.ContainerInspect(ctx, c.ID, client.ContainerInspectOptions{})
+		if errdefs.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("inspect container %s: %w", containerName(c), err)
+		}
+		if one := found.Container; one.State != nil && one.HostConfig != nil {
+			s.details[c.ID] = details{started: parseTime(one.State.StartedAt), restarts: one.HostConfig.RestartPolicy.IsAlways()}
+		}
+	}
+	return nil
+}
+
+// now returns the time at which the engine was read.
+func (s *Side) now() time.Time { return parseTime(s.Info.SystemTime) }
+
+// readClock returns the engine's present time.
+func (s *Side) readClock(ctx context.Context) (time.Time, error) {
+	info, err := s.API.Info(ctx, client.InfoOptions{})
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read the time of %s: %w", s.Host, err)
+	}
+	return parseTime(info.Info.SystemTime), nil
+}
+
+// command returns a docker command for this engine, quoted for a shell.
+func (s *Side) command(args ...string) string { return shell(slices.Concat(s.Docker, args)) }
 
 // Manages reports whether the engine is a swarm manager and therefore reports the swarm's state.
 func (s *Side) Manages() bool { return s.Info.Swarm.ControlAvailable }

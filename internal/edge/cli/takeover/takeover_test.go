@@ -1,10 +1,13 @@
 package takeover
 
 import (
+	"archive/tar"
+	"bytes"
 	"net/netip"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/moby/moby/api/types/container"
@@ -13,6 +16,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/volume"
 
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/labels"
 	_ "github.com/skep-dev/skep/internal/sim/golden" // defines -update for `go test ./internal/edge/cli/... -update`
 )
 
@@ -62,10 +68,14 @@ func node(id, hostname string) swarm.Node {
 func move(o Options, change func(from, to *Side)) *Move {
 	from := &Side{Host: "unix:///d", Docker: []string{"docker"}, nodes: []swarm.Node{node("old1", "a"), node("old2", "b")}}
 	to := &Side{Host: "unix:///s", Docker: []string{"docker", "-H", "unix:///s"}, nodes: []swarm.Node{node("new1", "a"), node("new2", "c")}}
-	from.Info.Swarm.NodeID = "old1"
+	from.Info.Swarm.NodeID, from.Info.Name = "old1", "a"
 	to.Info.Plugins.Log = []string{"json-file"}
 	change(from, to)
-	return &Move{from: from, to: to, o: o, copied: map[string]string{}}
+	m := newMove(from, to, o)
+	for _, v := range to.volumes {
+		m.inspected[v.Name] = inspection{VolumeImportResult: skepclient.VolumeImportResult{Mounted: v.Labels["untouched"] == ""}}
+	}
+	return m
 }
 
 // TestRest checks that a suspended service has no tasks and resumes with its original spec.
@@ -106,6 +116,134 @@ func TestRest(t *testing.T) {
 	}
 }
 
+// The time of a stop, and the stamps of copies from host a.
+var stopTime = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+
+const (
+	before  = "complete 2026-01-02T11:00:00Z a"
+	after   = "complete 2026-01-02T12:00:01Z a"
+	onTrial = "trial 2026-01-02T12:00:01Z a"
+	byV1    = "2026-01-02T12:00:01Z a"
+)
+
+func copied(stamp string) volume.Volume {
+	return volume.Volume{Name: "data", Driver: localDriver, Labels: map[string]string{RestLabel: stamp}}
+}
+
+func untouched(v volume.Volume) volume.Volume {
+	v.Labels["untouched"] = "true"
+	return v
+}
+
+// stoppedWith stops the first service, and gives the target a volume.
+func stoppedWith(v volume.Volume, hosts ...string) func(from, to *Side) {
+	return func(from, to *Side) {
+		rest(&from.services[0].Spec)
+		from.services[0].Spec.Labels[labels.ImportStopped] = stamp{at: stopTime, hosts: hosts}.String()
+		from.containers, to.volumes = nil, []volume.Volume{v}
+	}
+}
+
+func trialRuns(from, to *Side) {
+	to.services, to.containers, to.volumes = from.services, from.containers, []volume.Volume{copied(onTrial)}
+}
+
+// TestCopiesOfOtherHosts checks which copies from host b let a stopped service start.
+func TestCopiesOfOtherHosts(t *testing.T) {
+	const good = "complete 2026-01-02T12:00:01Z b"
+	for name, c := range map[string]struct {
+		source string
+		copies map[string]string
+		want   State
+	}{
+		"complete":          {"data", map[string]string{"data": good}, Start},
+		"shared":            {"data", map[string]string{"data": "shared 2026-01-01T00:00:00Z b"}, Start},
+		"none":              {"data", nil, Waits},
+		"from another host": {"data", map[string]string{"data": after}, Waits},
+		"before the stop":   {"data", map[string]string{"data": "complete 2026-01-02T11:00:00Z b"}, Waits},
+		"a trial":           {"data", map[string]string{"data": "trial 2026-01-02T12:00:01Z b"}, Waits},
+		"begun by 1.0.0":    {"data", map[string]string{"data": "2026-01-02T12:00:01Z b"}, Waits},
+		"one of two slots":  {"{{.Service.Name}}-{{.Task.Slot}}", map[string]string{"db-1": good, "web-2": good}, Waits},
+		"both slots":        {"{{.Service.Name}}-{{.Task.Slot}}", map[string]string{"db-1": good, "db-2": good}, Start},
+	} {
+		m := move(Options{Start: true}, func(from, to *Side) {
+			from.services = []swarm.Service{service("db", withVolume(c.source))}
+			stoppedWith(local("other"), "b", "b")(from, to)
+		})
+		for volume, stamp := range c.copies {
+			m.copies = append(m.copies, &skepv1.NodeVolume{Name: volume, Labels: map[string]string{RestLabel: stamp}})
+		}
+		if f := m.decisions()[0]; f.state != c.want {
+			t.Errorf("%s: %s (%s)", name, f.state, f.why)
+		}
+		if m.from.services[0].UpdatedAt = stopTime.Add(time.Hour); name == "complete" && m.decisions()[0].state != Waits {
+			t.Error("the service starts although it was scaled on Docker after the copy")
+		}
+	}
+}
+
+// TestObstacles checks that a service is not stopped without its image or the source of its bind mount.
+func TestObstacles(t *testing.T) {
+	for name, c := range map[string]struct {
+		start   bool
+		node    string
+		noImage bool
+		paths   map[string][]string
+		stops   bool
+	}{
+		"no image":                     {true, "old2", true, nil, false},
+		"the second step can bring it": {false, "old2", true, nil, true},
+		"no other host has run it":     {false, "old1", true, nil, false},
+		"no node has the directory":    {true, "old1", false, map[string][]string{"/srv": nil}, false},
+		"a node has it":                {true, "old1", false, map[string][]string{"/srv": {"a"}}, true},
+		"the nodes could not be asked": {true, "old1", false, nil, true},
+	} {
+		m := move(Options{StopSource: true, Start: c.start}, func(from, _ *Side) {
+			from.services = []swarm.Service{service("web", func(s *swarm.ServiceSpec) {
+				s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/srv"}}
+			})}
+			from.tasks = []swarm.Task{{ServiceID: "id-web", NodeID: c.node}}
+		})
+		m.unavailable["app:1"], m.paths = c.noImage, c.paths
+		if f := m.decisions()[0]; f.stop != c.stops || f.why == "" {
+			t.Errorf("%s: %+v", name, f)
+		}
+	}
+}
+
+func TestContainersStayBehind(t *testing.T) {
+	m := move(Options{}, func(from, _ *Side) {
+		from.containers = []container.Summary{running("db.1", "db", ""), running("old", "", ""), running("a", "", ""), running("b", "", "")}
+		from.containers[2].Labels[projectLabel], from.containers[3].Labels[projectLabel] = "shop", "shop"
+		from.details = map[string]details{from.containers[1].ID: {restarts: true}}
+	})
+	steps := m.containers()
+	if len(steps) != 2 || !strings.Contains(steps[0].Why, "`docker update --restart=no old`") ||
+		!strings.Contains(steps[1].Why, "`skep import --project shop`") {
+		t.Errorf("got %+v", steps)
+	}
+}
+
+func TestReadSecret(t *testing.T) {
+	archive := func(kind byte, value string) []byte {
+		var b bytes.Buffer
+		w := tar.NewWriter(&b)
+		w.WriteHeader(&tar.Header{Typeflag: kind, Name: "f", Size: int64(len(value))})
+		w.Write([]byte(value))
+		w.Close()
+		return b.Bytes()
+	}
+	whole := archive(tar.TypeReg, "hush\n")
+	if got, err := readSecret(bytes.NewReader(whole)); err != nil || string(got) != "hush\n" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	for _, bad := range [][]byte{nil, whole[:514], archive(tar.TypeReg, ""), archive(tar.TypeDir, ""), []byte("OCI runtime exec failed")} {
+		if got, err := readSecret(bytes.NewReader(bad)); err == nil {
+			t.Errorf("%.30q is read as %q", bad, got)
+		}
+	}
+}
+
 // TestDecisions: what happens to services, and to their volumes with them.
 func TestDecisions(t *testing.T) {
 	db := service("db", withVolume("data"))
@@ -123,13 +261,38 @@ func TestDecisions(t *testing.T) {
 		{"moved before", Options{StopSource: true, Start: true}, func(from, to *Side) {
 			to.services, to.volumes, to.containers = []swarm.Service{db}, from.volumes, from.containers
 		}, []string{"db there"}, There},
-		{"a stopped service that was not started yet", Options{StopSource: true, Start: true}, func(from, to *Side) {
-			rest(&from.services[0].Spec)
-			from.containers, to.volumes = nil, from.volumes
-		}, []string{"db start"}, There},
+		{"a stopped service that was not started yet", Options{Start: true}, stoppedWith(copied(after)), []string{"db start"}, There},
+		{"a volume of the same name", Options{Start: true}, stoppedWith(local("data")), []string{"db waits --replace-volumes"}, Waits},
+		{"a copy from before the stop", Options{Start: true}, stoppedWith(copied(before)), []string{"db waits --replace-volumes"}, Waits},
+		{"one that no task has mounted", Options{Start: true}, stoppedWith(untouched(copied(before))), []string{"db start"}, Copy},
+		{"a copy of 1.0.0", Options{Start: true}, stoppedWith(copied(byV1)), []string{"db waits --replace-volumes"}, Waits},
+		{"a trial copy", Options{Start: true}, stoppedWith(copied(onTrial)), []string{"db waits trial copy"}, Waits},
+		{"a trial copy that no task has mounted", Options{Start: true}, stoppedWith(untouched(copied(onTrial))), []string{"db start"}, Copy},
+		{"a container ran after the copy", Options{Start: true}, func(from, to *Side) {
+			stoppedWith(copied(after))(from, to)
+			c := running("repair", "", "data")
+			c.State = container.StateExited
+			from.containers, from.details = []container.Summary{c}, map[string]details{c.ID: {started: stopTime.Add(time.Hour)}}
+		}, []string{"db waits --replace-volumes"}, Waits},
+		{"the cutover after a trial", Options{StopSource: true, Start: true}, trialRuns, []string{"db waits --replace-volumes"}, There},
+		{"and its data is deleted", Options{StopSource: true, Start: true, ReplaceVolumes: true}, trialRuns, []string{"db start!"}, Copy},
+		{"a Compose project uses the volume", Options{StopSource: true, Start: true}, func(from, _ *Side) {
+			from.containers = append(from.containers, running("backup", "", "data"))
+			from.containers[1].Labels[projectLabel] = "tools"
+		}, []string{"db waits skep import --project tools"}, Waits},
+		{"a volume of a driver", Options{StopSource: true, Start: true}, func(from, _ *Side) {
+			from.volumes[0].Driver = "rexray"
+		}, []string{"db waits create it on Skep"}, Left},
+		{"the port is taken", Options{StopSource: true, Start: true}, func(_, to *Side) {
+			to.services = []swarm.Service{service("other")}
+		}, []string{"db waits port 8080/tcp"}, Waits},
+		{"no node has the role", Options{StopSource: true, Start: true}, func(from, _ *Side) {
+			from.nodes[1].Spec.Role = swarm.NodeRoleWorker
+			from.services = []swarm.Service{service("db", constraint("node.role==worker"))}
+		}, []string{"db waits node.role==worker"}, Waits},
 		{"a container uses the volume as well", Options{StopSource: true, Start: true}, func(from, _ *Side) {
 			from.containers = append(from.containers, running("backup", "", "data"))
-		}, []string{"db waits docker stop backup"}, Waits},
+		}, []string{"db waits docker update --restart=no backup && docker stop backup"}, Waits},
 		{"a service that has to stay uses the volume as well", Options{StopSource: true, Start: true}, func(from, _ *Side) {
 			from.services = append(from.services, service("stays", withVolume("data"), constraint("node.hostname==b")))
 			from.containers = append(from.containers, running("stays.1", "stays", "data"))
@@ -148,9 +311,9 @@ func TestDecisions(t *testing.T) {
 			[]string{"db start!"},
 			Copy,
 		},
-		{"a copy that was interrupted", Options{StopSource: true, Start: true}, func(from, to *Side) {
+		{"a copy of 1.0.0 that was interrupted", Options{StopSource: true, Start: true}, func(from, to *Side) {
 			to.volumes, to.containers = from.volumes, []container.Summary{{Names: []string{"/" + helperName("data")}}}
-		}, []string{"db start!"}, Copy},
+		}, []string{"db waits --replace-volumes"}, Waits},
 		{"data on another machine", Options{StopSource: true, Start: true}, func(from, _ *Side) {
 			from.tasks = []swarm.Task{{ServiceID: db.ID, NodeID: "old2", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}
 		}, []string{"db waits it has volumes on node b"}, Waits},
@@ -236,6 +399,9 @@ func TestTranslate(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
+	if spec.Labels[labels.ImportSocket] != "/s" {
+		t.Errorf("the labels are %v", spec.Labels)
+	}
 	if spec.TaskTemplate.LogDriver != nil {
 		t.Error("it keeps a log driver that is not there")
 	}
@@ -275,25 +441,9 @@ func TestOverlap(t *testing.T) {
 // TestSecretCommand checks that the suggested commands are quoted correctly for a shell, whatever the labels contain.
 func TestSecretCommand(t *testing.T) {
 	s := swarm.Secret{Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: "pw", Labels: map[string]string{"owner": "it's $(me)"}}}}
-	m := move(Options{}, func(from, _ *Side) {
-		from.services = []swarm.Service{service("web", func(spec *swarm.ServiceSpec) {
-			spec.TaskTemplate.ContainerSpec.Secrets = []*swarm.SecretReference{
-				{SecretName: "pw", File: &swarm.SecretReferenceFileTarget{Name: "key"}},
-			}
-		})}
-	})
-	if got, want := m.secretCommand(s), `docker -H unix:///s secret create --label 'owner=it'\''s $(me)' pw FILE`; got != want {
-		t.Errorf("without a container:\n%s, want\n%s", got, want)
-	}
-	m.from.containers = []container.Summary{running("web.1", "web", "x")}
-	got := m.secretCommand(s)
-	if want := `docker exec web.10123456 cat /run/secrets/key | docker -H unix:///s secret create --label ` +
-		`'owner=it'\''s $(me)' pw -`; got != want {
-		t.Errorf("with a container:\n%s, want\n%s", got, want)
-	}
-	script := `docker() { if [ "$1" = exec ]; then printf value; else printf '%s|' "$@"; cat; fi; }; ` + got
+	script := `docker() { printf '%s|' "$@"; }; ` + move(Options{}, func(*Side, *Side) {}).secretCommand(s)
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", script).Output()
-	if want := "-H|unix:///s|secret|create|--label|owner=it's $(me)|pw|-|value"; err != nil || string(out) != want {
+	if want := "-H|unix:///s|secret|create|--label|owner=it's $(me)|pw|FILE|"; err != nil || string(out) != want {
 		t.Errorf("the shell makes of it %q, %v", out, err)
 	}
 }
@@ -316,6 +466,7 @@ func TestCopyNames(t *testing.T) {
 func FuzzStamp(f *testing.F) {
 	f.Add("2026-01-02T15:04:05.5Z a b")
 	f.Add("volume")
+	f.Add(onTrial)
 	f.Fuzz(func(t *testing.T, text string) {
 		s := parseStamp(text)
 		if year := s.at.UTC().Year(); year > 0 && year < 10000 && parseStamp(s.String()).String() != s.String() {
