@@ -218,7 +218,8 @@ func TestInteropImportTrial(t *testing.T) {
 			t.Fatal(err)
 		}
 		warns := func() bool {
-			out, _ := s.Skep(t, "m1", "deploy", "--plan", "--resolve-image", "never", "--name", "app", file)
+			out := harness.Run(t, "sh", "-c", `"$@" 2>&1`, "sh", harness.SkepBinary(t), "-H", "unix://"+m.Socket,
+				"deploy", "--plan", "--resolve-image", "never", "--name", "app", file)
 			wantTexts(t, out, "app_app")
 			return strings.Contains(out, "mounts "+dir+", which a running container of Docker Engine on m1")
 		}

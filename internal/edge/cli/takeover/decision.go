@@ -74,6 +74,9 @@ func (m *Move) decision(s *swarm.Service) *decision {
 	runsHere := here != nil && !resting(&here.Spec)
 	replacesTrial := runsHere && runs && m.o.StopSource && m.onTrial(here)
 	far := strings.Join(m.farHosts(m.stopped(s).hosts), ", ")
+	if why := m.uncopied(s); why != "" && m.o.Start && resting(&s.Spec) && !m.o.Live {
+		problems = append(problems, why)
+	}
 	if why := m.missingImage(s); why != "" {
 		// Between the stop and the start, the import on another host can still bring the image.
 		if m.o.Start || m.o.StopSource && runs && len(m.farHosts(m.taskHosts(s))) == 0 {
@@ -99,8 +102,6 @@ func (m *Move) decision(s *swarm.Service) *decision {
 		f.state, f.why = Left, "a job runs when it is created: --jobs takes jobs over, which then run again"
 	case len(problems) > 0:
 		f.state, f.why = Waits, joinNotes(problems)
-	case m.o.Start && resting(&s.Spec) && !m.o.Live && m.uncopied(s) != "":
-		f.state, f.why = Waits, m.uncopied(s)
 	case m.o.Start && m.o.StopSource && runs && far != "":
 		f.state, f.why = Waits, "it has volumes on node "+far+": run this with --stop-source alone, then `skep import` there, "+
 			"then this with --start alone"

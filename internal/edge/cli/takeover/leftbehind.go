@@ -104,11 +104,11 @@ func (m *Move) anonymousVolumes(ctx context.Context, decisions []*decision) (kee
 	return keep, left
 }
 
-// owner returns a container that mounts a volume, and where. It is a helper only if there is no other.
+// owner returns a container that mounts a volume, and where. It is the helper if there is one.
 func (s *Side) owner(volume string) (owner *container.Summary, path string) {
 	for i, c := range s.containers {
 		for _, p := range c.Mounts {
-			if p.Type == mount.TypeVolume && p.Name == volume && (owner == nil || isHelper(*owner)) {
+			if p.Type == mount.TypeVolume && p.Name == volume && (owner == nil || isHelper(c)) {
 				owner, path = &s.containers[i], p.Destination
 			}
 		}
