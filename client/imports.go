@@ -74,8 +74,8 @@ type VolumeArchive struct {
 	Replace bool
 }
 
-// ImportVolumeArchive is ImportInstall for a Docker Engine on another host. It reads the data from an uncompressed tar archive
-// of VolumeArchiveRoot. The node's volume stays as it is if the archive is truncated, or reading it fails.
+// ImportVolumeArchive is ImportInstall for a Docker Engine on another host. It reads the data from an uncompressed tar
+// archive of VolumeArchiveRoot. The node's volume stays as it is if the archive is truncated, or reading it fails.
 func (c *Client) ImportVolumeArchive(ctx context.Context, req VolumeArchive, archive io.Reader) error {
 	query := params(map[string]any{"volume": req.Volume, "replace": req.Replace})
 	for key, value := range req.Labels {

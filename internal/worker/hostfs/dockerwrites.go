@@ -17,8 +17,8 @@ import (
 // writesTimeout bounds the search for Docker's containers, whose mounts may be on a file system that does not respond.
 const writesTimeout = time.Second
 
-// Writes returns those of some paths whose data a running container of Docker Engine has mounted for writing, in whole or
-// in part. It returns none if that takes long to find out.
+// Writes returns those of some paths whose data a running container of Docker Engine has mounted for writing, in whole
+// or in part. It returns none if that takes long to find out.
 //
 // It reads the bundles of the containers. A request to Docker's socket could hang, or make systemd start Docker.
 func (d Docker) Writes(ctx context.Context, paths []string) []string {
@@ -38,8 +38,8 @@ func (d Docker) Writes(ctx context.Context, paths []string) []string {
 	return found
 }
 
-// writableSources returns the sources of the writable bind mounts of Docker's running containers. Each container has a shim,
-// whose working directory is its bundle, in containerd's namespace moby.
+// writableSources returns the sources of the writable bind mounts of Docker's running containers. Each container has a
+// shim, whose working directory is its bundle, in containerd's namespace moby.
 func (d Docker) writableSources() (sources []string) {
 	processes, _ := filepath.Glob(d.Root + "/proc/[0-9]*") // the pattern is valid
 	for _, process := range processes {

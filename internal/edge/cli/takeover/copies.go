@@ -35,7 +35,8 @@ func (m *Move) stopped(s *swarm.Service) stamp {
 	return stop
 }
 
-// stoppedNow is stopped for a service that stops now. Its tasks may have moved while the bulk of the volumes was copied.
+// stoppedNow is stopped for a service that stops now. Its tasks may have moved while the bulk of the volumes was
+// copied.
 func (m *Move) stoppedNow(ctx context.Context, s *swarm.Service) (stop stamp, err error) {
 	tasks, err := m.from.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", s.ID)})
 	if err != nil {

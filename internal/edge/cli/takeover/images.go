@@ -54,8 +54,8 @@ func (m *Move) images(ctx context.Context) error {
 	return nil
 }
 
-// unusedImages returns the images to copy although nothing may use them. A worker does not know the services, and has no
-// containers once they are stopped, so it copies the images that no registry has, unless Skep has their names.
+// unusedImages returns the images to copy although nothing may use them. A worker does not know the services, and has
+// no containers once they are stopped, so it copies the images that no registry has, unless Skep has their names.
 func (m *Move) unusedImages(ctx context.Context) (tags []string, _ error) {
 	isWorker := m.from.Info.Swarm.NodeID != "" && len(m.from.nodes) == 0
 	if !m.o.AllImages && !isWorker {

@@ -58,8 +58,8 @@ func (m *Move) otherHosts() (steps []Step) {
 	return steps
 }
 
-// anonymousVolumes lists those that may have files. Docker deletes the anonymous volumes of a task that a takeover stops,
-// unless another container mounts them: keep are the steps that see to that.
+// anonymousVolumes lists those that may have files. Docker deletes the anonymous volumes of a task that a takeover
+// stops, unless another container mounts them: keep are the steps that see to that.
 func (m *Move) anonymousVolumes(ctx context.Context, decisions []*decision) (keep, left []Step) {
 	var unused []string
 	for _, v := range m.from.volumes {

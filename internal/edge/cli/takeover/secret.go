@@ -72,8 +72,8 @@ func (m *Move) holder(secret string) (holder *swarm.Task) {
 	return holder
 }
 
-// copySecret creates a secret with the value that a container has. The archive API does not see the secrets in a container,
-// only the empty files that they are mounted on, so a helper mounts the file that Docker keeps on the host.
+// copySecret creates a secret with the value that a container has. The archive API does not see the secrets in a
+// container, only the empty files that they are mounted on, so a helper mounts the file that Docker keeps on the host.
 func (m *Move) copySecret(ctx context.Context, s swarm.Secret, holder string) error {
 	file := mount.Mount{
 		Type: mount.TypeBind, Source: path.Join(m.from.Info.DockerRootDir, secretFile(holder, s.ID)), Target: inside, ReadOnly: true,

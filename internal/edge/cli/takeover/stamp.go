@@ -20,7 +20,8 @@ const (
 )
 
 // A stamp is the value of a label: a time by the source's clock, and host names. On a service, it says when that was
-// stopped and which hosts have its volumes, once for each task. On a volume, it says when the copy began and from where.
+// stopped and which hosts have its volumes, once for each task. On a volume, it says when the copy began and from
+// where.
 type stamp struct {
 	at    time.Time
 	hosts []string

@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/labels"
 )
 
-// onTrial reports whether a service of the target was started with Options.Live. A deployment removes its label, but not
-// those of its volumes.
+// onTrial reports whether a service of the target was started with Options.Live. A deployment removes its label, but
+// not those of its volumes.
 func (m *Move) onTrial(s *swarm.Service) bool {
 	if s.Spec.Labels[labels.ImportTrial] != "" {
 		return true

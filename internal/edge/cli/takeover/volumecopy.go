@@ -17,8 +17,8 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 )
 
-// inside is where a helper mounts a volume. The archive begins with the directory itself, so that its owner and mode are
-// preserved.
+// inside is where a helper mounts a volume. The archive begins with the directory itself, so that its owner and mode
+// are preserved.
 const inside = "/" + skepclient.VolumeArchiveRoot
 
 // mayShareHost reports whether the target may read the source's directories. The ID of a container proves that only

@@ -123,8 +123,9 @@ func (m *Move) copyOf(name string) stamp {
 	return stamp{}
 }
 
-// volume plans the step for one volume. It is copied while nothing writes to it. For a volume backed by a mount, only the
-// options are copied. Both engines then share the data, which must not be written from both sides, not even for a trial.
+// volume plans the step for one volume. It is copied while nothing writes to it. For a volume backed by a mount, only
+// the options are copied. Both engines then share the data, which must not be written from both sides, not even for a
+// trial.
 func (m *Move) volume(v *volume.Volume, decisions []*decision) (State, string) {
 	here := m.to.volume(v.Name)
 	switch {

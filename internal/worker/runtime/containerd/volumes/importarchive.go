@@ -56,8 +56,8 @@ func unpackImport(ctx context.Context, volume, dir string, from io.Reader) error
 	return syncFileSystem(dir)
 }
 
-// unendingReader reports the end of its input as an error. Package tar stops at the marker that ends an archive, but also
-// accepts a stream that was cut between two files.
+// unendingReader reports the end of its input as an error. Package tar stops at the marker that ends an archive, but
+// also accepts a stream that was cut between two files.
 type unendingReader struct{ io.Reader }
 
 func (r unendingReader) Read(p []byte) (int, error) {
