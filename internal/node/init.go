@@ -117,7 +117,7 @@ func (s *membership) forceNewCluster(ctx context.Context, req swarm.InitRequest)
 	if err != nil {
 		return "", err
 	}
-	m.forceNew = true
+	m.forceNew, m.leaderless = true, old.leaderless
 	s.start(m)
 	wait, cancel := context.WithTimeout(ctx, activateTimeout)
 	defer cancel()

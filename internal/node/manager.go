@@ -74,9 +74,10 @@ type managerRole struct {
 	credential  string
 	backupStore backupstore.Store
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
-	users    func(ctx context.Context)
-	notifier *notifier.Notifier
-	events   *eventlog.Recorder
+	users      func(ctx context.Context)
+	notifier   *notifier.Notifier
+	events     *eventlog.Recorder
+	leaderless *leaderless
 	// registry holds the metrics of this role.
 	registry *prometheus.Registry
 
@@ -173,12 +174,14 @@ func (r *managerRole) register(m *member) {
 	jobs := schedules.New(schedules.Config{
 		State: r.replica, Members: r.replica.Members, Dial: r.conn, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 	})
+	r.leaderless = m.leaderless
 	r.notifier = notifier.New(notifier.Config{
 		State: r.replica, Problems: status.Problems, NodeID: m.creds.NodeID(), Clock: m.cfg.Clock, Log: r.log, Registerer: registerer,
 		HasLeader: func() bool { _, _, ok := r.replica.Leader(); return ok },
 	})
 	r.events = eventlog.New(eventlog.Config{
 		State: r.replica, NodeID: m.creds.NodeID(), Problems: status.Problems, Clock: m.cfg.Clock, Log: r.log,
+		Leaderless: &r.leaderless.times,
 	})
 	tags := follower.New(follower.Config{State: r.replica, Registry: m.cfg.Engine, Clock: m.cfg.Clock, Log: r.log, Registerer: registerer})
 	peers := ca.NewPeers(ca.PeersConfig{State: r.replica, Members: r.replica.Members, Asked: m.recordAsked, Log: r.log})
@@ -283,7 +286,11 @@ func (r *managerRole) run(ctx context.Context) error {
 		return nil
 	})
 	group.Go(func() error {
-		r.notifier.WatchLeader(ctx)
+		r.notifier.WatchLeader(ctx, &r.leaderless.announced)
+		return nil
+	})
+	group.Go(func() error {
+		r.observeLeader(ctx)
 		return nil
 	})
 	group.Go(func() error {

@@ -57,8 +57,9 @@ type member struct {
 	// taskKeys wraps keys for the agent and the engine.
 	taskKeys taskKeys
 	// founding is set on the first manager of a new swarm.
-	founding *manager.Bootstrap
-	forceNew bool
+	founding   *manager.Bootstrap
+	forceNew   bool
+	leaderless *leaderless
 	// joining is set while the join request is unanswered. Until then, failures are returned to
 	// the client and not retried.
 	joining atomic.Bool
@@ -105,8 +106,8 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 	}
 	m := &member{
 		cfg: cfg, dir: dir, saved: saved, keys: keys, creds: &wire.Credentials{Machine: cfg.machine()},
-		remotes: discovery.Open(dir, saved.RemoteAddr, cfg.Log),
-		role:    make(chan struct{}, 1), joined: make(chan struct{}), unknown: make(chan struct{}, 1), lost: make(chan struct{}, 1),
+		remotes: discovery.Open(dir, saved.RemoteAddr, cfg.Log), leaderless: new(leaderless),
+		role: make(chan struct{}, 1), joined: make(chan struct{}), unknown: make(chan struct{}, 1), lost: make(chan struct{}, 1),
 	}
 	m.creds.Set(material)
 	m.creds.Unknown = func() {

@@ -30,13 +30,15 @@ const (
 	maxPending = 50_000
 )
 
-// Config is what a Recorder needs. All fields but Problems and Clock are required.
+// Config is what a Recorder needs. All fields but Problems, Leaderless and Clock are required.
 type Config struct {
 	State replica.State
 	// NodeID identifies this manager.
 	NodeID string
 	// Problems returns the problems in a snapshot, with all their names and without the output of containers.
 	Problems func(context.Context, *store.Snapshot) []*skepv1.Problem
+	// Leaderless knows when this manager had no leader.
+	Leaderless *Leaderless
 	// Clock replaces time.Now.
 	Clock func() time.Time
 	Log   *slog.Logger
@@ -57,6 +59,7 @@ func New(cfg Config) *Recorder {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
+	cfg.Leaderless = cmp.Or(cfg.Leaderless, new(Leaderless))
 	return &Recorder{cfg: cfg, wake: make(chan struct{}, 1)}
 }
 
@@ -105,6 +108,9 @@ func (r *Recorder) Run(ctx context.Context) error {
 		watcher.Go(func() { r.watchProblems(ctx, found) })
 	}
 	var problems []*skepv1.Event
+	if from, ok := r.cfg.Leaderless.take(r.cfg.Clock()); ok {
+		problems = timeline.Leaderless(r.cfg.State.View(), r.cfg.NodeID, from, r.cfg.Clock())
+	}
 	for began := r.cfg.Clock(); ; {
 		select {
 		case <-ctx.Done():

@@ -13,8 +13,8 @@ import (
 
 const noLeaderCode = "no-leader"
 
-// outage is what a manager knows about a time without a leader. Nothing can be stored during it.
-type outage struct {
+// Outage is what a manager has announced about a time without a leader. Nothing can be stored during it.
+type Outage struct {
 	// announced is set from the message about the outage until the one about its end.
 	announced bool
 	// since is when the manager lost or, if announced, regained a leader; zero if it has not.
@@ -35,21 +35,24 @@ func swarmTargets(s *store.Snapshot) []*skepv1.NotifyTarget {
 }
 
 // WatchLeader announces that this manager has had no leader for a minute, and that it has had one again for a minute.
-// It returns when ctx ends.
-func (n *Notifier) WatchLeader(ctx context.Context) {
-	var o outage
-	for ctx.Err() == nil {
+// It returns when ctx ends. After a recovery of the quorum, the next call continues with the same o.
+func (n *Notifier) WatchLeader(ctx context.Context, o *Outage) {
+	for hadTargets := false; ctx.Err() == nil; {
 		cursor := n.cfg.State.Follow()
 		targets := swarmTargets(cursor.Snapshot())
 		if len(targets) > 0 {
-			n.checkLeader(ctx, &o, targets)
+			hadTargets = true
+			n.checkLeader(ctx, o, targets)
 			select {
 			case <-ctx.Done():
 			case <-time.After(interval):
 			}
 			continue
 		}
-		for o = (outage{}); ; {
+		if hadTargets { // at the start, the state may not be loaded yet
+			*o = Outage{}
+		}
+		for {
 			events, reset, err := cursor.Next(ctx)
 			if err != nil || reset || slices.ContainsFunc(events, notify.Records().Concerns) {
 				break
@@ -58,7 +61,7 @@ func (n *Notifier) WatchLeader(ctx context.Context) {
 	}
 }
 
-func (n *Notifier) checkLeader(ctx context.Context, o *outage, targets []*skepv1.NotifyTarget) {
+func (n *Notifier) checkLeader(ctx context.Context, o *Outage, targets []*skepv1.NotifyTarget) {
 	switch {
 	case n.cfg.HasLeader() != o.announced:
 		o.since = time.Time{}

@@ -176,7 +176,7 @@ func TestHeartbeat(t *testing.T) {
 func TestManagerWithoutLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSwarm(t, textTarget("ops"), textTarget("team", "shop"))
-		go notifier.New(w.cfg).WatchLeader(t.Context())
+		var outage notifier.Outage
 		for _, step := range []struct {
 			leader bool
 			d      time.Duration
@@ -190,7 +190,9 @@ func TestManagerWithoutLeader(t *testing.T) {
 			{true, time.Hour, "has a leader again"},
 		} {
 			w.hasLeader.Store(step.leader)
-			time.Sleep(step.d)
+			ctx, cancel := context.WithTimeout(t.Context(), step.d)
+			notifier.New(w.cfg).WatchLeader(ctx, &outage) // as after a recovery of the quorum
+			cancel()
 			if got := w.hooks.take("/ops"); len(got) != min(1, len(step.want)) || !strings.Contains(strings.Join(got, ""), step.want) {
 				t.Errorf("after %v with leader=%v: got %q, want %q", step.d, step.leader, got, step.want)
 			}

@@ -498,6 +498,8 @@ func TestManagerWithoutVote(t *testing.T) {
 	w.node(100, "n2", func(n *api.Node) { n.Role, n.Spec.DesiredRole = api.NodeRole_MANAGER, api.NodeRole_MANAGER })
 	w.want(105, health.Healthy)
 	w.want(115, health.Healthy, "manager-without-vote: port 2377 of 10.0.0.2")
+	w.node(120, "n2", inState(api.NodeStatus_UNKNOWN))
+	w.want(190, health.Healthy, "node-unknown: no contact")
 	w.node(200, "n2", inState(api.NodeStatus_DOWN))
 	if q := w.want(201, health.Healthy, "node-down: manager n2 cannot vote").GetQuorum(); q.GetVoters() != 1 || q.GetNeeded() != 1 {
 		t.Errorf("quorum %v", q)

@@ -103,6 +103,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 		case isDown(n):
 		case voter != nil && !reachable(voter):
 			unreachable.Add(nodespec.StartFault(n), nameAndID(n), time.Time{})
+		case n.GetStatus().GetState() == api.NodeStatus_UNKNOWN: // after a recovery of the quorum, it may be lost
 		case e.withoutVote(n) && e.lasted(changed, promotionGrace):
 			promoted.Add(cmp.Or(memberOn(n, e.Members).GetAddr(), "port 2377 of "+cmp.Or(n.GetStatus().GetAddr(), "the node")),
 				model.NodeName(n), changed)

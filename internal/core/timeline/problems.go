@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -21,10 +22,14 @@ const (
 	problemEnded = "problem-ended"
 )
 
+const beganPrefix = "Problem began: "
+
 const (
-	// endDelay is how long a problem must be gone before its end is recorded. It bridges the gaps of an intermittent
-	// problem, and the time in which a new leader has no reports of nodes yet.
-	endDelay = 30 * time.Second
+	// endDelay is how long a problem must be gone before its end is recorded. It is short, because the next leader would
+	// take a recurrence for the same problem.
+	endDelay = 4 * time.Second
+	// leaderGrace is how long a new leader ends no problem, because it has no reports of nodes yet.
+	leaderGrace = 25 * time.Second
 	// maxBackdate is how far the event of a beginning may precede the evaluation that found it.
 	maxBackdate = time.Minute
 )
@@ -32,7 +37,8 @@ const (
 // Problems tracks the problems whose beginning the timeline has recorded, for one term of leadership. It is not safe for
 // concurrent use.
 type Problems struct {
-	open map[string]*openProblem // by key
+	open  map[string]*openProblem // by key
+	first time.Time               // of the first update
 }
 
 type openProblem struct {
@@ -62,6 +68,9 @@ func (p *Problems) Any() bool { return len(p.open) > 0 }
 // output of containers.
 func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time.Time) (events []*skepv1.Event) {
 	d, present := deriver{state: s}, map[string]bool{}
+	if p.first.IsZero() {
+		p.first = now
+	}
 	for _, problem := range recorded(current) {
 		for _, e := range d.beginnings(problem, now) {
 			if present[e.GetProblem()] = true; p.open[e.GetProblem()] == nil {
@@ -75,7 +84,7 @@ func (p *Problems) Update(s *store.Snapshot, current []*skepv1.Problem, now time
 			open.gone = time.Time{}
 		case open.gone.IsZero():
 			open.gone = now
-		case now.Sub(open.gone).Abs() >= endDelay:
+		case now.Sub(open.gone).Abs() >= endDelay && now.Sub(p.first).Abs() >= leaderGrace:
 			events = append(events, ending(open.began, open.gone))
 			delete(p.open, key)
 		}
@@ -115,19 +124,36 @@ func (d *deriver) beginnings(p *skepv1.Problem, now time.Time) (events []*skepv1
 			e.Node, _, _ = strings.Cut(name, " (") // some are followed by the node's ID
 		}
 		e.Time, e.Type, e.Level, e.Count, e.Problem = timestamppb.New(at), problemBegan, level, 1, problemcode.Key(p, name)
-		e.Text = oneLine("Problem began: " + cmp.Or(p.GetCause(), p.GetText()))
+		text := cmp.Or(p.GetCause(), p.GetText())
+		if len(names) > 1 { // tells the events apart
+			text = cmp.Or(e.GetNode(), name) + ": " + text
+		}
+		e.Text = oneLine(beganPrefix + text)
 		events = append(events, e)
 	}
 	return events
 }
 
-// ending returns the event that marks the end of a problem. It has the level of the beginning, so that a filter by level
-// shows both or neither.
+// Leaderless returns the events for a time in which a manager had no leader.
+func Leaderless(s *store.Snapshot, nodeID string, from, to time.Time) []*skepv1.Event {
+	if !s.Allows(feature.LevelSafeguards) {
+		return nil
+	}
+	name := model.NodeName(s.Node(nodeID))
+	began := &skepv1.Event{
+		Time: timestamppb.New(from), Type: problemBegan, Level: Error, Count: 1, Node: name, Problem: problemcode.QuorumLost + "/" + name,
+		Text: beganPrefix + "manager " + name + " has no leader: the swarm accepts no changes",
+	}
+	return []*skepv1.Event{began, ending(began, to)}
+}
+
+// ending returns the event that marks the end of a problem. It has the text and the level of the beginning, so that a
+// filter shows both or neither.
 func ending(began *skepv1.Event, at time.Time) *skepv1.Event {
 	e := model.Clone(began)
 	lasted := max(0, at.Sub(began.GetTime().AsTime())).Round(time.Second)
 	e.Id, e.Time, e.Type = 0, timestamppb.New(at), problemEnded
-	e.Text = oneLine("Problem ended after " + lasted.String() + ": " + summary(e))
+	e.Text = oneLine("Problem ended after " + lasted.String() + ": " + strings.TrimPrefix(began.GetText(), beganPrefix))
 	return e
 }
 
@@ -146,7 +172,8 @@ func summary(e *skepv1.Event) string {
 // hideDetails shortens the event of a problem for a user with a scope. The leader describes problems with its view of the
 // whole swarm, so their text can name other teams' objects.
 func hideDetails(e *skepv1.Event) {
-	if e.GetType() == problemBegan {
-		e.Text = "Problem began: " + summary(e)
+	if e.GetProblem() != "" {
+		head, _, _ := strings.Cut(e.GetText(), ": ")
+		e.Text = head + ": " + summary(e)
 	}
 }

@@ -36,14 +36,16 @@ func TestProblemsBeginAndEnd(t *testing.T) {
 	// Neither another text, a short gap nor a new leader begins it again.
 	w.observe(open, time.Minute, web(problemcode.CrashLoop, "service shop_web: crash loop"))
 	w.observe(open, time.Minute)
-	w.observe(open, 10*time.Second)
+	w.observe(open, 2*time.Second)
 	open = timeline.OpenProblems(w.state)
-	w.observe(open, 10*time.Second, web(problemcode.CrashLoop, "service shop_web: crash loop"))
+	w.observe(open, 3*time.Second)
+	w.observe(open, 10*time.Second)
+	w.observe(open, 5*time.Second, web(problemcode.CrashLoop, "service shop_web: crash loop"))
 	w.want()
 
 	w.observe(open, 40*time.Second)
-	w.observe(open, time.Minute)
-	w.want("problem-ended error: Problem ended after 3m0s: service shop_web (tasks-missing)")
+	w.observe(open, 5*time.Second)
+	w.want("problem-ended error: Problem ended after 3m0s: service shop_web runs 0 of 1 tasks: blog_web has its port")
 	if timeline.OpenProblems(w.state).Any() {
 		t.Error("a new leader takes the problem for open")
 	}

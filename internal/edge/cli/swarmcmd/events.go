@@ -79,11 +79,15 @@ func showEvents(ctx context.Context, a *cmdutil.App, o skepclient.EventsOptions,
 			_, _ = fmt.Fprintf(a.Err, "WARNING: cannot read events, retrying: %v\n", err) // a write error cannot be reported
 		}
 		failing = err != nil
-		for _, e := range slices.Backward(r.GetEvents()) {
+		events := r.GetEvents()
+		slices.Reverse(events)
+		// A problem is recorded some seconds after it began.
+		slices.SortStableFunc(events, func(a, b *skepv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) })
+		for _, e := range events {
 			if err := printEvent(a, e); err != nil {
 				return err
 			}
-			o.After = e.GetId()
+			o.After = max(o.After, e.GetId())
 		}
 		if !follow {
 			if len(r.GetEvents()) == 0 {

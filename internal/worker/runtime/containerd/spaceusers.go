@@ -62,7 +62,8 @@ func (e *Engine) measureSpace(ctx context.Context, used int64) *spaceUsage {
 		}
 	}
 	users := append(e.snapshotUsers(ctx, size),
-		spaceUser{"volumes", volumes, "delete files in volumes or enlarge the disk: `skep volume ls` shows their sizes"},
+		spaceUser{"volumes", volumes, "enlarge the disk, or delete files of volumes on the node, below " +
+			filepath.Join(e.cfg.Root, "volumes") + ": `skep volume ls` shows their sizes"},
 		spaceUser{"logs", size("containers") + size("swarm/worker/logs"), "lower the log option max-size of the services that log most"},
 		spaceUser{"the swarm's state and its backups", size("swarm/raft") + size("backups"), "enlarge the disk"},
 		spaceUser{"damaged files", dataroot.DamagedSize(ctx, e.cfg.Root), "run `skep disk prune --damaged NODE`"},
