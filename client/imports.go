@@ -54,6 +54,8 @@ type VolumeImportResult struct {
 	Free   int64 `json:"free"`
 	// Changed is the last change of a file or directory in Docker's volume. Only ImportInspect sets it.
 	Changed time.Time `json:"changed,omitzero"`
+	// Obstacle is why ImportInstall could not replace the node's volume even with Replace. Only ImportInspect sets it.
+	Obstacle string `json:"obstacle,omitempty"`
 	// Kept is the directory in which ImportReturn has kept Docker's former data.
 	Kept string `json:"kept,omitempty"`
 }

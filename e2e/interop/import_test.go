@@ -85,11 +85,7 @@ func TestInteropImport(t *testing.T) {
 	}
 
 	wantTexts(t, skep("--stop-source", "--start"), "To roll back")
-	if out := skep("--stop-source", "--start"); strings.Contains(out, "To roll back") {
-		t.Errorf("a cutover that moves nothing:\n%s", out)
-	} else {
-		wantTexts(t, out, "No service was moved", "the files of a task that was stopped")
-	}
+	wantTexts(t, skep("--stop-source", "--start"), "is only awaited", "the files of a task that was stopped")
 	if got := execTask(t, s, "m1", "shop_db", look); got != before {
 		t.Errorf("Skep has\n%s\nand Docker had\n%s", got, before)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
@@ -102,17 +101,26 @@ func (s *Side) readCopies(ctx context.Context) ([]*skepv1.NodeVolume, error) {
 	return list.GetVolumes(), nil
 }
 
-// copiedSince returns the copies of a volume that were made after a time.
-func copiedSince(list []*skepv1.NodeVolume, name string, since time.Time) []*skepv1.NodeVolume {
-	return slices.DeleteFunc(slices.Clone(list), func(v *skepv1.NodeVolume) bool {
+// copiedSince returns the copies of a volume that were made after a stop. Those from the hosts on which the service ran
+// take precedence, because other hosts may have old volumes of the same name.
+func copiedSince(list []*skepv1.NodeVolume, name string, stop stamp) []*skepv1.NodeVolume {
+	recent := slices.DeleteFunc(slices.Clone(list), func(v *skepv1.NodeVolume) bool {
 		at := parseStamp(v.GetLabels()[labels.Import]).at
-		return at.IsZero() || at.Before(since) || v.GetName() != name
+		return at.IsZero() || at.Before(stop.at) || v.GetName() != name
 	})
+	fromItsHosts := slices.DeleteFunc(slices.Clone(recent), func(v *skepv1.NodeVolume) bool {
+		made := parseStamp(v.GetLabels()[labels.Import])
+		return !slices.ContainsFunc(stop.hosts, func(host string) bool { return made.completeSince(host, stop.at) })
+	})
+	if len(fromItsHosts) > 0 {
+		return fromItsHosts
+	}
+	return recent
 }
 
 // uncopied says which volume of a stopped service has no complete copy from another host since, or returns "".
 func (m *Move) uncopied(s *swarm.Service) string {
-	if len(volumesOf(s)) > 0 && m.stillRuns(s) {
+	if c := s.Spec.TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && m.stillRuns(s) {
 		return "it still has tasks on Docker: wait until they have stopped, or scale it to 0 there"
 	}
 	stop := m.stopped(s)
@@ -120,7 +128,8 @@ func (m *Move) uncopied(s *swarm.Service) string {
 		for _, source := range localVolumes(s) {
 			copied, want := map[string]bool{}, 1
 			for _, v := range m.copies {
-				if namesVolume(s, source, v.GetName()) && parseStamp(v.GetLabels()[labels.Import]).completeSince(host, stop.at) {
+				ofPlugin := v.GetDriver() != "" && v.GetDriver() != localDriver // it needs no copy
+				if namesVolume(s, source, v.GetName()) && (ofPlugin || parseStamp(v.GetLabels()[labels.Import]).completeSince(host, stop.at)) {
 					copied[v.GetName()] = true
 				}
 			}
@@ -155,7 +164,7 @@ func (m *Move) acceptCopies(ctx context.Context, s *swarm.Service) error {
 	for _, slot := range slots {
 		var nodes []string
 		for _, v := range slot.GetCurrent().GetVolumes() {
-			for _, c := range copiedSince(copies, v.GetName(), m.stopped(s).at) {
+			for _, c := range copiedSince(copies, v.GetName(), m.stopped(s)) {
 				nodes = append(nodes, c.GetNodeId())
 			}
 		}

@@ -92,6 +92,8 @@ func (m *Move) decision(s *swarm.Service) *decision {
 		notes = append([]string{"as a trial"}, notes...)
 	}
 	switch {
+	case runsHere && !replacesTrial && runs && m.o.StopSource && m.stillRuns(s):
+		f.state, f.why = Waits, "it runs on both Skep and Docker: remove it on one of them"
 	case runsHere && !replacesTrial:
 		if f.state = There; m.onTrial(here) {
 			f.why = "it runs on Skep as a trial"
@@ -246,6 +248,13 @@ func (m *Move) start(decisions []*decision) {
 		s := Step{Kind: "service", Name: f.s.Spec.Name, State: f.state, Why: f.why, Notable: f.why != "" && f.why != withoutTasks}
 		if f.state == Start {
 			s.do = func(ctx context.Context) error { return m.makeService(ctx, f.s, true) }
+		}
+		if here := m.to.service(s.Name); f.state == There && m.o.Start && resting(&f.s.Spec) && here != nil && !resting(&here.Spec) {
+			s.State, s.Why, m.Reversible = Start, "it was started before, and is only awaited", true
+			s.do = func(context.Context) error {
+				m.started = append(m.started, here.ID)
+				return nil
+			}
 		}
 		if f.state != Copy {
 			m.add(s)

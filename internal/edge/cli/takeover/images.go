@@ -67,7 +67,8 @@ func (m *Move) unusedImages(ctx context.Context) (tags []string, _ error) {
 	}
 	for _, i := range list.Items {
 		for _, tag := range i.RepoTags {
-			if tag != "<none>:<none>" && (m.o.AllImages || len(i.RepoDigests) == 0 && m.lacksImage(ctx, tag)) {
+			onlyHere := func() bool { return m.lacksImage(ctx, tag) && (len(i.RepoDigests) == 0 || !m.canFind(ctx, tag)) }
+			if tag != "<none>:<none>" && (m.o.AllImages || onlyHere()) {
 				tags = append(tags, tag)
 			}
 		}

@@ -19,7 +19,7 @@ import (
 const projectLabel = "com.docker.compose.project"
 
 func projectAdvice(project string) string {
-	return "`" + shell([]string{"skep", "import", "--project", project}) + "` moves its Compose project"
+	return "`" + Shell([]string{"skep", "import", "--project", project}) + "` moves its Compose project"
 }
 
 // containers lists the Compose projects and the standalone containers, which stay on the source.
@@ -63,7 +63,7 @@ func (m *Move) otherHosts() (steps []Step) {
 func (m *Move) anonymousVolumes(ctx context.Context, decisions []*decision) (keep, left []Step) {
 	var unused []string
 	for _, v := range m.from.volumes {
-		if !isAnonymous(v.Name) {
+		if !IsAnonymous(v.Name) {
 			continue
 		}
 		c, path := m.from.owner(v.Name)

@@ -38,6 +38,7 @@ func (m *Move) findPaths(ctx context.Context) {
 	for part := range slices.Chunk(slices.Compact(paths), pathsPerRequest) {
 		found, _ := skepclient.New(m.to.API).FindHostPaths(ctx, &skepv1.FindHostPathsRequest{Paths: part, Services: slices.Compact(services)})
 		for _, p := range found.GetPaths() { // none after an error, and the plan then says that they were not checked
+			m.dockerWrites[p.GetPath()] = len(p.GetDockerWritesOn()) > 0
 			if len(p.GetNodes()) > 0 || len(found.GetUnanswered()) == 0 {
 				m.paths[p.GetPath()] = p.GetNodes()
 			}
@@ -50,6 +51,8 @@ func (t *translation) bind(o mount.Mount) {
 	nodes, known := t.m.paths[o.Source]
 	created := o.BindOptions != nil && o.BindOptions.CreateMountpoint
 	switch {
+	case t.m.o.Live && t.m.o.Start && !o.ReadOnly && t.m.dockerWrites[o.Source]:
+		t.note("WARNING: the trial writes to %s while Docker does, which can corrupt that data", o.Source)
 	case !known:
 		t.note("%s is not copied, and it was not checked whether the nodes have it", o.Source)
 	case len(nodes) > 0:

@@ -84,17 +84,18 @@ type Move struct {
 	copies   []*skepv1.NodeVolume // on all nodes of the target; only read if services are to stop or start
 	silent   map[string]bool      // registries that did not respond
 
-	unavailable map[string]bool       // images that neither the source, the target nor a registry has
-	paths       map[string][]string   // the target's nodes that have the source of a bind mount, if that is known
-	inspected   map[string]inspection // by volume
-	oldTarget   bool                  // the target lacks the endpoints for volumes
-	helperImage string
+	unavailable  map[string]bool       // images that neither the source, the target nor a registry has
+	paths        map[string][]string   // the target's nodes that have the source of a bind mount, if that is known
+	dockerWrites map[string]bool       // the sources that a container of Docker can write to
+	inspected    map[string]inspection // by volume
+	oldTarget    bool                  // the target lacks the endpoints for volumes
+	helperImage  string
 }
 
 func newMove(from, to *Side, o Options) *Move {
 	return &Move{
 		from: from, to: to, o: o, copied: map[string]string{}, silent: map[string]bool{}, unavailable: map[string]bool{},
-		paths: map[string][]string{}, inspected: map[string]inspection{},
+		paths: map[string][]string{}, dockerWrites: map[string]bool{}, inspected: map[string]inspection{},
 	}
 }
 

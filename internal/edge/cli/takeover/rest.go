@@ -170,13 +170,15 @@ func Back(ctx context.Context, from, to *Side, say func(format string, values ..
 		}
 		names = append(names, s.Spec.Name)
 		here := to.service(s.Spec.Name)
-		if here == nil || resting(&here.Spec) {
+		if here == nil {
+			continue
+		}
+		if stopping[here.ID] = s.Spec.Name; resting(&here.Spec) { // after an interruption, its tasks may still run
 			continue
 		}
 		if err := change(ctx, to.API, here.ID, func(spec *swarm.ServiceSpec) error { restHere(spec); return nil }); err != nil {
 			return nil, fmt.Errorf("stop service %s on Skep: %w", s.Spec.Name, err)
 		}
-		stopping[here.ID] = s.Spec.Name
 		say("stopping service %s on Skep", s.Spec.Name)
 	}
 	// Two databases must not serve the same clients, and two services must not claim the same port.

@@ -125,8 +125,8 @@ func (m *Move) secretCommand(s swarm.Secret) string {
 	return m.to.command(append(create, s.Spec.Name, "FILE")...)
 }
 
-// shell quotes a command for a shell.
-func shell(words []string) string {
+// Shell quotes a command for a shell.
+func Shell(words []string) string {
 	out := make([]string, len(words))
 	for i, w := range words {
 		plain := w != "" && !strings.ContainsFunc(w, func(r rune) bool {

@@ -114,7 +114,7 @@ func (s *Side) readClock(ctx context.Context) (time.Time, error) {
 }
 
 // command returns a docker command for this engine, quoted for a shell.
-func (s *Side) command(args ...string) string { return shell(slices.Concat(s.Docker, args)) }
+func (s *Side) command(args ...string) string { return Shell(slices.Concat(s.Docker, args)) }
 
 // Manages reports whether the engine is a swarm manager and therefore reports the swarm's state.
 func (s *Side) Manages() bool { return s.Info.Swarm.ControlAvailable }

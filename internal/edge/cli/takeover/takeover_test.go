@@ -182,6 +182,47 @@ func TestCopiesOfOtherHosts(t *testing.T) {
 	}
 }
 
+func TestCopyFromItsHostIsPreferred(t *testing.T) {
+	var copies []*skepv1.NodeVolume
+	for _, host := range []string{"a", "b"} {
+		copies = append(copies,
+			&skepv1.NodeVolume{Name: "data", NodeId: host, Labels: map[string]string{RestLabel: "complete 2026-01-02T12:00:01Z " + host}})
+	}
+	if got := copiedSince(copies, "data", stamp{at: stopTime, hosts: []string{"b"}}); len(got) != 1 || got[0].GetNodeId() != "b" {
+		t.Errorf("got %v", got)
+	}
+}
+
+// TestRepeatedCutover checks what a cutover does after one that was interrupted, or that has failed.
+func TestRepeatedCutover(t *testing.T) {
+	bind := func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/srv"}}
+	}
+	for name, c := range map[string]struct {
+		stopped, hasTask, runsHere bool
+		want                       State
+	}{
+		"its task on Docker is still stopping": {true, true, false, Waits},
+		"it was started, and may have failed":  {true, false, true, Start},
+		"it runs on both engines":              {false, true, true, Waits},
+	} {
+		m := move(Options{StopSource: true, Start: true}, func(from, to *Side) {
+			if from.services = []swarm.Service{service("db", bind)}; c.stopped {
+				rest(&from.services[0].Spec)
+			}
+			if c.hasTask {
+				from.tasks = []swarm.Task{{ServiceID: "id-db", NodeID: "old1", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}
+			}
+			if c.runsHere {
+				to.services = []swarm.Service{service("db", bind)}
+			}
+		})
+		if m.start(m.decisions()); len(m.Steps) != 1 || m.Steps[0].State != c.want {
+			t.Errorf("%s: %+v", name, m.Steps)
+		}
+	}
+}
+
 // TestObstacles checks that a service is not stopped without its image or the source of its bind mount.
 func TestObstacles(t *testing.T) {
 	for name, c := range map[string]struct {

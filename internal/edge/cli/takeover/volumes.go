@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/docker/go-units"
@@ -20,7 +21,10 @@ const (
 	anonymousLength = 64
 )
 
-func isAnonymous(name string) bool { return len(name) == anonymousLength }
+// IsAnonymous reports whether Docker has generated the name of a volume.
+func IsAnonymous(name string) bool {
+	return len(name) == anonymousLength && strings.Trim(name, "0123456789abcdef") == ""
+}
 
 // mounted reports whether a volume's options specify where its data is: on a server, a disk or in a directory.
 func mounted(options map[string]string) bool { return options["type"] != "" && options["device"] != "" }
@@ -40,7 +44,7 @@ type inspection struct {
 func (m *Move) inspectVolumes(ctx context.Context) error {
 	skep := skepclient.New(m.to.API)
 	for _, v := range m.from.volumes {
-		if isAnonymous(v.Name) || !holdsData(&v) {
+		if IsAnonymous(v.Name) || !holdsData(&v) {
 			continue
 		}
 		if m.mayShareHost() && len(m.from.containers) > 0 {
@@ -72,7 +76,7 @@ type volumeSteps struct {
 // volumes plans to copy the named volumes.
 func (m *Move) volumes(decisions []*decision) (steps volumeSteps) {
 	for _, v := range m.from.volumes {
-		if isAnonymous(v.Name) {
+		if IsAnonymous(v.Name) {
 			continue
 		}
 		s := Step{Kind: "volume", Name: v.Name}
@@ -138,6 +142,9 @@ func (m *Move) volume(v *volume.Volume, decisions []*decision) (State, string) {
 	case holdsData(v) && here != nil:
 		if state, why := m.existingVolume(v.Name, decisions); state != Copy {
 			return state, why
+		}
+		if why := m.inspected[v.Name].Obstacle; why != "" && len(m.to.users(v.Name)) == 0 { // a trial is stopped first
+			return Waits, why
 		}
 	}
 	if why := m.writer(v, decisions); why != "" {

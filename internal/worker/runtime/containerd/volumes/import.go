@@ -94,6 +94,9 @@ func (s *Store) inspectImport(ctx context.Context, req *client.VolumeImport) (*c
 			return nil, err
 		}
 		result.Mounted = s.wasMounted(req.Volume)
+		if err := s.checkReplaceable(req.Volume, true); err != nil {
+			result.Obstacle = err.Error()
+		}
 		if result.Staged, err = walkSize(ctx, s.importDir(req.Volume), allocated); err != nil {
 			return nil, err
 		}
