@@ -168,7 +168,7 @@ e2e-programs: build buildkit client-linux-$(shell $(GO) env GOHOSTARCH) $(BIN)/n
 	cd buildkit && $(GOBUILD) -o "$(abspath $(BIN))/" ./buildkit-testclient
 
 .PHONY: interop interop-29
-interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine as a worker and as a manager (root)
+interop: deps-interop build $(BIN)/gotestsum ## mixed swarms with Debian's Docker Engine, and migrations from it (root)
 	$(E2ETEST) -run '$(RUN)' ./e2e/interop
 	$(SKIPCHECK)
 

@@ -67,7 +67,7 @@ func TestNoAdviceOfDockerCommands(t *testing.T) {
 	}
 	for _, root := range []string{"cmd", "internal", "docs/guide", "examples/webapp"} {
 		if err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-			if err == nil && slices.Contains([]string{"sim", "testdata", "takeover", "importcmd"}, d.Name()) {
+			if err == nil && slices.Contains([]string{"sim", "testdata", "takeover", "adopt", "importcmd"}, d.Name()) {
 				return filepath.SkipDir
 			}
 			isSource := strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go")

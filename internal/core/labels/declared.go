@@ -226,7 +226,8 @@ func internal() []Label {
 	add([]Object{Engine}, nodespec.CannotStartLabel)
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
-	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial)
+	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial, Adopted, AdoptedImage)
+	add([]Object{Volume}, ImportSource)
 	return out
 }
 
@@ -371,4 +372,11 @@ const (
 	ImportSocket = "skep.import.socket"
 	// ImportTrial marks a service that was started with --live.
 	ImportTrial = "skep.import.trial"
+	// Adopted marks a service that comes from a Compose project. The value is the ID of the node on whose host that ran.
+	Adopted = "skep.adopted"
+	// AdoptedImage marks such a service while it has the image that it had then. The value lists the digests of that image in
+	// registries.
+	AdoptedImage = "skep.adopted.image"
+	// ImportSource is the name of Docker's volume that an adoption has copied.
+	ImportSource = "skep.import.source"
 )

@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/netspec"
 )
@@ -224,5 +225,13 @@ func (s *Stack) alias(service, name string) {
 				one.Spec.TaskTemplate.Networks[i].Aliases = append(a.Aliases, name)
 			}
 		}
+	}
+}
+
+// CreateOptions returns the request that creates the network.
+func (n Network) CreateOptions() client.NetworkCreateOptions {
+	return client.NetworkCreateOptions{
+		Driver: n.Spec.Driver, Options: n.Spec.Options, Labels: n.Spec.Labels, IPAM: n.Spec.IPAM, Attachable: n.Spec.Attachable,
+		Internal: n.Spec.Internal, EnableIPv4: n.Spec.EnableIPv4, EnableIPv6: n.Spec.EnableIPv6,
 	}
 }

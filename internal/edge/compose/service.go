@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -63,7 +64,7 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	note(err)
 	rollback, err := updateOf(at+".deploy.rollback_config", d.RollbackConfig)
 	note(err)
-	out := Service{Key: c.Name, Build: build, ContainerName: c.ContainerName}
+	out := Service{Key: c.Name, Build: build, ContainerName: c.ContainerName, Restart: composeRestart(c, d)}
 	note(out.dependOn(at, c))
 	if restart == nil && awaited(p, c.Name) && !strings.HasSuffix(d.Mode, "-job") {
 		restart = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
@@ -351,6 +352,23 @@ func restartOf(at string, c types.ServiceConfig, d *types.DeployConfig) (*swarm.
 		out.MaxAttempts = &n
 	}
 	return out, nil
+}
+
+// composeRestart returns the value for Service.Restart.
+func composeRestart(c types.ServiceConfig, d *types.DeployConfig) string {
+	r := d.RestartPolicy
+	switch {
+	case r == nil:
+		return cmp.Or(c.Restart, types.RestartPolicyNo)
+	case r.Condition == "on-failure" && r.MaxAttempts != nil:
+		return fmt.Sprintf("%s:%d", r.Condition, *r.MaxAttempts)
+	case r.Condition == "any":
+		return types.RestartPolicyAlways
+	case r.Condition == "none" || r.Condition == "":
+		return types.RestartPolicyNo
+	default:
+		return r.Condition
+	}
 }
 
 func modeOf(at string, c types.ServiceConfig, d *types.DeployConfig) (swarm.ServiceMode, error) {

@@ -87,6 +87,8 @@ type Service struct {
 	Spec swarm.ServiceSpec
 	// ContainerName is the value of the key container_name.
 	ContainerName string `json:",omitempty"`
+	// Restart is the restart policy that Compose gives its containers, as in `docker run --restart`.
+	Restart string `json:"-"`
 	// After are the keys of the services that must run, or for jobs be complete, before
 	// this one is created.
 	After []string

@@ -72,7 +72,7 @@ func (p *Deployment) build(ctx context.Context) error {
 	return cmp.Or(errs...)
 }
 
-func imageOf(s compose.Service) string { return withTag(s.Spec.TaskTemplate.ContainerSpec.Image) }
+func imageOf(s compose.Service) string { return WithTag(s.Spec.TaskTemplate.ContainerSpec.Image) }
 
 func (p *Deployment) buildService(ctx context.Context, s compose.Service, image string) error {
 	switch {

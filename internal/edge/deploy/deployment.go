@@ -68,6 +68,8 @@ type Options struct {
 	Checkout string
 	// Watched are the paths whose changes that job deploys, relative to Checkout. It is nil if it deploys all changes.
 	Watched []string
+	// Adopt is set by `skep import --project`.
+	Adopt *Adoption
 	// Waits is set if the caller will call Wait. Prepare then fails if no node has the source of a bind mount.
 	Waits bool
 	// Timeout limits each wait for services. Zero means DefaultTimeout.

@@ -12,6 +12,9 @@ import (
 // warnOfDockerWriters warns of the bind mounts that a container of Docker Engine can write to. It must follow the
 // conversion of bind mounts.
 func (p *Deployment) warnOfDockerWriters(found hostPaths) {
+	if p.o.Adopt != nil { // it stops these containers first
+		return
+	}
 	for _, s := range p.stack.Services {
 		if p.leavesOut(s) || s.Spec.TaskTemplate.ContainerSpec == nil {
 			continue

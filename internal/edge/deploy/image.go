@@ -42,7 +42,7 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 		s.before.Spec.TaskTemplate.ContainerSpec.Image == container.Image {
 		return nil
 	}
-	container.Image = withTag(container.Image)
+	container.Image = WithTag(container.Image)
 	image := container.Image
 	ask := p.resolves(ctx, image)
 	if s.before != nil && (p.o.Resolve == ResolveChanged || !ask && p.runs(ctx, image, s.before.Spec)) &&
@@ -76,8 +76,8 @@ func (p *Deployment) runs(ctx context.Context, image string, have swarm.ServiceS
 	return err != nil || !pinned || slices.ContainsFunc(here.RepoDigests, func(d string) bool { return strings.HasSuffix(d, "@"+digest) })
 }
 
-// withTag adds the default tag to an image's name, as docker writes it.
-func withTag(image string) string {
+// WithTag adds the default tag to an image's name, as docker writes it.
+func WithTag(image string) string {
 	if named, err := reference.ParseNormalizedNamed(image); err == nil {
 		return reference.FamiliarString(reference.TagNameOnly(named))
 	}

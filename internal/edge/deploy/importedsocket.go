@@ -20,6 +20,9 @@ func (p *Deployment) keepImportedSockets(deployed []swarm.Service) {
 	for i := range p.stack.Services {
 		s := &p.stack.Services[i]
 		at := slices.IndexFunc(deployed, func(d swarm.Service) bool { return d.Spec.Name == s.Spec.Name })
+		if p.o.Adopt != nil && bindsSource(s.Spec, hostpath.IsDockerSocket) {
+			p.mountSocket(s, p.o.Adopt.Socket)
+		}
 		if at < 0 || !bindsSource(s.Spec, hostpath.IsDockerSocket) {
 			continue
 		}

@@ -63,7 +63,7 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 
 // prefetchImage sends what pin asks about the image of a service. It queries no registry that pin might not.
 func (p *Deployment) prefetchImage(ctx context.Context, spec swarm.ServiceSpec) {
-	image := withTag(spec.TaskTemplate.ContainerSpec.Image)
+	image := WithTag(spec.TaskTemplate.ContainerSpec.Image)
 	if !p.resolves(ctx, image) {
 		_, _ = p.localImage(ctx, image)
 	} else if auth, err := p.credentials(spec); err == nil && p.o.Resolve != ResolveChanged && !p.o.KeepImages {

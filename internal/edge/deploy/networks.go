@@ -27,11 +27,7 @@ func (p *Deployment) networks(ctx context.Context) error {
 		case errdefs.IsNotFound(err) && n.External:
 			return missingNetwork(name)
 		case errdefs.IsNotFound(err):
-			_, err := p.docker.NetworkCreate(ctx, name, client.NetworkCreateOptions{
-				Driver: n.Spec.Driver, Options: n.Spec.Options, Labels: n.Spec.Labels, IPAM: n.Spec.IPAM, Attachable: n.Spec.Attachable,
-				Internal: n.Spec.Internal, EnableIPv4: n.Spec.EnableIPv4, EnableIPv6: n.Spec.EnableIPv6,
-			})
-			if err != nil {
+			if _, err := p.docker.NetworkCreate(ctx, name, n.CreateOptions()); err != nil {
 				return fmt.Errorf("create network %s: %w", name, err)
 			}
 			p.report("created network %s", name)

@@ -80,7 +80,8 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		if err := p.addHostname(ctx, one); err != nil {
 			return err
 		}
-		unknown = append(unknown, p.pin(ctx, one))
+		p.keepAdoption(s, one)
+		unknown = append(unknown, p.pinAdopted(ctx, one))
 	}
 	return p.explainImages(unknown)
 }

@@ -74,7 +74,7 @@ func (p *Deployment) checkImagesBeforeBuilds(ctx context.Context) error {
 	for _, s := range p.stack.Services {
 		if p.builds(s) {
 			for _, tag := range append([]string{imageOf(s)}, s.Build.Tags...) {
-				built[withTag(tag)] = true
+				built[WithTag(tag)] = true
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (p *Deployment) checkImagesBeforeBuilds(ctx context.Context) error {
 		if have, err := p.existingService(ctx, s.Spec.Name); err == nil {
 			trial.before = &have
 		}
-		failures = append(failures, p.pin(ctx, trial))
+		failures = append(failures, p.pinAdopted(ctx, trial))
 	}
 	return p.explainImages(failures)
 }

@@ -10,20 +10,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
-	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
-	"github.com/skep-dev/skep/internal/edge/cli/sshconn"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
-
-// dockerHost is where Docker Engine listens.
-const dockerHost = "unix:///var/run/docker.sock"
 
 type importOptions struct {
 	takeover.Options
@@ -32,6 +25,7 @@ type importOptions struct {
 
 	nodes   []string
 	timeout time.Duration
+	project projectOptions
 }
 
 // Command returns `skep import`.
@@ -58,6 +52,10 @@ a task of Skep may have written to is replaced only with --replace-volumes.
 The value of a secret is copied from a running container on Docker's host. For other secrets, the output
 includes a command that sets the value.
 
+--project moves a Compose project of this host instead, with the images, the variables and the data that
+its containers have. Its volumes are copied while it runs, so that it is down only for the last changes.
+--back then gives Docker all data that was written since.
+
 With --json the command prints the plan, and does nothing without --yes.`,
 		Example: `  # See what would be imported
   skep import --dry-run
@@ -69,9 +67,18 @@ With --json the command prints the plan, and does nothing without --yes.`,
   skep import --stop-source --start
 
   # Switch back to Docker
-  skep import --back`,
+  skep import --back
+
+  # Move the Compose project shop
+  skep import --project shop --stop-source --start`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if err := o.project.check(c, o); err != nil {
+				return err
+			}
+			if len(o.project.Projects) > 0 {
+				return runProjects(c.Context(), a, slices.Concat(given, []string{""})[0], o)
+			}
 			if o.back && (o.StopSource || o.Start || o.Live || o.dryRun) {
 				return errors.New("--back cannot be combined with --dry-run, --stop-source, --start and --live")
 			}
@@ -99,6 +106,7 @@ With --json the command prints the plan, and does nothing without --yes.`,
 	c.Flags().BoolVar(&o.auth, "with-registry-auth", false,
 		"send your registry credentials to the swarm, so that every node can pull the images")
 	c.Flags().DurationVar(&o.timeout, "timeout", 5*time.Minute, "give up waiting for the services after this time")
+	o.project.addFlags(c)
 	return c
 }
 
@@ -126,22 +134,8 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 		return revertImport(ctx, a, from, to, o)
 	}
 	again := strings.Join(append([]string{importAgain(a, docker)}, o.nodes...), " --node ")
-	// On a terminal, a status line shows progress until there is output to print.
-	width := 0
-	if !a.JSON {
-		width = cmdutil.TerminalWidth(a.Out)
-	}
-	progress := func(text string) {
-		if width > 0 {
-			line := cmdutil.Truncate(printable.Line(text), width-1)
-			_, _ = fmt.Fprint(cmdutil.Raw(a.Out), "\r\x1b[2K"+line) // a write error cannot be reported
-		}
-	}
-	o.Progress = func(format string, values ...any) { progress(fmt.Sprintf(format, values...)) }
-	o.Say = func(format string, values ...any) {
-		progress("")
-		a.Infof(format, values...)
-	}
+	status := newStatusLine(a)
+	o.Say, o.Progress = status.say, status.progress
 	if o.auth {
 		o.Auth = deploy.RegistryAuth
 	}
@@ -170,7 +164,7 @@ func runImport(ctx context.Context, a *cmdutil.App, docker string, o importOptio
 		return err
 	}
 	started, err := plan.Run(ctx)
-	progress("")
+	status.clear()
 	if err == nil && len(started) > 0 {
 		wait, cancel := context.WithTimeout(ctx, o.timeout)
 		defer cancel()
@@ -207,75 +201,6 @@ func importAgain(a *cmdutil.App, docker string) string {
 		words = append(words, docker)
 	}
 	return strings.Join(words, " ")
-}
-
-// readSides reads both engines.
-func readSides(ctx context.Context, a *cmdutil.App, docker string) (from, to *takeover.Side, err error) {
-	source, words := cmdutil.Endpoint{Host: dockerHost}, []string{"docker", "-H", dockerHost}
-	switch {
-	case strings.Contains(docker, "://"):
-		source, words = cmdutil.Endpoint{Host: docker}, []string{"docker", "-H", docker}
-		err = cmdutil.CheckClientHost(docker)
-	case docker != "" && docker != "default":
-		source, err = a.ReadContext(docker)
-		words = []string{"docker", "--context", docker}
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	source.Engine = true
-	target := a.Host
-	for _, other := range []string{a.Getenv("SKEP_HOST"), daemonconfig.DefaultHost} { // DOCKER_HOST and contexts may mean Docker here
-		if target == "" {
-			target = other
-		}
-	}
-	if first, rest, _ := strings.Cut(target, ","); strings.Contains(rest, "://") { // the import is about one node
-		target = first
-	}
-	if err := cmdutil.CheckClientHost(target); err != nil {
-		return nil, nil, err
-	}
-	if to, err = readSide(ctx, a, cmdutil.Endpoint{Host: target}, "docker", "-H", target); client.IsErrConnectionFailed(err) {
-		return nil, nil, fmt.Errorf("no Skep node answers at %s: start one with `skep up`, or name another with -H: %w", target, err)
-	} else if err != nil {
-		return nil, nil, err
-	}
-	if from, err = readSide(ctx, a, source, words...); client.IsErrConnectionFailed(err) {
-		return nil, nil, fmt.Errorf("no Docker Engine answers at %s: start it, or name another one, as a docker context or an address: %w",
-			source.Host, err)
-	} else if err != nil {
-		return nil, nil, fmt.Errorf("read Docker Engine at %s: %w", source.Host, err)
-	}
-	for side, skep := range map[*takeover.Side]bool{from: false, to: true} {
-		v, err := side.API.ServerVersion(ctx, client.ServerVersionOptions{})
-		switch is := v.Platform.Name == "Skep"; {
-		case err != nil:
-			return nil, nil, err
-		case is && !skep:
-			//nolint:staticcheck // Skep is a name
-			return nil, nil, fmt.Errorf(
-				"Skep itself answers at %s: name the Docker Engine to take over from, as a docker context or an address", source.Host)
-		case !is && skep:
-			return nil, nil, fmt.Errorf("no Skep node but another engine answers at %s: name the Skep node with -H", target)
-		}
-	}
-	return from, to, nil
-}
-
-func readSide(ctx context.Context, a *cmdutil.App, e cmdutil.Endpoint, docker ...string) (*takeover.Side, error) {
-	c, err := a.Dial(e)
-	if err != nil {
-		return nil, err
-	}
-	s, err := takeover.Read(ctx, c, docker...)
-	if failed, ok := errors.AsType[*sshconn.LoginError](err); ok {
-		err = failed // not a daemon that is down
-	}
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
-	}
-	return s, nil
 }
 
 // showPlan prints what is to be done, and reports whether there is anything.

@@ -1,0 +1,59 @@
+package interop
+
+import (
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/registry"
+
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
+)
+
+// TestAdoptMovedTag checks that a database keeps its image when its tag moves in the registry, and that other services follow it.
+func TestAdoptMovedTag(t *testing.T) {
+	const address, image = "127.0.0.1:5000", "127.0.0.1:5000/app"
+	h, handler := newComposeHost(t, 0), registry.New(registry.Logger(log.New(io.Discard, "", 0)))
+	for _, netns := range []string{"/run/netns/" + h.docker.netns(), harness.NetNS(h.s.Node(t, "m1").PID)} {
+		server := &httptest.Server{Config: &http.Server{Handler: handler}}
+		if err := harness.InNetNS(netns, func() (err error) {
+			server.Listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", address)
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+		server.Start()
+		t.Cleanup(server.Close)
+	}
+	publish := func(version string) {
+		h.s.Docker(t, "d1", "tag", version, image)
+		h.s.Docker(t, "d1", "push", image)
+	}
+	publish(testimage.V1)
+	h.write(t, "app/compose.yaml", `
+services:
+  db: {image: "`+image+`", command: [serve], volumes: ["data:/data"]}
+  web: {image: "`+image+`", command: [serve]}
+volumes: {data: }
+`)
+	h.compose(t, "app", "up", "--detach")
+	h.importing(t, "--project app --stop-source --start")
+	wantTexts(t, h.deploy(t, "app", "--wait"), "unchanged service app_db", "unchanged service app_web")
+	publish(testimage.V2)
+	wantTexts(t, h.deploy(t, "app", "--wait"), "unchanged service app_db", "updated service app_web", "--resolve-image always")
+	wantTexts(t, h.deploy(t, "app", "--wait", "--resolve-image", "always"), "updated service app_db")
+	h.importing(t, "--project app --back --dry-run", "OLDER IMAGE")
+	if h.running(t, "d1") != "" {
+		t.Error("--dry-run has started containers")
+	}
+
+	h.s.Dev(t, "kill", "m1", "--containers")
+	h.importing(t, "--project app --back --discard-changes", "skep rm app")
+	if names := h.running(t, "d1"); names != "app-db-1\napp-web-1" {
+		t.Errorf("Docker runs %q", names)
+	}
+}
