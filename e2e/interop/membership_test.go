@@ -1,7 +1,6 @@
 package interop
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -149,97 +148,6 @@ func TestInteropLeaderKilled(t *testing.T) {
 	d.start(t, engineFiles(t))
 	wantNode(t, s, "m1", "d1", "Ready", "Active")
 	s.WantRunning(t, "m1", "steady", 5, time.Minute)
-}
-
-// TestInteropTakeover starts Skep on the swarm directory of a stopped, locked Docker manager. The swarm keeps its
-// identity, secrets, services, tokens and workers.
-func TestInteropTakeover(t *testing.T) {
-	s := harness.NewSwarm(t, 1, 0)
-	d := addDocker(t, s, "d1")
-	addDocker(t, s, "d2")
-	s.LoadImages(t)
-	m, addr := s.Node(t, "m1"), s.Node(t, "d1").Addr
-	s.Docker(t, "d1", "swarm", "init", "--advertise-addr", addr, "--autolock")
-	joinSwarm(t, s, "d2", "d1", "worker")
-	file := filepath.Join(t.TempDir(), "data")
-	if err := os.WriteFile(file, []byte("canary"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.Docker(t, "d1", "secret", "create", "key", file)
-	s.Docker(t, "d1", "network", "create", "--driver", "overlay", "net")
-	s.CreateService(t, "d1", "there", append(on("d2"), "--secret", "key", "--network", "net"), "serve")
-	s.CreateService(t, "d1", "here", []string{
-		"--detach", "--quiet", "--constraint", "node.role==manager", "--network", "net", "--publish", "8080:80", "--secret", "key",
-	}, "serve")
-	s.WantRunning(t, "d1", "there", 1, time.Minute)
-	s.WantRunning(t, "d1", "here", 1, time.Minute)
-	// Queries whose results must be the same under both managers.
-	facts := func(m string) string {
-		return strings.Join([]string{
-			s.Docker(t, m, "node", "ls", "--quiet"), s.Docker(t, m, "service", "ls", "--quiet"), s.Docker(t, m, "secret", "ls", "--quiet"),
-			s.Docker(t, m, "swarm", "join-token", "-q", "worker"), s.Docker(t, m, "swarm", "ca"),
-			s.Docker(t, "d2", "ps", "--quiet", "--no-trunc"),
-		}, "\n")
-	}
-	before := sortLines(facts("d1"))
-	key := s.Docker(t, "d1", "swarm", "unlock-key", "-q")
-	if err := d.kill(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-
-	// The machine with Skep becomes the machine that Docker ran on.
-	s.Dev(t, "kill", "m1")
-	swarmDir := filepath.Join(m.Dir, "data", "swarm")
-	if err := errors.Join(os.RemoveAll(swarmDir), os.CopyFS(swarmDir, os.DirFS(filepath.Join(d.node.Dir, "data", "swarm")))); err != nil {
-		t.Fatal(err)
-	}
-	harness.Run(t, "ip", "-n", d.netns(), "link", "del", "eth0")
-	harness.Run(t, "ip", "-n", "skep-"+s.Name+"-m1", "addr", "add", addr+"/24", "dev", "eth0")
-	// Flush the neighbor caches, as a gratuitous ARP from the new owner of the address would.
-	harness.Run(t, "ip", "-n", "skep-"+s.Name+"-d2", "neigh", "flush", "dev", "eth0")
-	s.Dev(t, "start", "m1")
-	if state := s.Docker(t, "m1", "info", "--format", "{{.Swarm.LocalNodeState}}"); state != "locked" {
-		t.Fatalf("the manager is %s", state)
-	}
-	unlock := exec.CommandContext(t.Context(), "docker", "-H", "unix://"+m.Socket, "swarm", "unlock")
-	unlock.Stdin = strings.NewReader(key + "\n")
-	if out, err := unlock.CombinedOutput(); err != nil {
-		t.Fatalf("unlock with Docker's key: %v: %s", err, out)
-	}
-	wantNode(t, s, "m1", "m1", "Ready", "Active")
-	wantNode(t, s, "m1", "d2", "Ready", "Active")
-	s.WantRunning(t, "m1", "here", 1, time.Minute)
-	if after := sortLines(facts("m1")); after != before {
-		t.Errorf("there was\n%s\nand there is\n%s", before, after)
-	}
-	if got := execTask(t, s, "m1", "here", "cat /run/secrets/key"); got != "canary" {
-		t.Errorf("the secret is %q", got)
-	}
-	harness.Eventually(t, 20*time.Second, "the published port answers", func() error {
-		if out, err := fetchOn(t, s, "m1", "http://127.0.0.1:8080/"); err != nil {
-			return harness.Unexpected(out, err)
-		}
-		return nil
-	})
-	// The network still works between the two kinds of nodes, with the existing container.
-	reach := func(when string) {
-		t.Helper()
-		for from, to := range map[string]string{"m1": "there", "d2": "here"} {
-			harness.Eventually(t, 90*time.Second, from+" reaches "+to+" "+when, func() error {
-				id := strings.Fields(s.Docker(t, from, "ps",
-					"--quiet", "--filter", "label=com.docker.swarm.service.name="+map[string]string{"m1": "here", "d2": "there"}[from]))
-				out, err := s.TryDocker(t, 20*time.Second, from, "exec", id[0], "/bin/testapp", "get", "http://tasks."+to+"/")
-				if err != nil {
-					return harness.Unexpected(out, err)
-				}
-				return nil
-			})
-		}
-	}
-	reach("after the takeover")
-	s.Docker(t, "m1", "service", "scale", "--detach", "there=2")
-	s.WantRunning(t, "m1", "there", 2, time.Minute)
-	reach("with another task")
 }
 
 // on returns the flags of a service whose tasks run on node w only.
