@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -110,8 +111,15 @@ func TestAdoptProject(t *testing.T) {
 	h.wantRows(t, "m1")
 
 	tasks := h.running(t, "m1")
-	h.importing(t, moveShop)
-	out := h.deploy(t, "shop")
+	if out := h.importing(t, moveShop+" --json"); !json.Valid([]byte(out)) {
+		t.Errorf("--json prints %s", out)
+	}
+	out, err := harness.Try(t, time.Minute, harness.SkepBinary(t), "-H", "unix://"+h.s.Node(t, "m1").Socket, "deploy", "--name", "other",
+		filepath.Join(h.dir, "shop/compose.yaml"))
+	if err == nil || !strings.Contains(out, "add --name shop") {
+		t.Fatalf("a deployment under another name: %v\n%s", err, out)
+	}
+	out = h.deploy(t, "shop", "--name", "shop")
 	if now := h.running(t, "m1"); now != tasks {
 		t.Errorf("repeating the command and deploying the files has replaced\n%s\nwith\n%s\n%s", tasks, now, out)
 	}
@@ -203,6 +211,7 @@ networks: {default: {name: edge}}
 	h.s.Docker(t, "d1", "tag", testimage.V1, "blog-built")
 	h.compose(t, "proxy", "up", "--detach")
 	h.compose(t, "blog", "up", "--detach", "--no-build")
+	h.refused(t, "--project blog --project proxy --stop-source --start", "that is empty, but may get files")
 	h.s.Docker(t, "d1", "exec", "blog-web-1", "sh", "-c", "echo first >/posts/1")
 	h.s.Docker(t, "d1", "commit", "--change", "ENV NEWER=yes", "blog-built-1", "skep.test/blog")
 
@@ -221,7 +230,7 @@ networks: {default: {name: edge}}
 	if got := execTask(t, h.s, "m1", "blog_web", look); got != "first\nprivate-title" {
 		t.Errorf("blog_web has %q", got)
 	}
-	execTask(t, h.s, "m1", "proxy_proxy", "wget -qO- http://web/ && wget -qO- http://built/")
+	execTask(t, h.s, "m1", "proxy_proxy", "wget -qO- http://web/ && wget -qO- http://blog-built-1/")
 	if out, err := fetchOn(t, h.s, "m1", "http://"+h.s.Node(t, "m1").Addr+":8080/"); err != nil {
 		t.Errorf("the published port: %v\n%s", err, out)
 	}

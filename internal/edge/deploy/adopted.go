@@ -10,9 +10,11 @@ import (
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -46,7 +48,8 @@ func (s *readyService) labelBefore(key string) string {
 	return s.before.Spec.Labels[key]
 }
 
-// keepAdoption labels a service that is or was adopted, and keeps it on its host while it needs that.
+// keepAdoption labels a service that is or was adopted, and keeps the name of its container, and its host while it
+// needs that.
 func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 	node, adopts := ready.labelBefore(labels.Adopted), p.o.Adopt != nil && ready.before == nil
 	if adopts {
@@ -57,6 +60,13 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 		return
 	}
 	setLabel(&ready.spec, labels.Adopted, node)
+	networks := slices.Clone(ready.spec.TaskTemplate.Networks)
+	for i, n := range networks {
+		if alias := ComposeName(p.stack.Name, s); alias != "" && len(n.Aliases) > 0 && !slices.Contains(n.Aliases, alias) {
+			networks[i].Aliases = append(slices.Clone(n.Aliases), alias)
+		}
+	}
+	ready.spec.TaskTemplate.Networks = networks
 	placement := *cmp.Or(ready.spec.TaskTemplate.Placement, new(swarm.Placement))
 	hasVolume := slices.ContainsFunc(ready.spec.TaskTemplate.ContainerSpec.Mounts, isNamedVolume)
 	pinsVolume := p.o.Adopt != nil && p.o.Adopt.PinVolumes && hasVolume
@@ -64,6 +74,46 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 		placement.Constraints = append(slices.Clone(placement.Constraints), "node.id=="+node)
 		ready.spec.TaskTemplate.Placement = &placement
 	}
+}
+
+// ComposeName returns the name that Compose generates for the first container of a service, or "" if the files name it.
+func ComposeName(project string, s compose.Service) string {
+	if s.ContainerName != "" {
+		return ""
+	}
+	return project + "-" + s.Key + "-1"
+}
+
+// checkAdoptedName refuses a new stack that is an adopted one under another name, because both would write to the same
+// directories. That happens if Compose was given a project name, and the deployment is not.
+func (p *Deployment) checkAdoptedName(ctx context.Context) error {
+	writes := func(spec swarm.ServiceSpec) (paths []string) {
+		for _, m := range cmp.Or(spec.TaskTemplate.ContainerSpec, new(swarm.ContainerSpec)).Mounts {
+			if m.Type == mount.TypeBind && !m.ReadOnly && strings.HasPrefix(m.Source, p.stack.Dir+"/") {
+				paths = append(paths, m.Source)
+			}
+		}
+		return paths
+	}
+	if p.o.Adopt != nil || !slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return len(writes(s.Spec)) > 0 }) {
+		return nil
+	}
+	adopted, err := p.docker.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("label", labels.Adopted)})
+	if err != nil {
+		return fmt.Errorf("list the adopted services: %w", err)
+	}
+	for _, other := range adopted.Items {
+		stack := other.Spec.Labels[stackname.Label]
+		for _, s := range p.stack.Services {
+			for _, path := range writes(s.Spec) {
+				if other.Spec.Name == stack+"_"+s.Key && slices.Contains(writes(other.Spec), path) {
+					return fmt.Errorf("service %s would write to %s, as %s does: these files belong to stack %s, so add --name %[4]s",
+						s.Spec.Name, path, other.Spec.Name, stack)
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func namesNode(constraint string) bool {

@@ -29,6 +29,11 @@ func (p *Deployment) resolveBinds(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if len(deployed) == 0 {
+		if err := p.checkAdoptedName(ctx); err != nil {
+			return err
+		}
+	}
 	p.keepImportedSockets(deployed)
 	state := p.newProjectState(ctx, deployed)
 	found, err := p.findSources(ctx, &state)

@@ -85,6 +85,19 @@ func withoutBlank(words []string) []string {
 	return words
 }
 
+// ignoresPorts reports whether a container runs without the published ports that it was given.
+func ignoresPorts(c container.InspectResponse) bool {
+	if !c.State.Running || c.State.Restarting || c.HostConfig.NetworkMode.IsHost() || c.NetworkSettings == nil {
+		return false
+	}
+	for port := range c.HostConfig.PortBindings {
+		if len(c.NetworkSettings.Ports[port]) > 0 {
+			return false
+		}
+	}
+	return len(c.HostConfig.PortBindings) > 0
+}
+
 // samePorts reports whether a service publishes the ports of a container. A range lets either engine choose.
 func samePorts(spec swarm.ServiceSpec, host *container.HostConfig) bool {
 	var want, have []string

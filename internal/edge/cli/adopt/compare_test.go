@@ -10,6 +10,20 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
+func TestIgnoresPorts(t *testing.T) {
+	ports := network.PortMap{network.MustParsePort("80/tcp"): {{HostPort: "8080"}}}
+	c := container.InspectResponse{
+		State: &container.State{Running: true}, HostConfig: &container.HostConfig{PortBindings: ports},
+		NetworkSettings: new(container.NetworkSettings),
+	}
+	if !ignoresPorts(c) {
+		t.Error("a port that is not in effect is not found")
+	}
+	if c.NetworkSettings.Ports = ports; ignoresPorts(c) {
+		t.Error("a published port counts as ignored")
+	}
+}
+
 func TestDifferences(t *testing.T) {
 	image := ocispec.ImageConfig{Env: []string{"PATH=/bin"}, Entrypoint: []string{"entry"}, Cmd: []string{"serve"}, User: "app"}
 	type task = swarm.ContainerSpec

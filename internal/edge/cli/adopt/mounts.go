@@ -102,29 +102,13 @@ func (a *Adoption) planAnonymous(ctx context.Context, p *project, s compose.Serv
 	if err != nil {
 		return fmt.Errorf("look at the anonymous volume of %s: %w", id, err)
 	}
-	if found.Files > 0 {
-		name := s.Key + "-" + path.Base(have.Destination)
-		a.add(takeover.Waits, "service", s.Key, "%s is an anonymous volume with files: add `%s:%[1]s` to its volumes and declare %[2]s "+
-			"below the top-level volumes, without running Compose, or pass --discard %s", have.Destination, name, id)
-		return nil
+	state := "with files"
+	if found.Files == 0 {
+		state = "that is empty, but may get files when the container stops" // as that of Redis does
 	}
-	a.empty[id] = append(a.empty[id], have.Name)
-	return nil
-}
-
-// checkStillEmpty fails if a container has written to an anonymous volume since the plan, as Redis does when it stops.
-func (a *Adoption) checkStillEmpty(ctx context.Context) error {
-	for id, names := range a.empty {
-		for _, name := range names {
-			found, err := a.skep.ImportVolume(ctx, a.importStep(skepclient.ImportInspect, name, ""))
-			if err != nil {
-				return fmt.Errorf("look at the anonymous volume of %s: %w", id, err)
-			}
-			if found.Files > 0 {
-				return fmt.Errorf("the anonymous volume of %s has files now: give it a name in the files, or pass --discard %[1]s", id)
-			}
-		}
-	}
+	name := s.Key + "-" + path.Base(have.Destination)
+	a.add(takeover.Waits, "service", s.Key, "%s is an anonymous volume %s: add `%s:%[1]s` to its volumes and declare %[3]s "+
+		"below the top-level volumes, without running Compose, or pass --discard %s", have.Destination, state, name, id)
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 // newNetwork is a network that is external to a project, and that Skep lacks.
@@ -78,6 +79,9 @@ func attaches(s compose.Service, network string) bool {
 // checkName finds the networks in which the name of a container would no longer resolve. A deployment makes container_name
 // an alias only in the stack's own networks.
 func (a *Adoption) checkName(p *project, s compose.Service, c *dockerContainer) {
+	if c.name() == deploy.ComposeName(p.name, s) {
+		return
+	}
 	word := regexp.MustCompile(`(^|[^\w.-])` + regexp.QuoteMeta(c.name()) + `($|[^\w.-])`)
 	for _, attachment := range s.Spec.TaskTemplate.Networks {
 		own := slices.ContainsFunc(p.stack.Networks, func(n compose.Network) bool { return !n.External && n.Spec.Name == attachment.Target })
@@ -91,8 +95,8 @@ func (a *Adoption) checkName(p *project, s compose.Service, c *dockerContainer) 
 		}
 		if i := slices.IndexFunc(a.all, namesIt); i >= 0 {
 			a.add(takeover.Waits, "service", s.Key, "container %s names its container, which Skep does not resolve: %s", a.all[i].name(), advice)
-		} else if !own && slices.Contains(sharedNetworks(c), attachment.Target) {
-			a.add(takeover.Yours, "service", s.Key, "if a configuration file of another project names its container, %s", advice)
+		} else if slices.Contains(sharedNetworks(c), attachment.Target) {
+			a.add(takeover.Yours, "service", s.Key, "if a configuration file names its container, %s", advice)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/labels"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -118,8 +120,6 @@ type Adoption struct {
 	images   map[string]*imageCopy // by their names on Skep
 	volumes  []*volumeCopy
 	networks []newNetwork
-	// empty has the names of the anonymous volumes that have no files, by SERVICE:PATH.
-	empty map[string][]string
 	// deployments are set by Prepare, in the order of the projects.
 	deployments []*deploy.Deployment
 }
@@ -133,7 +133,7 @@ func New(ctx context.Context, docker, node Engine, o Options) (*Adoption, error)
 	if err := checkEngine(docker.Info); err != nil {
 		return nil, err
 	}
-	a := &Adoption{plan: common, deployed: map[string]bool{}, images: map[string]*imageCopy{}, empty: map[string][]string{}}
+	a := &Adoption{plan: common, deployed: map[string]bool{}, images: map[string]*imageCopy{}}
 	for _, p := range a.projects {
 		if err := a.planProject(ctx, p); err != nil {
 			return nil, err
@@ -160,7 +160,10 @@ func checkEngine(info system.Info) error {
 
 func (a *Adoption) planProject(ctx context.Context, p *project) error {
 	if err := p.load(ctx, a.o.Files); err != nil {
-		a.add(takeover.Waits, "project", p.name, "%v; if its files or variables are elsewhere, use --file and --env-file", err)
+		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "variable") {
+			err = fmt.Errorf("%w; if its files or variables are elsewhere, use --file and --env-file", err)
+		}
+		a.add(takeover.Waits, "project", p.name, "%v", err)
 		return nil
 	}
 	if err := a.checkStack(ctx, p); err != nil {
@@ -218,6 +221,10 @@ func (a *Adoption) planService(ctx context.Context, p *project, s compose.Servic
 		if list := differences(s.Spec, c.InspectResponse, image); len(list) > 0 {
 			a.differs(s, strings.Join(list, ", and another "))
 		}
+		if ignoresPorts(c.InspectResponse) {
+			a.add(takeover.Waits, "service", s.Key, "Docker ignores its ports, because its networks are internal, but Skep would publish them: "+
+				"remove them from the files, and apply that with `docker compose -p %s up -d`", p.name)
+		}
 		if err := a.planMounts(ctx, p, s, c); err != nil {
 			return err
 		}
@@ -243,5 +250,5 @@ func (a *Adoption) planService(ctx context.Context, p *project, s compose.Servic
 // differs notes that a service would not get what its container has.
 func (a *Adoption) differs(s compose.Service, what string) {
 	a.add(takeover.Waits, "service", s.Key, "its container has another %s than the files: "+
-		"correct them or their variables, or apply them with `docker compose up -d`", what)
+		"correct them or their variables, or apply them with `docker compose -p %s up -d`", what, s.Spec.Labels[stackname.Label])
 }

@@ -52,9 +52,6 @@ func (a *Adoption) Switch(ctx context.Context) (downtime time.Duration, _ error)
 	if err != nil {
 		return 0, err
 	}
-	if err := a.checkStillEmpty(ctx); err != nil {
-		return 0, err
-	}
 	if err := a.installVolumes(ctx); err != nil {
 		return 0, err
 	}

@@ -215,7 +215,7 @@ func showPlan(a *cmdutil.App, steps []takeover.Step) (todo bool, err error) {
 		todo = todo || s.State == takeover.Copy || s.State == takeover.Start || s.State == takeover.Stop
 		rows = append(rows, []string{string(s.State), s.Kind, s.Name, s.Why})
 	}
-	if len(rows) > 0 {
+	if len(rows) > 0 && !a.JSON {
 		if err := a.Table([]string{"ACTION", "WHAT", "NAME", "WHY"}, rows); err != nil {
 			return false, err
 		}

@@ -182,10 +182,11 @@ func (r *projectRun) adopt(ctx context.Context) error {
 	}
 	downtime, err := plan.Switch(ctx)
 	if err != nil {
-		return cmdutil.Hint(err, "to continue, run the command again; to go back to Docker, run `"+r.again+" --back`")
+		return r.halfDone(ctx, err, "to continue, run the command again; to go back to Docker, run `"+r.again+" --back`")
 	}
-	r.status.say("\nThe project runs on Skep%s. From now on, use `skep deploy`, and turn off whatever runs `docker compose up` for it.\n"+
-		"To go back, with all that was written since: %s --back", after(downtime), r.again)
+	deploys := "`skep deploy --name " + strings.Join(r.o.project.Projects, "` and `skep deploy --name ") + "`"
+	r.status.say("\nThe project runs on Skep%s. From now on, use %s, and turn off whatever runs `docker compose up` for it.\n"+
+		"To go back, with all that was written since: %s --back", after(downtime), deploys, r.again)
 	return r.printSteps(plan.Steps)
 }
 
@@ -200,10 +201,21 @@ func (r *projectRun) back(ctx context.Context) error {
 	defer r.status.clear()
 	downtime, err := plan.Run(ctx)
 	if err != nil {
-		return cmdutil.Hint(err, "to continue, run the command again")
+		return r.halfDone(ctx, err, "to continue, run the command again")
 	}
 	r.status.say("\nThe containers have started on Docker%s.", after(downtime))
 	return r.printSteps(plan.Steps)
+}
+
+// halfDone adds to an error that the project may be down. It prints that after an interrupt, whose error is not shown.
+func (r *projectRun) halfDone(ctx context.Context, err error, next string) error {
+	next = "the project may be DOWN: " + next
+	if ctx.Err() == nil {
+		return cmdutil.Hint(err, next)
+	}
+	r.status.clear()
+	_, _ = fmt.Fprintln(r.a.Err, next) // a write error cannot be reported
+	return err
 }
 
 func after(downtime time.Duration) string {
