@@ -57,7 +57,8 @@ volumes:
 `
 
 const (
-	moveShop = "--project shop --stop-source --start"
+	copyShop = "--project shop --discard writer:/var/lib/postgresql/data" // the volume that its image declares
+	moveShop = copyShop + " --stop-source --start"
 	shopBack = "--project shop --back"
 )
 
@@ -105,7 +106,7 @@ func (h *composeHost) wantRows(t *testing.T, node string) {
 func TestAdoptProject(t *testing.T) {
 	h := startShop(t)
 	h.importing(t, "--dry-run", "--project shop")
-	h.importing(t, "--project shop", "still runs on Docker")
+	h.importing(t, copyShop, "still runs on Docker")
 	h.wantRows(t, "d1")
 	h.importing(t, moveShop, "of downtime")
 	h.wantRows(t, "m1")

@@ -29,7 +29,9 @@ func TestFromV1(t *testing.T) {
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
 		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u), secretVariable,
 		newOldTokenURL(t, u, checkout.Host),
-		newOldPulledImage(t, u), firstStartFault{u}, newOldImport(t, u),
+		newOldPulledImage(t, u),
+		firstStartFault{u},
+		newOldImport(t, u),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}
