@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -164,8 +165,8 @@ func TestReleaseOnFaultyNodeOnly(t *testing.T) {
 				}
 				w.sleep(time.Minute)
 				events, _ := m.timeline()
-				for _, want := range []string{"problem-began: Problem began: " + cause, "node " + m.name + " (node-cannot-start) ×1"} {
-					if strings.Count(strings.Join(events, "\n"), want) != 1 {
+				for _, want := range []string{"Problem began: ", `Problem ended after \w+: `} {
+					if want += regexp.QuoteMeta(cause); len(regexp.MustCompile(want).FindAllString(strings.Join(events, "\n"), -1)) != 1 {
 						t.Errorf("want %q once in:\n%s", want, strings.Join(events, "\n"))
 					}
 				}
