@@ -78,11 +78,10 @@ type VolumeArchive struct {
 
 // ImportVolumeArchive is ImportInstall for a Docker Engine on another host. It reads the data from an uncompressed tar
 // archive of VolumeArchiveRoot. The node's volume stays as it is if the archive is truncated, or reading it fails.
-func (c *Client) ImportVolumeArchive(ctx context.Context, req VolumeArchive, archive io.Reader) error {
+func (c *Client) ImportVolumeArchive(ctx context.Context, req VolumeArchive, archive io.Reader) (*VolumeImportResult, error) {
 	query := params(map[string]any{"volume": req.Volume, "replace": req.Replace})
 	for key, value := range req.Labels {
 		query.Add("label", key+"="+value)
 	}
-	_, err := call[VolumeImportResult](ctx, c, post("/imports/volumes/archive", query, archive))
-	return err
+	return call[VolumeImportResult](ctx, c, post("/imports/volumes/archive", query, archive))
 }

@@ -144,7 +144,8 @@ func (m *Move) sendVolume(ctx context.Context, v skepclient.VolumeArchive, helpe
 	defer data.Content.Close() //nolint:errcheck // only read
 	verified := io.MultiReader(data.Content, finalCheck(func() error { return m.checkIdle(ctx, v.Volume, began) }))
 	counted := &counter{r: verified, report: func(n int64) { m.o.Progress("volume %s: %s", v.Volume, size(n)) }}
-	return skepclient.New(m.to.API).ImportVolumeArchive(ctx, v, counted)
+	_, err = skepclient.New(m.to.API).ImportVolumeArchive(ctx, v, counted)
+	return err
 }
 
 // finalCheck is an empty reader that fails if its function does.
