@@ -41,8 +41,8 @@ func (e *evaluation) siblingExplains(v *service, p *skepv1.Problem) bool {
 	})
 }
 
-// downBefore reports whether a service has had no task since shortly before a time, or lost its node at any time. A service
-// that its own release has broken does not count: releases often change several services at once.
+// downBefore reports whether a service has had no task since shortly before a time, or lost its node at any time. A
+// service that its own release has broken does not count: releases often change several services at once.
 func (e *evaluation) downBefore(v *service, at time.Time) bool {
 	if v.GetHealth() != Down {
 		return false
@@ -55,8 +55,8 @@ func (e *evaluation) downBefore(v *service, at time.Time) bool {
 	return shortlyBefore && e.suspect(v, &skepv1.Problem{Code: v.code, Since: v.GetShortSince()}) == nil
 }
 
-// wasJustDown reports whether all tasks of a service have been replaced around a time, although it had no release: as after
-// a crash, a failover or a restore.
+// wasJustDown reports whether all tasks of a service have been replaced around a time, although it had no release: as
+// after a crash, a failover or a restore.
 func (e *evaluation) wasJustDown(v *service, at time.Time) bool {
 	if v.GetRunning() == 0 || rollout.Replacing(v.rollout) {
 		return false

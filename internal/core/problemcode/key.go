@@ -9,8 +9,8 @@ import (
 
 var digits = regexp.MustCompile(`\d+`)
 
-// Key identifies the problem of one object for as long as it lasts, although its text and its counts change. name is one of
-// the problem's names, or "" if it has none.
+// Key identifies the problem of one object for as long as it lasts, although its text and its counts change. name is
+// one of the problem's names, or "" if it has none.
 func Key(p *skepv1.Problem, name string) string {
 	if name != "" {
 		return family(p.GetCode()) + "/" + name

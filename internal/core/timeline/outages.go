@@ -16,8 +16,8 @@ import (
 // derived from the change itself, because a failover can be over before anything evaluates the swarm's health.
 const ServiceOutage = "service-outage"
 
-// outage notes that a running task was lost with its node, if it was the last one of its service. An outage that the timeline
-// has recorded since a time is the same one.
+// outage notes that a running task was lost with its node, if it was the last one of its service. An outage that the
+// timeline has recorded since a time is the same one.
 func (d *deriver) outage(lost *api.Task, since time.Time) {
 	service := d.state.Service(lost.GetServiceId())
 	if service == nil || model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec()) ||
@@ -50,8 +50,8 @@ func diedInCrash(t *api.Task) bool {
 // reportDelay is how long after its return a node may take to report the tasks that it was lost with.
 const reportDelay = 2 * time.Minute
 
-// undisturbedSince returns since when a running task and its node have been up, as far as the timeline knows, apart from an
-// absence that has just ended.
+// undisturbedSince returns since when a running task and its node have been up, as far as the timeline knows, apart
+// from an absence that has just ended.
 func (d *deriver) undisturbedSince(t *api.Task) time.Time {
 	since := model.StatusTime(t)
 	for _, back := range List(d.state, Query{Type: nodeBack, Node: model.NodeName(d.state.Node(t.GetNodeId())), Since: since}) {

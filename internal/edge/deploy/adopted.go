@@ -131,7 +131,8 @@ func needsHost(spec swarm.ServiceSpec) bool {
 	}
 	hostNetwork := func(n swarm.NetworkAttachmentConfig) bool { return n.Target == "host" }
 	hostPort := func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeHost }
-	return slices.ContainsFunc(spec.TaskTemplate.ContainerSpec.Mounts, hostFiles) || slices.ContainsFunc(spec.TaskTemplate.Networks, hostNetwork) ||
+	task := spec.TaskTemplate
+	return slices.ContainsFunc(task.ContainerSpec.Mounts, hostFiles) || slices.ContainsFunc(task.Networks, hostNetwork) ||
 		spec.EndpointSpec != nil && slices.ContainsFunc(spec.EndpointSpec.Ports, hostPort)
 }
 
@@ -160,8 +161,8 @@ func (p *Deployment) pinAdopted(ctx context.Context, s *readyService) error {
 	return nil
 }
 
-// keepsAdoptedImage gives a service its current image if that is what its tag means, or if it writes data. digests are those
-// that the image has had in registries, since its copy has another.
+// keepsAdoptedImage gives a service its current image if that is what its tag means, or if it writes data. digests are
+// those that the image has had in registries, since its copy has another.
 func (p *Deployment) keepsAdoptedImage(ctx context.Context, s *readyService, digests []string) bool {
 	image := WithTag(s.spec.TaskTemplate.ContainerSpec.Image)
 	sameLine := s.labelBefore(compose.LabelImage) == s.spec.Labels[compose.LabelImage]

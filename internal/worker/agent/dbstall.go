@@ -40,7 +40,7 @@ func (g *stallGuard) do(write func() error) error {
 	case err := <-done:
 		return err
 	case <-timeout.C:
-		g.enqueue(func() { <-done })
+		g.enqueue(func() { <-done }) //nolint:errcheck // the caller has got errDiskHangs
 		return errDiskHangs
 	}
 }

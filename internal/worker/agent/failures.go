@@ -8,9 +8,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// failures tracks failed image pulls, volume mounts or starts. The task fails immediately, so that an update detects it and
-// another node can try, but later tasks that need the same image or volume back off exponentially. The zero value is
-// ready for use and safe for concurrent use.
+// failures tracks failed image pulls, volume mounts or starts. The task fails immediately, so that an update detects it
+// and another node can try, but later tasks that need the same image or volume back off exponentially. The zero value
+// is ready for use and safe for concurrent use.
 type failures struct {
 	lock   sync.Mutex
 	failed map[string]*failure

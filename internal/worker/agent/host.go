@@ -79,7 +79,8 @@ func (h *hostMonitor) fault() string {
 	return h.cause
 }
 
-// writeFailed records a write that has failed for a cause of the node. A known cause is kept, since a probe describes it best.
+// writeFailed records a write that has failed for a cause of the node. A known cause is kept, since a probe describes
+// it best.
 func (h *hostMonitor) writeFailed(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -204,7 +205,7 @@ func (h *hostMonitor) probe(ctx context.Context, p *probes, all bool) error {
 func probeOnce(ctx context.Context, overdue *<-chan error, hangs error, probe func() error) error {
 	if *overdue != nil {
 		select {
-		case <-*overdue:
+		case <-*overdue: //nolint:errcheck // the result is outdated
 			*overdue = nil
 		default:
 			return hangs

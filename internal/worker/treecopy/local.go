@@ -34,7 +34,7 @@ func (stream) Close() error { return nil } // Local.stop closes the pipes
 // NewLocal begins a copy into a directory that exists, and that may hold an earlier copy. It fails when less than reserve
 // bytes are free there. The caller must call Close.
 func NewLocal(from, to string, reserve uint64) *Local {
-	ctx, cancel := context.WithCancelCause(context.Background()) // it outlives the requests for its rounds
+	ctx, cancel := context.WithCancelCause(context.Background()) //nolint:forbidigo // it outlives the requests for its rounds
 	requests, request := io.Pipe()
 	changes, change := io.Pipe()
 	replies, reply := io.Pipe()

@@ -151,7 +151,7 @@ func (c *dockerContainer) writesHostFiles() bool {
 func skepHasContainers() bool {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is valid
 	return slices.ContainsFunc(files, func(file string) bool {
-		line, _ := os.ReadFile(file) //nolint:gosec // a process may have ended
+		line, _ := os.ReadFile(file) // a process may have ended
 		program, _, _ := strings.Cut(string(line), "\x00")
 		return filepath.Base(program) == "containerd-shim-skep-v1"
 	})

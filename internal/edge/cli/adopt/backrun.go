@@ -50,7 +50,8 @@ func (r *Return) Run(ctx context.Context) (downtime time.Duration, _ error) {
 	return time.Since(began), r.cancelCopies(ctx)
 }
 
-// removeStacks removes the stacks from Skep, and waits until none of their containers runs on this node. Their volumes stay.
+// removeStacks removes the stacks from Skep, and waits until none of their containers runs on this node. Their volumes
+// stay.
 func (r *Return) removeStacks(ctx context.Context) error {
 	if r.skep == nil {
 		return nil

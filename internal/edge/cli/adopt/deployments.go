@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
-// prepareDeployment returns the deployment of a project once the swarm has accepted its plan, and has a node for each of its
-// services. It changes nothing. With pin, services that have volumes are constrained to this node.
+// prepareDeployment returns the deployment of a project once the swarm has accepted its plan, and has a node for each
+// of its services. It changes nothing. With pin, services that have volumes are constrained to this node.
 func (a *Adoption) prepareDeployment(ctx context.Context, p *project, o deploy.Options, pin bool) (*deploy.Deployment, error) {
 	stack, err := compose.Load(ctx, p.files) // a deployment modifies its stack
 	if err != nil {

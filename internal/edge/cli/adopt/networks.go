@@ -101,7 +101,8 @@ func (a *Adoption) checkName(p *project, s compose.Service, c *dockerContainer) 
 	}
 }
 
-// planExternal plans to create an external network: as another of the projects defines it, or else as an attachable overlay.
+// planExternal plans to create an external network: as another of the projects defines it, or else as an attachable
+// overlay.
 func (a *Adoption) planExternal(ctx context.Context, n compose.Network) error {
 	name := n.Spec.Name
 	if !n.External || slices.ContainsFunc(a.networks, func(planned newNetwork) bool { return planned.name == name }) {

@@ -93,7 +93,7 @@ func TestManagerChoice(t *testing.T) {
 		{"dead a", 1, "switched to the manager at"},
 		{"worker a", 1, "it is not a manager"},
 		{"leaderless dead a", 2, "it has no leader"},
-		{"dead leaderless leaderless", 1, "it has no leader"},
+		{"dead leaderless leaderless", 1, "it has no leader"}, //nolint:dupword // two such managers
 		{"dead worker", -1, "no manager is available"},
 		{"dead stranger", -1, "cannot be verified"},
 		{"stranger leaderless", 1, "cannot be verified"},

@@ -173,11 +173,11 @@ func (r *projectRun) adopt(ctx context.Context) error {
 		return cmdutil.Hint(err, "no container was stopped; to continue, run the command again")
 	}
 	if !r.o.Start {
-		discards := ""
+		var flags []string
 		for _, id := range r.o.project.Discard {
-			discards += " " + takeover.Shell([]string{"--discard", id})
+			flags = append(flags, "--discard", id)
 		}
-		r.status.say("\nThe project still runs on Docker. To move it: %s%s --stop-source --start", r.again, discards)
+		r.status.say("\nThe project still runs on Docker. To move it: %s %s", r.again, takeover.Shell(append(flags, "--stop-source", "--start")))
 		return r.printSteps(plan.Steps)
 	}
 	downtime, err := plan.Switch(ctx)

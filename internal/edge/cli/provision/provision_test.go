@@ -21,7 +21,7 @@ func fakeHost(t *testing.T) Host {
 	t.Helper()
 	dir := t.TempDir()
 	for name, script := range map[string]string{
-		"ssh": `[ "$1" != -G ] || exit; for last; do :; done; exec sh -c "$last"`, "id": "echo 0", "skep": "", "curl": "echo echo " + deb,
+		"ssh": `[ "$1" != -G ] || exit; for last; do :; done; exec sh -c "$last"`, "id": "echo 0", "skep": "", "curl": "echo 'echo' " + deb,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 			t.Fatal(err)

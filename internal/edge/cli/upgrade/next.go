@@ -101,7 +101,8 @@ func Obstacle(v View) string {
 	return ""
 }
 
-// NeedsAllServices reports whether the upgrade begins only if all services work, because an earlier run may have broken one.
+// NeedsAllServices reports whether the upgrade begins only if all services work, because an earlier run may have broken
+// one.
 func (v View) NeedsAllServices() bool {
 	isUpgraded := func(n Node) bool { return !n.Engine && n.Version == v.Target }
 	isResumed := slices.ContainsFunc(v.Nodes, isUpgraded) && Names(Plan(v.Target, v.Nodes), Install) != nil

@@ -24,7 +24,8 @@ const (
 
 var _ runtime.HostProber = (*Engine)(nil)
 
-// ProbeDisk implements runtime.HostProber. The file is removed before the kernel writes it out, so an idle disk stays idle.
+// ProbeDisk implements runtime.HostProber. The file is removed before the kernel writes it out, so an idle disk stays
+// idle.
 func (e *Engine) ProbeDisk() error {
 	err := probeWrite(e.cfg.Root, probeSize)
 	errno, _ := errors.AsType[unix.Errno](err)

@@ -32,8 +32,8 @@ const comparedLabel = "skep.compared"
 var errNotRepaired = errors.New("its unpacked files may be damaged, and were not repaired")
 
 // repairLayers repairs those unpacked layers of an image that are older than its transfer, which began at a time, and were
-// not checked within recheck. The caller holds a lease. It returns the failure of a repair that a user has requested. Other
-// failures are only logged, because the image may be intact, and must then keep starting tasks.
+// not checked within recheck. The caller holds a lease. It returns the failure of a repair that a user has requested.
+// Other failures are only logged, because the image may be intact, and must then keep starting tasks.
 func (s *Store) repairLayers(ctx context.Context, i *Image, began time.Time, recheck time.Duration) error {
 	err := s.repairOldLayers(ctx, i, began, recheck)
 	if errors.Is(err, errNotRepaired) && recheck == recheckOnRequest {

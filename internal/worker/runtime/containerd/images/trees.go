@@ -58,11 +58,11 @@ func restoreTree(ctx context.Context, intact, damaged string) (restored int, _ e
 			return ctx.Err()
 		}
 		if !sameType {
-			if err := os.RemoveAll(to); err != nil {
+			if err := os.RemoveAll(to); err != nil { //nolint:gosec // no container can write to a layer
 				return err
 			}
 		}
-		if err := os.Rename(from, to); err != nil {
+		if err := os.Rename(from, to); err != nil { //nolint:gosec // no container can write to a layer
 			return err
 		}
 		if restored++; entry.IsDir() {

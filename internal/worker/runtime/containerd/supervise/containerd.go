@@ -123,7 +123,7 @@ func (c *Containerd) Start(ctx context.Context) error {
 func (c *Containerd) killIfHung(ctx context.Context) error {
 	p, err := process.Find(c.pid())
 	if err != nil || time.Since(c.silent) < startTimeout {
-		return nil //nolint:nilerr // it has ended
+		return nil // it has ended
 	}
 	c.cfg.Log.LogAttrs(ctx, slog.LevelError, "killing containerd, which does not answer", slog.Int("pid", p.PID))
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)

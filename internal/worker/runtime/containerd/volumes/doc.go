@@ -11,7 +11,8 @@
 // and removals away from it, and describe.go and contents.go answer the leader and the backups. room.go lets a volume
 // leave a full disk. owndisk.go and stash.go replace a volume that has a file system of its own.
 //
-// Docker's volumes: import.go copies and installs them, importreturn.go gives them back, and localcopies.go runs the rounds.
+// Docker's volumes: import.go copies and installs them, importreturn.go gives them back, and localcopies.go runs the
+// rounds.
 //
 // Standby copies: capture.go reads the source, standby.go receives and seals, and trim.go deletes the unsealed directory.
 // manifests.go stores checksums and damage, which scrub.go finds in the background and verify.go before a failover.

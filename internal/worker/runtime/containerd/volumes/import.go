@@ -43,7 +43,7 @@ func (s *Store) ImportVolume(ctx context.Context, req *client.VolumeImport) (*cl
 	}
 	defer unlock()
 	result := new(client.VolumeImportResult)
-	switch req.Action { //nolint:exhaustive // ImportInspect is done
+	switch req.Action {
 	case client.ImportCopy:
 		err = s.copyImport(ctx, req)
 	case client.ImportInstall:

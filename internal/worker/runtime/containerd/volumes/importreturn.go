@@ -25,8 +25,8 @@ const (
 	keptSuffix = ".before-skep-"
 )
 
-// returnImport runs one round of the copy of a volume to Docker. For client.ImportReturn, it then gives that copy to Docker,
-// and returns where the former data is.
+// returnImport runs one round of the copy of a volume to Docker. For client.ImportReturn, it then gives that copy to
+// Docker, and returns where the former data is.
 func (s *Store) returnImport(ctx context.Context, req *client.VolumeImport) (kept string, _ error) {
 	data, err := dockerData(req)
 	if err != nil {
@@ -72,8 +72,8 @@ func (s *Store) returnImport(ctx context.Context, req *client.VolumeImport) (kep
 	return kept, s.wrote(atomicfile.Write(filepath.Join(s.dir(req.Volume), untouchedFile), nil, 0o600))
 }
 
-// exchange puts a directory in the place of Docker's data, and returns where that is now. The copy first gets the name that
-// the former data will have: after a crash, no later round can take that data for its own copy and overwrite it.
+// exchange puts a directory in the place of Docker's data, and returns where that is now. The copy first gets the name
+// that the former data will have: after a crash, no later round can take that data for its own copy and overwrite it.
 func (s *Store) exchange(returning, data string) (kept string, _ error) {
 	kept = data + keptSuffix + time.Now().UTC().Format("20060102-150405.000")
 	if err := s.rename(returning, kept); err != nil {
