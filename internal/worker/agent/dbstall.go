@@ -9,7 +9,7 @@ import (
 // ready for use and safe for concurrent use.
 type stallGuard struct {
 	mu sync.Mutex
-	// overdue is closed when the last write that nobody waits for has ended; nil if there has been none.
+	// overdue is closed when the last write that has timed out has ended; nil if there has been none.
 	overdue chan struct{}
 }
 

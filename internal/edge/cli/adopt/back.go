@@ -31,7 +31,7 @@ type Return struct {
 	volumes []skepclient.VolumeImport
 }
 
-// NewReturn plans the way back, and changes nothing. With discard, Docker keeps the data that it has, and node may be the
+// NewReturn plans the rollback, and changes nothing. With discard, Docker keeps the data that it has, and node may be the
 // zero Engine.
 func NewReturn(ctx context.Context, docker, node Engine, o Options, discard bool) (*Return, error) {
 	common, err := newPlan(ctx, docker, node, o)
@@ -101,7 +101,8 @@ func (r *Return) checkNeighbors(ctx context.Context, leaving []swarm.Service) er
 			continue
 		}
 		for _, s := range leaving {
-			volume, network := overlap(volumesOf(s), volumesOf(other)), overlap(networksOf(s), networksOf(other))
+			volume := overlap(takeover.VolumesOf(&s), takeover.VolumesOf(&other))
+			network := overlap(networksOf(s), networksOf(other))
 			switch {
 			case (volume || network) && other.Spec.Labels[labels.Adopted] != "":
 				r.add(takeover.Waits, "stack", stack, "it shares a volume or a network with the project: add --project %s", stack)
@@ -117,17 +118,6 @@ func (r *Return) checkNeighbors(ctx context.Context, leaving []swarm.Service) er
 
 func overlap(a, b []string) bool {
 	return slices.ContainsFunc(a, func(name string) bool { return slices.Contains(b, name) })
-}
-
-func volumesOf(s swarm.Service) (names []string) {
-	if task := s.Spec.TaskTemplate.ContainerSpec; task != nil {
-		for _, m := range task.Mounts {
-			if m.Type == mount.TypeVolume && m.Source != "" {
-				names = append(names, m.Source)
-			}
-		}
-	}
-	return names
 }
 
 // networksOf returns the IDs of a service's overlay networks, other than the ingress network.

@@ -23,7 +23,7 @@ import (
 // keep is the state of a step about something that stays as it is, and that the tasks use too.
 const keep takeover.State = "keep"
 
-// Options configure an adoption, or the way back.
+// Options configure an adoption, or its rollback.
 type Options struct {
 	// Projects are the names of the projects, which move together.
 	Projects []string

@@ -145,7 +145,7 @@ func wantsTasks(spec *swarm.ServiceSpec) bool {
 
 // mountsVolume reports whether tasks of a service may mount a volume.
 func mountsVolume(s *swarm.Service, name string) bool {
-	return slices.ContainsFunc(volumesOf(s), func(source string) bool { return namesVolume(s, source, name) })
+	return slices.ContainsFunc(VolumesOf(s), func(source string) bool { return namesVolume(s, source, name) })
 }
 
 var (
@@ -170,7 +170,7 @@ func namesVolume(s *swarm.Service, source, name string) bool {
 // localVolumes returns the volumes of a service that exist on one host only. Those backed by a mount or a driver are
 // available wherever the service runs.
 func localVolumes(s *swarm.Service) []string {
-	return slices.DeleteFunc(volumesOf(s), func(name string) bool {
+	return slices.DeleteFunc(VolumesOf(s), func(name string) bool {
 		return slices.ContainsFunc(s.Spec.TaskTemplate.ContainerSpec.Mounts, func(o mount.Mount) bool {
 			if o.Source != name || o.VolumeOptions == nil || o.VolumeOptions.DriverConfig == nil {
 				return false
@@ -181,8 +181,8 @@ func localVolumes(s *swarm.Service) []string {
 	})
 }
 
-// volumesOf returns the names of the volumes that a service's tasks share.
-func volumesOf(s *swarm.Service) (out []string) {
+// VolumesOf returns the names of the volumes that a service's tasks share.
+func VolumesOf(s *swarm.Service) (out []string) {
 	if s.Spec.TaskTemplate.ContainerSpec == nil {
 		return nil
 	}
