@@ -77,7 +77,7 @@ func (x HTTPSKeys_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HTTPSKeys_Change.Descriptor instead.
 func (HTTPSKeys_Change) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // HTTPSSettings is the payload of the resource of kind skep.https.
@@ -98,7 +98,9 @@ type HTTPSSettings struct {
 	PublicPort     uint32   `protobuf:"varint,8,opt,name=public_port,json=publicPort,proto3" json:"public_port,omitempty"`
 	TrustedHeaders []string `protobuf:"bytes,9,rep,name=trusted_headers,json=trustedHeaders,proto3" json:"trusted_headers,omitempty"`
 	// The default of the label skep.https.on-errors; empty for report.
-	OnErrors      string `protobuf:"bytes,10,opt,name=on_errors,json=onErrors,proto3" json:"on_errors,omitempty"`
+	OnErrors string `protobuf:"bytes,10,opt,name=on_errors,json=onErrors,proto3" json:"on_errors,omitempty"`
+	// Unset unless managers serve the web UI at a name.
+	Ui            *UISettings `protobuf:"bytes,11,opt,name=ui,proto3" json:"ui,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,6 +205,218 @@ func (x *HTTPSSettings) GetOnErrors() string {
 	return ""
 }
 
+func (x *HTTPSSettings) GetUi() *UISettings {
+	if x != nil {
+		return x.Ui
+	}
+	return nil
+}
+
+// UISettings say how managers serve the web UI through their routers.
+type UISettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host name, in the form of the hosts of routes.
+	Host string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	// The address ranges, in CIDR form, of the clients that may use the pages; empty for all.
+	Allow []string `protobuf:"bytes,2,rep,name=allow,proto3" json:"allow,omitempty"`
+	// If true, the name serves only the webhooks of git stacks.
+	HooksOnly     bool `protobuf:"varint,3,opt,name=hooks_only,json=hooksOnly,proto3" json:"hooks_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UISettings) Reset() {
+	*x = UISettings{}
+	mi := &file_skep_v1_https_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UISettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UISettings) ProtoMessage() {}
+
+func (x *UISettings) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UISettings.ProtoReflect.Descriptor instead.
+func (*UISettings) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *UISettings) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *UISettings) GetAllow() []string {
+	if x != nil {
+		return x.Allow
+	}
+	return nil
+}
+
+func (x *UISettings) GetHooksOnly() bool {
+	if x != nil {
+		return x.HooksOnly
+	}
+	return false
+}
+
+type ServeUIRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset to stop serving.
+	Ui *UISettings `protobuf:"bytes,1,opt,name=ui,proto3" json:"ui,omitempty"`
+	// If true, change nothing and describe the current settings.
+	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServeUIRequest) Reset() {
+	*x = ServeUIRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServeUIRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServeUIRequest) ProtoMessage() {}
+
+func (x *ServeUIRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServeUIRequest.ProtoReflect.Descriptor instead.
+func (*ServeUIRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ServeUIRequest) GetUi() *UISettings {
+	if x != nil {
+		return x.Ui
+	}
+	return nil
+}
+
+func (x *ServeUIRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type ServeUIResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ui    *UISettings            `protobuf:"bytes,1,opt,name=ui,proto3" json:"ui,omitempty"`
+	// The URL of the sign-in page.
+	Url string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	// The addresses of the managers that route.
+	Addresses []string `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The value of a CAA record that admits only this swarm's ACME account; empty while it has none.
+	Caa           string             `protobuf:"bytes,4,opt,name=caa,proto3" json:"caa,omitempty"`
+	Certificate   *CertificateStatus `protobuf:"bytes,5,opt,name=certificate,proto3" json:"certificate,omitempty"`
+	Warnings      []string           `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServeUIResponse) Reset() {
+	*x = ServeUIResponse{}
+	mi := &file_skep_v1_https_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServeUIResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServeUIResponse) ProtoMessage() {}
+
+func (x *ServeUIResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServeUIResponse.ProtoReflect.Descriptor instead.
+func (*ServeUIResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ServeUIResponse) GetUi() *UISettings {
+	if x != nil {
+		return x.Ui
+	}
+	return nil
+}
+
+func (x *ServeUIResponse) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *ServeUIResponse) GetAddresses() []string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *ServeUIResponse) GetCaa() string {
+	if x != nil {
+		return x.Caa
+	}
+	return ""
+}
+
+func (x *ServeUIResponse) GetCertificate() *CertificateStatus {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *ServeUIResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // ACMESettings say where and how certificates are ordered. Their secrets are in HTTPSKeys.
 type ACMESettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -232,7 +446,7 @@ type ACMESettings struct {
 
 func (x *ACMESettings) Reset() {
 	*x = ACMESettings{}
-	mi := &file_skep_v1_https_proto_msgTypes[1]
+	mi := &file_skep_v1_https_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -244,7 +458,7 @@ func (x *ACMESettings) String() string {
 func (*ACMESettings) ProtoMessage() {}
 
 func (x *ACMESettings) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[1]
+	mi := &file_skep_v1_https_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -257,7 +471,7 @@ func (x *ACMESettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMESettings.ProtoReflect.Descriptor instead.
 func (*ACMESettings) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ACMESettings) GetDirectory() string {
@@ -368,7 +582,7 @@ type EnableHTTPSRequest struct {
 
 func (x *EnableHTTPSRequest) Reset() {
 	*x = EnableHTTPSRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[2]
+	mi := &file_skep_v1_https_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +594,7 @@ func (x *EnableHTTPSRequest) String() string {
 func (*EnableHTTPSRequest) ProtoMessage() {}
 
 func (x *EnableHTTPSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[2]
+	mi := &file_skep_v1_https_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +607,7 @@ func (x *EnableHTTPSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableHTTPSRequest.ProtoReflect.Descriptor instead.
 func (*EnableHTTPSRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *EnableHTTPSRequest) GetConstraints() *EnableHTTPSRequest_Values {
@@ -535,7 +749,7 @@ type EnableHTTPSResponse struct {
 
 func (x *EnableHTTPSResponse) Reset() {
 	*x = EnableHTTPSResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[3]
+	mi := &file_skep_v1_https_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +761,7 @@ func (x *EnableHTTPSResponse) String() string {
 func (*EnableHTTPSResponse) ProtoMessage() {}
 
 func (x *EnableHTTPSResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[3]
+	mi := &file_skep_v1_https_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +774,7 @@ func (x *EnableHTTPSResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableHTTPSResponse.ProtoReflect.Descriptor instead.
 func (*EnableHTTPSResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *EnableHTTPSResponse) GetSettings() *HTTPSSettings {
@@ -601,7 +815,7 @@ type DisableHTTPSRequest struct {
 
 func (x *DisableHTTPSRequest) Reset() {
 	*x = DisableHTTPSRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[4]
+	mi := &file_skep_v1_https_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +827,7 @@ func (x *DisableHTTPSRequest) String() string {
 func (*DisableHTTPSRequest) ProtoMessage() {}
 
 func (x *DisableHTTPSRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[4]
+	mi := &file_skep_v1_https_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +840,7 @@ func (x *DisableHTTPSRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableHTTPSRequest.ProtoReflect.Descriptor instead.
 func (*DisableHTTPSRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DisableHTTPSRequest) GetForce() bool {
@@ -646,7 +860,7 @@ type DisableHTTPSResponse struct {
 
 func (x *DisableHTTPSResponse) Reset() {
 	*x = DisableHTTPSResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[5]
+	mi := &file_skep_v1_https_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -658,7 +872,7 @@ func (x *DisableHTTPSResponse) String() string {
 func (*DisableHTTPSResponse) ProtoMessage() {}
 
 func (x *DisableHTTPSResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[5]
+	mi := &file_skep_v1_https_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -671,7 +885,7 @@ func (x *DisableHTTPSResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisableHTTPSResponse.ProtoReflect.Descriptor instead.
 func (*DisableHTTPSResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DisableHTTPSResponse) GetServices() []string {
@@ -692,7 +906,7 @@ type RenewCertificatesRequest struct {
 
 func (x *RenewCertificatesRequest) Reset() {
 	*x = RenewCertificatesRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[6]
+	mi := &file_skep_v1_https_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +918,7 @@ func (x *RenewCertificatesRequest) String() string {
 func (*RenewCertificatesRequest) ProtoMessage() {}
 
 func (x *RenewCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[6]
+	mi := &file_skep_v1_https_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +931,7 @@ func (x *RenewCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*RenewCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RenewCertificatesRequest) GetHost() string {
@@ -744,7 +958,7 @@ type RenewCertificatesResponse struct {
 
 func (x *RenewCertificatesResponse) Reset() {
 	*x = RenewCertificatesResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[7]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +970,7 @@ func (x *RenewCertificatesResponse) String() string {
 func (*RenewCertificatesResponse) ProtoMessage() {}
 
 func (x *RenewCertificatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[7]
+	mi := &file_skep_v1_https_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +983,7 @@ func (x *RenewCertificatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewCertificatesResponse.ProtoReflect.Descriptor instead.
 func (*RenewCertificatesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RenewCertificatesResponse) GetCertificates() []*CertificateStatus {
@@ -789,7 +1003,7 @@ type RenewAccountRequest struct {
 
 func (x *RenewAccountRequest) Reset() {
 	*x = RenewAccountRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[8]
+	mi := &file_skep_v1_https_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +1015,7 @@ func (x *RenewAccountRequest) String() string {
 func (*RenewAccountRequest) ProtoMessage() {}
 
 func (x *RenewAccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[8]
+	mi := &file_skep_v1_https_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +1028,7 @@ func (x *RenewAccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAccountRequest.ProtoReflect.Descriptor instead.
 func (*RenewAccountRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RenewAccountRequest) GetReplace() bool {
@@ -836,7 +1050,7 @@ type RenewAccountResponse struct {
 
 func (x *RenewAccountResponse) Reset() {
 	*x = RenewAccountResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[9]
+	mi := &file_skep_v1_https_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +1062,7 @@ func (x *RenewAccountResponse) String() string {
 func (*RenewAccountResponse) ProtoMessage() {}
 
 func (x *RenewAccountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[9]
+	mi := &file_skep_v1_https_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +1075,7 @@ func (x *RenewAccountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewAccountResponse.ProtoReflect.Descriptor instead.
 func (*RenewAccountResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RenewAccountResponse) GetAccount() string {
@@ -886,7 +1100,7 @@ type GetLocalRootRequest struct {
 
 func (x *GetLocalRootRequest) Reset() {
 	*x = GetLocalRootRequest{}
-	mi := &file_skep_v1_https_proto_msgTypes[10]
+	mi := &file_skep_v1_https_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1112,7 @@ func (x *GetLocalRootRequest) String() string {
 func (*GetLocalRootRequest) ProtoMessage() {}
 
 func (x *GetLocalRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[10]
+	mi := &file_skep_v1_https_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1125,7 @@ func (x *GetLocalRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLocalRootRequest.ProtoReflect.Descriptor instead.
 func (*GetLocalRootRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
 }
 
 type GetLocalRootResponse struct {
@@ -924,7 +1138,7 @@ type GetLocalRootResponse struct {
 
 func (x *GetLocalRootResponse) Reset() {
 	*x = GetLocalRootResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[11]
+	mi := &file_skep_v1_https_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1150,7 @@ func (x *GetLocalRootResponse) String() string {
 func (*GetLocalRootResponse) ProtoMessage() {}
 
 func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[11]
+	mi := &file_skep_v1_https_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1163,7 @@ func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLocalRootResponse.ProtoReflect.Descriptor instead.
 func (*GetLocalRootResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetLocalRootResponse) GetCertificate() string {
@@ -977,7 +1191,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_skep_v1_https_proto_msgTypes[12]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1203,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[12]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1216,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CertificateStatus) GetHost() string {
@@ -1061,7 +1275,7 @@ type HTTPSKeys struct {
 
 func (x *HTTPSKeys) Reset() {
 	*x = HTTPSKeys{}
-	mi := &file_skep_v1_https_proto_msgTypes[13]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1287,7 @@ func (x *HTTPSKeys) String() string {
 func (*HTTPSKeys) ProtoMessage() {}
 
 func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[13]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1300,7 @@ func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HTTPSKeys.ProtoReflect.Descriptor instead.
 func (*HTTPSKeys) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HTTPSKeys) GetLocalRoot() []byte {
@@ -1167,7 +1381,7 @@ type ACMEAccount struct {
 
 func (x *ACMEAccount) Reset() {
 	*x = ACMEAccount{}
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1179,7 +1393,7 @@ func (x *ACMEAccount) String() string {
 func (*ACMEAccount) ProtoMessage() {}
 
 func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1192,7 +1406,7 @@ func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount.ProtoReflect.Descriptor instead.
 func (*ACMEAccount) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ACMEAccount) GetDirectory() string {
@@ -1274,7 +1488,7 @@ type HostCertificate struct {
 
 func (x *HostCertificate) Reset() {
 	*x = HostCertificate{}
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1500,7 @@ func (x *HostCertificate) String() string {
 func (*HostCertificate) ProtoMessage() {}
 
 func (x *HostCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1513,7 @@ func (x *HostCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate.ProtoReflect.Descriptor instead.
 func (*HostCertificate) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HostCertificate) GetHost() string {
@@ -1403,7 +1617,7 @@ type EnableHTTPSRequest_Values struct {
 
 func (x *EnableHTTPSRequest_Values) Reset() {
 	*x = EnableHTTPSRequest_Values{}
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1629,7 @@ func (x *EnableHTTPSRequest_Values) String() string {
 func (*EnableHTTPSRequest_Values) ProtoMessage() {}
 
 func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1642,7 @@ func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnableHTTPSRequest_Values.ProtoReflect.Descriptor instead.
 func (*EnableHTTPSRequest_Values) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{2, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *EnableHTTPSRequest_Values) GetValues() []string {
@@ -1450,7 +1664,7 @@ type ACMEAccount_Order struct {
 
 func (x *ACMEAccount_Order) Reset() {
 	*x = ACMEAccount_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1462,7 +1676,7 @@ func (x *ACMEAccount_Order) String() string {
 func (*ACMEAccount_Order) ProtoMessage() {}
 
 func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1475,7 +1689,7 @@ func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount_Order.ProtoReflect.Descriptor instead.
 func (*ACMEAccount_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{14, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{17, 0}
 }
 
 func (x *ACMEAccount_Order) GetAt() *timestamppb.Timestamp {
@@ -1514,7 +1728,7 @@ type HostCertificate_Issued struct {
 
 func (x *HostCertificate_Issued) Reset() {
 	*x = HostCertificate_Issued{}
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +1740,7 @@ func (x *HostCertificate_Issued) String() string {
 func (*HostCertificate_Issued) ProtoMessage() {}
 
 func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +1753,7 @@ func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Issued.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Issued) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 0}
 }
 
 func (x *HostCertificate_Issued) GetChain() []byte {
@@ -1627,7 +1841,7 @@ type HostCertificate_Order struct {
 
 func (x *HostCertificate_Order) Reset() {
 	*x = HostCertificate_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1853,7 @@ func (x *HostCertificate_Order) String() string {
 func (*HostCertificate_Order) ProtoMessage() {}
 
 func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1866,7 @@ func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Order.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 1}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 1}
 }
 
 func (x *HostCertificate_Order) GetKey() []byte {
@@ -1736,7 +1950,7 @@ type HostCertificate_Failure struct {
 
 func (x *HostCertificate_Failure) Reset() {
 	*x = HostCertificate_Failure{}
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1748,7 +1962,7 @@ func (x *HostCertificate_Failure) String() string {
 func (*HostCertificate_Failure) ProtoMessage() {}
 
 func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1761,7 +1975,7 @@ func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Failure.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Failure) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 2}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 2}
 }
 
 func (x *HostCertificate_Failure) GetCount() uint32 {
@@ -1844,7 +2058,7 @@ type HostCertificate_ChallengeError struct {
 
 func (x *HostCertificate_ChallengeError) Reset() {
 	*x = HostCertificate_ChallengeError{}
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2070,7 @@ func (x *HostCertificate_ChallengeError) String() string {
 func (*HostCertificate_ChallengeError) ProtoMessage() {}
 
 func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2083,7 @@ func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_ChallengeError.ProtoReflect.Descriptor instead.
 func (*HostCertificate_ChallengeError) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 3}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 3}
 }
 
 func (x *HostCertificate_ChallengeError) GetChallenge() string {
@@ -1901,7 +2115,7 @@ type HostCertificate_Lookup struct {
 
 func (x *HostCertificate_Lookup) Reset() {
 	*x = HostCertificate_Lookup{}
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2127,7 @@ func (x *HostCertificate_Lookup) String() string {
 func (*HostCertificate_Lookup) ProtoMessage() {}
 
 func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2140,7 @@ func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Lookup.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Lookup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 4}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 4}
 }
 
 func (x *HostCertificate_Lookup) GetAddresses() []string {
@@ -1964,7 +2178,7 @@ type HostCertificate_TXT struct {
 
 func (x *HostCertificate_TXT) Reset() {
 	*x = HostCertificate_TXT{}
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2190,7 @@ func (x *HostCertificate_TXT) String() string {
 func (*HostCertificate_TXT) ProtoMessage() {}
 
 func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2203,7 @@ func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_TXT.ProtoReflect.Descriptor instead.
 func (*HostCertificate_TXT) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15, 5}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 5}
 }
 
 func (x *HostCertificate_TXT) GetName() string {
@@ -2024,7 +2238,7 @@ var File_skep_v1_https_proto protoreflect.FileDescriptor
 
 const file_skep_v1_https_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe9\x02\n" +
+	"\x13skep/v1/https.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x8e\x03\n" +
 	"\rHTTPSSettings\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12 \n" +
 	"\vconstraints\x18\x02 \x03(\tR\vconstraints\x12\x1b\n" +
@@ -2038,7 +2252,24 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"publicPort\x12'\n" +
 	"\x0ftrusted_headers\x18\t \x03(\tR\x0etrustedHeaders\x12\x1b\n" +
 	"\ton_errors\x18\n" +
-	" \x01(\tR\bonErrors\"\xc2\x02\n" +
+	" \x01(\tR\bonErrors\x12#\n" +
+	"\x02ui\x18\v \x01(\v2\x13.skep.v1.UISettingsR\x02ui\"U\n" +
+	"\n" +
+	"UISettings\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
+	"\x05allow\x18\x02 \x03(\tR\x05allow\x12\x1d\n" +
+	"\n" +
+	"hooks_only\x18\x03 \x01(\bR\thooksOnly\"N\n" +
+	"\x0eServeUIRequest\x12#\n" +
+	"\x02ui\x18\x01 \x01(\v2\x13.skep.v1.UISettingsR\x02ui\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xd2\x01\n" +
+	"\x0fServeUIResponse\x12#\n" +
+	"\x02ui\x18\x01 \x01(\v2\x13.skep.v1.UISettingsR\x02ui\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1c\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\x12\x10\n" +
+	"\x03caa\x18\x04 \x01(\tR\x03caa\x12<\n" +
+	"\vcertificate\x18\x05 \x01(\v2\x1a.skep.v1.CertificateStatusR\vcertificate\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xc2\x02\n" +
 	"\fACMESettings\x12\x1c\n" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\tR\x04root\x12\x1c\n" +
@@ -2222,7 +2453,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x127\n" +
 	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\x95\x04\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error2\xec\x04\n" +
 	"\x05HTTPS\x12a\n" +
 	"\vEnableHTTPS\x12\x1b.skep.v1.EnableHTTPSRequest\x1a\x1c.skep.v1.EnableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
@@ -2231,6 +2462,8 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x11RenewCertificates\x12!.skep.v1.RenewCertificatesRequest\x1a\".skep.v1.RenewCertificatesResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12d\n" +
 	"\fRenewAccount\x12\x1c.skep.v1.RenewAccountRequest\x1a\x1d.skep.v1.RenewAccountResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12U\n" +
+	"\aServeUI\x12\x17.skep.v1.ServeUIRequest\x1a\x18.skep.v1.ServeUIResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12f\n" +
 	"\fGetLocalRoot\x12\x1c.skep.v1.GetLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
@@ -2248,83 +2481,92 @@ func file_skep_v1_https_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_https_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_skep_v1_https_proto_goTypes = []any{
 	(HTTPSKeys_Change)(0),                  // 0: skep.v1.HTTPSKeys.Change
 	(*HTTPSSettings)(nil),                  // 1: skep.v1.HTTPSSettings
-	(*ACMESettings)(nil),                   // 2: skep.v1.ACMESettings
-	(*EnableHTTPSRequest)(nil),             // 3: skep.v1.EnableHTTPSRequest
-	(*EnableHTTPSResponse)(nil),            // 4: skep.v1.EnableHTTPSResponse
-	(*DisableHTTPSRequest)(nil),            // 5: skep.v1.DisableHTTPSRequest
-	(*DisableHTTPSResponse)(nil),           // 6: skep.v1.DisableHTTPSResponse
-	(*RenewCertificatesRequest)(nil),       // 7: skep.v1.RenewCertificatesRequest
-	(*RenewCertificatesResponse)(nil),      // 8: skep.v1.RenewCertificatesResponse
-	(*RenewAccountRequest)(nil),            // 9: skep.v1.RenewAccountRequest
-	(*RenewAccountResponse)(nil),           // 10: skep.v1.RenewAccountResponse
-	(*GetLocalRootRequest)(nil),            // 11: skep.v1.GetLocalRootRequest
-	(*GetLocalRootResponse)(nil),           // 12: skep.v1.GetLocalRootResponse
-	(*CertificateStatus)(nil),              // 13: skep.v1.CertificateStatus
-	(*HTTPSKeys)(nil),                      // 14: skep.v1.HTTPSKeys
-	(*ACMEAccount)(nil),                    // 15: skep.v1.ACMEAccount
-	(*HostCertificate)(nil),                // 16: skep.v1.HostCertificate
-	(*EnableHTTPSRequest_Values)(nil),      // 17: skep.v1.EnableHTTPSRequest.Values
-	(*ACMEAccount_Order)(nil),              // 18: skep.v1.ACMEAccount.Order
-	(*HostCertificate_Issued)(nil),         // 19: skep.v1.HostCertificate.Issued
-	(*HostCertificate_Order)(nil),          // 20: skep.v1.HostCertificate.Order
-	(*HostCertificate_Failure)(nil),        // 21: skep.v1.HostCertificate.Failure
-	(*HostCertificate_ChallengeError)(nil), // 22: skep.v1.HostCertificate.ChallengeError
-	(*HostCertificate_Lookup)(nil),         // 23: skep.v1.HostCertificate.Lookup
-	(*HostCertificate_TXT)(nil),            // 24: skep.v1.HostCertificate.TXT
-	(*timestamppb.Timestamp)(nil),          // 25: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),            // 26: google.protobuf.Duration
+	(*UISettings)(nil),                     // 2: skep.v1.UISettings
+	(*ServeUIRequest)(nil),                 // 3: skep.v1.ServeUIRequest
+	(*ServeUIResponse)(nil),                // 4: skep.v1.ServeUIResponse
+	(*ACMESettings)(nil),                   // 5: skep.v1.ACMESettings
+	(*EnableHTTPSRequest)(nil),             // 6: skep.v1.EnableHTTPSRequest
+	(*EnableHTTPSResponse)(nil),            // 7: skep.v1.EnableHTTPSResponse
+	(*DisableHTTPSRequest)(nil),            // 8: skep.v1.DisableHTTPSRequest
+	(*DisableHTTPSResponse)(nil),           // 9: skep.v1.DisableHTTPSResponse
+	(*RenewCertificatesRequest)(nil),       // 10: skep.v1.RenewCertificatesRequest
+	(*RenewCertificatesResponse)(nil),      // 11: skep.v1.RenewCertificatesResponse
+	(*RenewAccountRequest)(nil),            // 12: skep.v1.RenewAccountRequest
+	(*RenewAccountResponse)(nil),           // 13: skep.v1.RenewAccountResponse
+	(*GetLocalRootRequest)(nil),            // 14: skep.v1.GetLocalRootRequest
+	(*GetLocalRootResponse)(nil),           // 15: skep.v1.GetLocalRootResponse
+	(*CertificateStatus)(nil),              // 16: skep.v1.CertificateStatus
+	(*HTTPSKeys)(nil),                      // 17: skep.v1.HTTPSKeys
+	(*ACMEAccount)(nil),                    // 18: skep.v1.ACMEAccount
+	(*HostCertificate)(nil),                // 19: skep.v1.HostCertificate
+	(*EnableHTTPSRequest_Values)(nil),      // 20: skep.v1.EnableHTTPSRequest.Values
+	(*ACMEAccount_Order)(nil),              // 21: skep.v1.ACMEAccount.Order
+	(*HostCertificate_Issued)(nil),         // 22: skep.v1.HostCertificate.Issued
+	(*HostCertificate_Order)(nil),          // 23: skep.v1.HostCertificate.Order
+	(*HostCertificate_Failure)(nil),        // 24: skep.v1.HostCertificate.Failure
+	(*HostCertificate_ChallengeError)(nil), // 25: skep.v1.HostCertificate.ChallengeError
+	(*HostCertificate_Lookup)(nil),         // 26: skep.v1.HostCertificate.Lookup
+	(*HostCertificate_TXT)(nil),            // 27: skep.v1.HostCertificate.TXT
+	(*timestamppb.Timestamp)(nil),          // 28: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),            // 29: google.protobuf.Duration
 }
 var file_skep_v1_https_proto_depIdxs = []int32{
-	2,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
-	17, // 1: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
-	17, // 2: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
-	17, // 3: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
-	1,  // 4: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
-	13, // 5: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
-	25, // 6: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	0,  // 7: skep.v1.HTTPSKeys.change:type_name -> skep.v1.HTTPSKeys.Change
-	26, // 8: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
-	18, // 9: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
-	19, // 10: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
-	20, // 11: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
-	21, // 12: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
-	23, // 13: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
-	24, // 14: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
-	25, // 15: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
-	25, // 16: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
-	25, // 17: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
-	25, // 18: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
-	25, // 19: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
-	25, // 20: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
-	25, // 21: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
-	25, // 22: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
-	25, // 23: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
-	25, // 24: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
-	25, // 25: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
-	25, // 26: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
-	25, // 27: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
-	22, // 28: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
-	25, // 29: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
-	25, // 30: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
-	3,  // 31: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
-	5,  // 32: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
-	7,  // 33: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
-	9,  // 34: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
-	11, // 35: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
-	4,  // 36: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
-	6,  // 37: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
-	8,  // 38: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
-	10, // 39: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
-	12, // 40: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
-	36, // [36:41] is the sub-list for method output_type
-	31, // [31:36] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	5,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
+	2,  // 1: skep.v1.HTTPSSettings.ui:type_name -> skep.v1.UISettings
+	2,  // 2: skep.v1.ServeUIRequest.ui:type_name -> skep.v1.UISettings
+	2,  // 3: skep.v1.ServeUIResponse.ui:type_name -> skep.v1.UISettings
+	16, // 4: skep.v1.ServeUIResponse.certificate:type_name -> skep.v1.CertificateStatus
+	20, // 5: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
+	20, // 6: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
+	20, // 7: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
+	1,  // 8: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
+	16, // 9: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
+	28, // 10: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	0,  // 11: skep.v1.HTTPSKeys.change:type_name -> skep.v1.HTTPSKeys.Change
+	29, // 12: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
+	21, // 13: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
+	22, // 14: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
+	23, // 15: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
+	24, // 16: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
+	26, // 17: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
+	27, // 18: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
+	28, // 19: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
+	28, // 20: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
+	28, // 21: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
+	28, // 22: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
+	28, // 23: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
+	28, // 24: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
+	28, // 25: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
+	28, // 26: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
+	28, // 27: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
+	28, // 28: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
+	28, // 29: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
+	28, // 30: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
+	28, // 31: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
+	25, // 32: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
+	28, // 33: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
+	28, // 34: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
+	6,  // 35: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
+	8,  // 36: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
+	10, // 37: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
+	12, // 38: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
+	3,  // 39: skep.v1.HTTPS.ServeUI:input_type -> skep.v1.ServeUIRequest
+	14, // 40: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
+	7,  // 41: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
+	9,  // 42: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
+	11, // 43: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
+	13, // 44: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
+	4,  // 45: skep.v1.HTTPS.ServeUI:output_type -> skep.v1.ServeUIResponse
+	15, // 46: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	41, // [41:47] is the sub-list for method output_type
+	35, // [35:41] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_https_proto_init() }
@@ -2333,14 +2575,14 @@ func file_skep_v1_https_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
-	file_skep_v1_https_proto_msgTypes[2].OneofWrappers = []any{}
+	file_skep_v1_https_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_https_proto_rawDesc), len(file_skep_v1_https_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 	HTTPS_DisableHTTPS_FullMethodName      = "/skep.v1.HTTPS/DisableHTTPS"
 	HTTPS_RenewCertificates_FullMethodName = "/skep.v1.HTTPS/RenewCertificates"
 	HTTPS_RenewAccount_FullMethodName      = "/skep.v1.HTTPS/RenewAccount"
+	HTTPS_ServeUI_FullMethodName           = "/skep.v1.HTTPS/ServeUI"
 	HTTPS_GetLocalRoot_FullMethodName      = "/skep.v1.HTTPS/GetLocalRoot"
 )
 
@@ -40,6 +41,8 @@ type HTTPSClient interface {
 	RenewCertificates(ctx context.Context, in *RenewCertificatesRequest, opts ...grpc.CallOption) (*RenewCertificatesResponse, error)
 	// RenewAccount gives the ACME account a new key, or replaces the account. It waits for the result for a short time.
 	RenewAccount(ctx context.Context, in *RenewAccountRequest, opts ...grpc.CallOption) (*RenewAccountResponse, error)
+	// ServeUI sets or removes the name at which managers serve the web UI.
+	ServeUI(ctx context.Context, in *ServeUIRequest, opts ...grpc.CallOption) (*ServeUIResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
 }
@@ -92,6 +95,16 @@ func (c *hTTPSClient) RenewAccount(ctx context.Context, in *RenewAccountRequest,
 	return out, nil
 }
 
+func (c *hTTPSClient) ServeUI(ctx context.Context, in *ServeUIRequest, opts ...grpc.CallOption) (*ServeUIResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ServeUIResponse)
+	err := c.cc.Invoke(ctx, HTTPS_ServeUI_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *hTTPSClient) GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetLocalRootResponse)
@@ -114,6 +127,8 @@ type HTTPSServer interface {
 	RenewCertificates(context.Context, *RenewCertificatesRequest) (*RenewCertificatesResponse, error)
 	// RenewAccount gives the ACME account a new key, or replaces the account. It waits for the result for a short time.
 	RenewAccount(context.Context, *RenewAccountRequest) (*RenewAccountResponse, error)
+	// ServeUI sets or removes the name at which managers serve the web UI.
+	ServeUI(context.Context, *ServeUIRequest) (*ServeUIResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error)
 	mustEmbedUnimplementedHTTPSServer()
@@ -137,6 +152,9 @@ func (UnimplementedHTTPSServer) RenewCertificates(context.Context, *RenewCertifi
 }
 func (UnimplementedHTTPSServer) RenewAccount(context.Context, *RenewAccountRequest) (*RenewAccountResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewAccount not implemented")
+}
+func (UnimplementedHTTPSServer) ServeUI(context.Context, *ServeUIRequest) (*ServeUIResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ServeUI not implemented")
 }
 func (UnimplementedHTTPSServer) GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLocalRoot not implemented")
@@ -234,6 +252,24 @@ func _HTTPS_RenewAccount_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _HTTPS_ServeUI_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ServeUIRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HTTPSServer).ServeUI(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HTTPS_ServeUI_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HTTPSServer).ServeUI(ctx, req.(*ServeUIRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _HTTPS_GetLocalRoot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetLocalRootRequest)
 	if err := dec(in); err != nil {
@@ -274,6 +310,10 @@ var HTTPS_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewAccount",
 			Handler:    _HTTPS_RenewAccount_Handler,
+		},
+		{
+			MethodName: "ServeUI",
+			Handler:    _HTTPS_ServeUI_Handler,
 		},
 		{
 			MethodName: "GetLocalRoot",

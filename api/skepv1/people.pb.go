@@ -264,7 +264,11 @@ type UserCertificate struct {
 	Chosen bool `protobuf:"varint,6,opt,name=chosen,proto3" json:"chosen,omitempty"`
 	// For a web UI link, which has no certificate: the SHA-256 of the link's code. In that case there is no port, and
 	// digest is that of the browser session, or empty until the link is opened.
-	Link          string `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
+	Link string `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
+	// Further names or addresses, which the user tries after host. They are included in server certificates too.
+	OtherHosts []string `protobuf:"bytes,8,rep,name=other_hosts,json=otherHosts,proto3" json:"other_hosts,omitempty"`
+	// True for a link that was opened at the web UI's public name. Its session is at most an operator.
+	Public        bool `protobuf:"varint,9,opt,name=public,proto3" json:"public,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -346,6 +350,20 @@ func (x *UserCertificate) GetLink() string {
 		return x.Link
 	}
 	return ""
+}
+
+func (x *UserCertificate) GetOtherHosts() []string {
+	if x != nil {
+		return x.OtherHosts
+	}
+	return nil
+}
+
+func (x *UserCertificate) GetPublic() bool {
+	if x != nil {
+		return x.Public
+	}
+	return false
 }
 
 // UserAuthority is the payload of the resource of kind skep.user-authority: the CA that signs user certificates and
@@ -653,7 +671,10 @@ type CertificateRequest struct {
 	// The address at which the caller reaches the receiving manager. It is used if the user has no host.
 	Manager string `protobuf:"bytes,5,opt,name=manager,proto3" json:"manager,omitempty"`
 	// As in UserCertificate; set instead of csr. The code itself stays with the caller.
-	Link          string `protobuf:"bytes,6,opt,name=link,proto3" json:"link,omitempty"`
+	Link string `protobuf:"bytes,6,opt,name=link,proto3" json:"link,omitempty"`
+	// The name or address through which the caller is connected, unless that is loopback. Without a chosen host, it
+	// precedes the address in manager.
+	Connected     string `protobuf:"bytes,7,opt,name=connected,proto3" json:"connected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -726,6 +747,13 @@ func (x *CertificateRequest) GetManager() string {
 func (x *CertificateRequest) GetLink() string {
 	if x != nil {
 		return x.Link
+	}
+	return ""
+}
+
+func (x *CertificateRequest) GetConnected() string {
+	if x != nil {
+		return x.Connected
 	}
 	return ""
 }
@@ -1089,7 +1117,11 @@ type OpenLinkRequest struct {
 	// The SHA-256 of the link's code, in hexadecimal.
 	Link string `protobuf:"bytes,2,opt,name=link,proto3" json:"link,omitempty"`
 	// The SHA-256 of the browser's new session, in hexadecimal.
-	Session       string `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
+	Session string `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
+	// If true, a link that has been opened before stays as it is.
+	Keep bool `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	// As in UserCertificate.
+	Public        bool `protobuf:"varint,5,opt,name=public,proto3" json:"public,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1145,9 +1177,23 @@ func (x *OpenLinkRequest) GetSession() string {
 	return ""
 }
 
+func (x *OpenLinkRequest) GetKeep() bool {
+	if x != nil {
+		return x.Keep
+	}
+	return false
+}
+
+func (x *OpenLinkRequest) GetPublic() bool {
+	if x != nil {
+		return x.Public
+	}
+	return false
+}
+
 type OpenLinkResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// True if another browser had already opened the link. The link and its session are then revoked.
+	// True if another browser had already opened the link. Without keep, the link and its session are then revoked.
 	Used          bool `protobuf:"varint,1,opt,name=used,proto3" json:"used,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1503,7 +1549,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\n" +
 	"self_renew\x18\a \x01(\bR\tselfRenew\x12%\n" +
 	"\x03sso\x18\b \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\x12#\n" +
-	"\rsession_epoch\x18\t \x01(\tR\fsessionEpoch\"\xdd\x01\n" +
+	"\rsession_epoch\x18\t \x01(\tR\fsessionEpoch\"\x96\x02\n" +
 	"\x0fUserCertificate\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12.\n" +
 	"\x04ends\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x12\n" +
@@ -1511,7 +1557,10 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x04port\x18\x04 \x01(\rR\x04port\x12.\n" +
 	"\x04made\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04made\x12\x16\n" +
 	"\x06chosen\x18\x06 \x01(\bR\x06chosen\x12\x12\n" +
-	"\x04link\x18\a \x01(\tR\x04link\"C\n" +
+	"\x04link\x18\a \x01(\tR\x04link\x12\x1f\n" +
+	"\vother_hosts\x18\b \x03(\tR\n" +
+	"otherHosts\x12\x16\n" +
+	"\x06public\x18\t \x01(\bR\x06public\"C\n" +
 	"\rUserAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"\x12\n" +
@@ -1530,14 +1579,15 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x05teams\x18\x05 \x03(\tR\x05teams\x12\x1d\n" +
 	"\n" +
 	"self_renew\x18\x06 \x01(\bR\tselfRenew\x12%\n" +
-	"\x03sso\x18\a \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\"\xb0\x01\n" +
+	"\x03sso\x18\a \x01(\v2\x13.skep.v1.SignInRuleR\x03sso\"\xce\x01\n" +
 	"\x12CertificateRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\x12-\n" +
 	"\x04life\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04life\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x04 \x01(\rR\x04port\x12\x18\n" +
 	"\amanager\x18\x05 \x01(\tR\amanager\x12\x17\n" +
-	"\x04link\x18\x06 \x01(\tB\x03\x80\x01\x01R\x04link\"\x91\x02\n" +
+	"\x04link\x18\x06 \x01(\tB\x03\x80\x01\x01R\x04link\x12\x1c\n" +
+	"\tconnected\x18\a \x01(\tR\tconnected\"\x91\x02\n" +
 	"\x17UserCertificateResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x1c\n" +
 	"\tauthority\x18\x02 \x01(\fR\tauthority\x12,\n" +
@@ -1565,11 +1615,13 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\vcertificate\x18\x02 \x01(\v2\x1b.skep.v1.CertificateRequestR\vcertificate\x12\x16\n" +
 	"\x06revoke\x18\x03 \x01(\bR\x06revoke\".\n" +
 	"\x1aRenewOwnCertificateRequest\x12\x10\n" +
-	"\x03csr\x18\x01 \x01(\fR\x03csr\"S\n" +
+	"\x03csr\x18\x01 \x01(\fR\x03csr\"\x7f\n" +
 	"\x0fOpenLinkRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04link\x18\x02 \x01(\tR\x04link\x12\x18\n" +
-	"\asession\x18\x03 \x01(\tR\asession\"&\n" +
+	"\asession\x18\x03 \x01(\tR\asession\x12\x12\n" +
+	"\x04keep\x18\x04 \x01(\bR\x04keep\x12\x16\n" +
+	"\x06public\x18\x05 \x01(\bR\x06public\"&\n" +
 	"\x10OpenLinkResponse\x12\x12\n" +
 	"\x04used\x18\x01 \x01(\bR\x04used\"1\n" +
 	"\x16RotateAuthorityRequest\x12\x17\n" +
@@ -1588,7 +1640,7 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12.\n" +
 	"\x04ends\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\x12\x14\n" +
 	"\x05teams\x18\x06 \x03(\tR\x05teams\x12\x1a\n" +
-	"\bidentity\x18\a \x01(\tR\bidentity2\xaa\t\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity2\x8c\f\n" +
 	"\x06People\x12[\n" +
 	"\tListUsers\x12\x19.skep.v1.ListUsersRequest\x1a\x1a.skep.v1.ListUsersResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12]\n" +
@@ -1615,6 +1667,12 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\x0eRemoveProvider\x12\x1e.skep.v1.RemoveProviderRequest\x1a\x1f.skep.v1.RemoveProviderResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12P\n" +
 	"\x06SignIn\x12\x16.skep.v1.SignInRequest\x1a\x17.skep.v1.SignInResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12t\n" +
+	"\x12BeginBrowserSignIn\x12\".skep.v1.BeginBrowserSignInRequest\x1a#.skep.v1.BeginBrowserSignInResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12w\n" +
+	"\x13FinishBrowserSignIn\x12#.skep.v1.FinishBrowserSignInRequest\x1a$.skep.v1.FinishBrowserSignInResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12q\n" +
+	"\x11EndBrowserSession\x12!.skep.v1.EndBrowserSessionRequest\x1a\".skep.v1.EndBrowserSessionResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
 	"\rswarm-managerB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -1631,39 +1689,45 @@ func file_skep_v1_people_proto_rawDescGZIP() []byte {
 
 var file_skep_v1_people_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_skep_v1_people_proto_goTypes = []any{
-	(*Person)(nil),                     // 0: skep.v1.Person
-	(*User)(nil),                       // 1: skep.v1.User
-	(*UserCertificate)(nil),            // 2: skep.v1.UserCertificate
-	(*UserAuthority)(nil),              // 3: skep.v1.UserAuthority
-	(*ListUsersRequest)(nil),           // 4: skep.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),          // 5: skep.v1.ListUsersResponse
-	(*UserInfo)(nil),                   // 6: skep.v1.UserInfo
-	(*AddUserRequest)(nil),             // 7: skep.v1.AddUserRequest
-	(*CertificateRequest)(nil),         // 8: skep.v1.CertificateRequest
-	(*UserCertificateResponse)(nil),    // 9: skep.v1.UserCertificateResponse
-	(*ChangeUserRequest)(nil),          // 10: skep.v1.ChangeUserRequest
-	(*ChangeUserResponse)(nil),         // 11: skep.v1.ChangeUserResponse
-	(*RenewUserRequest)(nil),           // 12: skep.v1.RenewUserRequest
-	(*RenewOwnCertificateRequest)(nil), // 13: skep.v1.RenewOwnCertificateRequest
-	(*OpenLinkRequest)(nil),            // 14: skep.v1.OpenLinkRequest
-	(*OpenLinkResponse)(nil),           // 15: skep.v1.OpenLinkResponse
-	(*RotateAuthorityRequest)(nil),     // 16: skep.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),    // 17: skep.v1.RotateAuthorityResponse
-	(*RemoveUserRequest)(nil),          // 18: skep.v1.RemoveUserRequest
-	(*RemoveUserResponse)(nil),         // 19: skep.v1.RemoveUserResponse
-	(*WhoAmI)(nil),                     // 20: skep.v1.WhoAmI
-	(*SignInRule)(nil),                 // 21: skep.v1.SignInRule
-	(*timestamppb.Timestamp)(nil),      // 22: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 23: google.protobuf.Duration
-	(*IdentityProvider)(nil),           // 24: skep.v1.IdentityProvider
-	(*ListProvidersRequest)(nil),       // 25: skep.v1.ListProvidersRequest
-	(*AddProviderRequest)(nil),         // 26: skep.v1.AddProviderRequest
-	(*RemoveProviderRequest)(nil),      // 27: skep.v1.RemoveProviderRequest
-	(*SignInRequest)(nil),              // 28: skep.v1.SignInRequest
-	(*ListProvidersResponse)(nil),      // 29: skep.v1.ListProvidersResponse
-	(*ProviderInfo)(nil),               // 30: skep.v1.ProviderInfo
-	(*RemoveProviderResponse)(nil),     // 31: skep.v1.RemoveProviderResponse
-	(*SignInResponse)(nil),             // 32: skep.v1.SignInResponse
+	(*Person)(nil),                      // 0: skep.v1.Person
+	(*User)(nil),                        // 1: skep.v1.User
+	(*UserCertificate)(nil),             // 2: skep.v1.UserCertificate
+	(*UserAuthority)(nil),               // 3: skep.v1.UserAuthority
+	(*ListUsersRequest)(nil),            // 4: skep.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),           // 5: skep.v1.ListUsersResponse
+	(*UserInfo)(nil),                    // 6: skep.v1.UserInfo
+	(*AddUserRequest)(nil),              // 7: skep.v1.AddUserRequest
+	(*CertificateRequest)(nil),          // 8: skep.v1.CertificateRequest
+	(*UserCertificateResponse)(nil),     // 9: skep.v1.UserCertificateResponse
+	(*ChangeUserRequest)(nil),           // 10: skep.v1.ChangeUserRequest
+	(*ChangeUserResponse)(nil),          // 11: skep.v1.ChangeUserResponse
+	(*RenewUserRequest)(nil),            // 12: skep.v1.RenewUserRequest
+	(*RenewOwnCertificateRequest)(nil),  // 13: skep.v1.RenewOwnCertificateRequest
+	(*OpenLinkRequest)(nil),             // 14: skep.v1.OpenLinkRequest
+	(*OpenLinkResponse)(nil),            // 15: skep.v1.OpenLinkResponse
+	(*RotateAuthorityRequest)(nil),      // 16: skep.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),     // 17: skep.v1.RotateAuthorityResponse
+	(*RemoveUserRequest)(nil),           // 18: skep.v1.RemoveUserRequest
+	(*RemoveUserResponse)(nil),          // 19: skep.v1.RemoveUserResponse
+	(*WhoAmI)(nil),                      // 20: skep.v1.WhoAmI
+	(*SignInRule)(nil),                  // 21: skep.v1.SignInRule
+	(*timestamppb.Timestamp)(nil),       // 22: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 23: google.protobuf.Duration
+	(*IdentityProvider)(nil),            // 24: skep.v1.IdentityProvider
+	(*ListProvidersRequest)(nil),        // 25: skep.v1.ListProvidersRequest
+	(*AddProviderRequest)(nil),          // 26: skep.v1.AddProviderRequest
+	(*RemoveProviderRequest)(nil),       // 27: skep.v1.RemoveProviderRequest
+	(*SignInRequest)(nil),               // 28: skep.v1.SignInRequest
+	(*BeginBrowserSignInRequest)(nil),   // 29: skep.v1.BeginBrowserSignInRequest
+	(*FinishBrowserSignInRequest)(nil),  // 30: skep.v1.FinishBrowserSignInRequest
+	(*EndBrowserSessionRequest)(nil),    // 31: skep.v1.EndBrowserSessionRequest
+	(*ListProvidersResponse)(nil),       // 32: skep.v1.ListProvidersResponse
+	(*ProviderInfo)(nil),                // 33: skep.v1.ProviderInfo
+	(*RemoveProviderResponse)(nil),      // 34: skep.v1.RemoveProviderResponse
+	(*SignInResponse)(nil),              // 35: skep.v1.SignInResponse
+	(*BeginBrowserSignInResponse)(nil),  // 36: skep.v1.BeginBrowserSignInResponse
+	(*FinishBrowserSignInResponse)(nil), // 37: skep.v1.FinishBrowserSignInResponse
+	(*EndBrowserSessionResponse)(nil),   // 38: skep.v1.EndBrowserSessionResponse
 }
 var file_skep_v1_people_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.User.certificates:type_name -> skep.v1.UserCertificate
@@ -1695,20 +1759,26 @@ var file_skep_v1_people_proto_depIdxs = []int32{
 	26, // 26: skep.v1.People.AddProvider:input_type -> skep.v1.AddProviderRequest
 	27, // 27: skep.v1.People.RemoveProvider:input_type -> skep.v1.RemoveProviderRequest
 	28, // 28: skep.v1.People.SignIn:input_type -> skep.v1.SignInRequest
-	5,  // 29: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
-	9,  // 30: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
-	11, // 31: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
-	9,  // 32: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
-	9,  // 33: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
-	15, // 34: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
-	17, // 35: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
-	19, // 36: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
-	29, // 37: skep.v1.People.ListProviders:output_type -> skep.v1.ListProvidersResponse
-	30, // 38: skep.v1.People.AddProvider:output_type -> skep.v1.ProviderInfo
-	31, // 39: skep.v1.People.RemoveProvider:output_type -> skep.v1.RemoveProviderResponse
-	32, // 40: skep.v1.People.SignIn:output_type -> skep.v1.SignInResponse
-	29, // [29:41] is the sub-list for method output_type
-	17, // [17:29] is the sub-list for method input_type
+	29, // 29: skep.v1.People.BeginBrowserSignIn:input_type -> skep.v1.BeginBrowserSignInRequest
+	30, // 30: skep.v1.People.FinishBrowserSignIn:input_type -> skep.v1.FinishBrowserSignInRequest
+	31, // 31: skep.v1.People.EndBrowserSession:input_type -> skep.v1.EndBrowserSessionRequest
+	5,  // 32: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
+	9,  // 33: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
+	11, // 34: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
+	9,  // 35: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
+	9,  // 36: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
+	15, // 37: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
+	17, // 38: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
+	19, // 39: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
+	32, // 40: skep.v1.People.ListProviders:output_type -> skep.v1.ListProvidersResponse
+	33, // 41: skep.v1.People.AddProvider:output_type -> skep.v1.ProviderInfo
+	34, // 42: skep.v1.People.RemoveProvider:output_type -> skep.v1.RemoveProviderResponse
+	35, // 43: skep.v1.People.SignIn:output_type -> skep.v1.SignInResponse
+	36, // 44: skep.v1.People.BeginBrowserSignIn:output_type -> skep.v1.BeginBrowserSignInResponse
+	37, // 45: skep.v1.People.FinishBrowserSignIn:output_type -> skep.v1.FinishBrowserSignInResponse
+	38, // 46: skep.v1.People.EndBrowserSession:output_type -> skep.v1.EndBrowserSessionResponse
+	32, // [32:47] is the sub-list for method output_type
+	17, // [17:32] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name

@@ -33,6 +33,9 @@ const (
 	People_AddProvider_FullMethodName         = "/skep.v1.People/AddProvider"
 	People_RemoveProvider_FullMethodName      = "/skep.v1.People/RemoveProvider"
 	People_SignIn_FullMethodName              = "/skep.v1.People/SignIn"
+	People_BeginBrowserSignIn_FullMethodName  = "/skep.v1.People/BeginBrowserSignIn"
+	People_FinishBrowserSignIn_FullMethodName = "/skep.v1.People/FinishBrowserSignIn"
+	People_EndBrowserSession_FullMethodName   = "/skep.v1.People/EndBrowserSession"
 )
 
 // PeopleClient is the client API for People service.
@@ -49,7 +52,8 @@ type PeopleClient interface {
 	RenewUser(ctx context.Context, in *RenewUserRequest, opts ...grpc.CallOption) (*UserCertificateResponse, error)
 	// RenewOwnCertificate issues another certificate to the calling user, if an admin has allowed that.
 	RenewOwnCertificate(ctx context.Context, in *RenewOwnCertificateRequest, opts ...grpc.CallOption) (*UserCertificateResponse, error)
-	// OpenLink starts the browser session of a web UI link. If a second browser opens the link, both lose access.
+	// OpenLink starts the browser session of a web UI link. A link that has been opened before is revoked,
+	// unless the request says otherwise.
 	OpenLink(ctx context.Context, in *OpenLinkRequest, opts ...grpc.CallOption) (*OpenLinkResponse, error)
 	// RotateAuthority replaces the user CA, which invalidates the context files of all users.
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityResponse, error)
@@ -63,6 +67,12 @@ type PeopleClient interface {
 	RemoveProvider(ctx context.Context, in *RemoveProviderRequest, opts ...grpc.CallOption) (*RemoveProviderResponse, error)
 	// SignIn exchanges an ID token for a certificate. A manager calls it for a client that is not authenticated.
 	SignIn(ctx context.Context, in *SignInRequest, opts ...grpc.CallOption) (*SignInResponse, error)
+	// BeginBrowserSignIn returns where a browser signs in with a provider. It stores nothing.
+	BeginBrowserSignIn(ctx context.Context, in *BeginBrowserSignInRequest, opts ...grpc.CallOption) (*BeginBrowserSignInResponse, error)
+	// FinishBrowserSignIn redeems the code that a browser has brought from a provider, and starts its session.
+	FinishBrowserSignIn(ctx context.Context, in *FinishBrowserSignInRequest, opts ...grpc.CallOption) (*FinishBrowserSignInResponse, error)
+	// EndBrowserSession ends a session that FinishBrowserSignIn has started.
+	EndBrowserSession(ctx context.Context, in *EndBrowserSessionRequest, opts ...grpc.CallOption) (*EndBrowserSessionResponse, error)
 }
 
 type peopleClient struct {
@@ -193,6 +203,36 @@ func (c *peopleClient) SignIn(ctx context.Context, in *SignInRequest, opts ...gr
 	return out, nil
 }
 
+func (c *peopleClient) BeginBrowserSignIn(ctx context.Context, in *BeginBrowserSignInRequest, opts ...grpc.CallOption) (*BeginBrowserSignInResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginBrowserSignInResponse)
+	err := c.cc.Invoke(ctx, People_BeginBrowserSignIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peopleClient) FinishBrowserSignIn(ctx context.Context, in *FinishBrowserSignInRequest, opts ...grpc.CallOption) (*FinishBrowserSignInResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinishBrowserSignInResponse)
+	err := c.cc.Invoke(ctx, People_FinishBrowserSignIn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peopleClient) EndBrowserSession(ctx context.Context, in *EndBrowserSessionRequest, opts ...grpc.CallOption) (*EndBrowserSessionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndBrowserSessionResponse)
+	err := c.cc.Invoke(ctx, People_EndBrowserSession_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeopleServer is the server API for People service.
 // All implementations must embed UnimplementedPeopleServer
 // for forward compatibility.
@@ -207,7 +247,8 @@ type PeopleServer interface {
 	RenewUser(context.Context, *RenewUserRequest) (*UserCertificateResponse, error)
 	// RenewOwnCertificate issues another certificate to the calling user, if an admin has allowed that.
 	RenewOwnCertificate(context.Context, *RenewOwnCertificateRequest) (*UserCertificateResponse, error)
-	// OpenLink starts the browser session of a web UI link. If a second browser opens the link, both lose access.
+	// OpenLink starts the browser session of a web UI link. A link that has been opened before is revoked,
+	// unless the request says otherwise.
 	OpenLink(context.Context, *OpenLinkRequest) (*OpenLinkResponse, error)
 	// RotateAuthority replaces the user CA, which invalidates the context files of all users.
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityResponse, error)
@@ -221,6 +262,12 @@ type PeopleServer interface {
 	RemoveProvider(context.Context, *RemoveProviderRequest) (*RemoveProviderResponse, error)
 	// SignIn exchanges an ID token for a certificate. A manager calls it for a client that is not authenticated.
 	SignIn(context.Context, *SignInRequest) (*SignInResponse, error)
+	// BeginBrowserSignIn returns where a browser signs in with a provider. It stores nothing.
+	BeginBrowserSignIn(context.Context, *BeginBrowserSignInRequest) (*BeginBrowserSignInResponse, error)
+	// FinishBrowserSignIn redeems the code that a browser has brought from a provider, and starts its session.
+	FinishBrowserSignIn(context.Context, *FinishBrowserSignInRequest) (*FinishBrowserSignInResponse, error)
+	// EndBrowserSession ends a session that FinishBrowserSignIn has started.
+	EndBrowserSession(context.Context, *EndBrowserSessionRequest) (*EndBrowserSessionResponse, error)
 	mustEmbedUnimplementedPeopleServer()
 }
 
@@ -266,6 +313,15 @@ func (UnimplementedPeopleServer) RemoveProvider(context.Context, *RemoveProvider
 }
 func (UnimplementedPeopleServer) SignIn(context.Context, *SignInRequest) (*SignInResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignIn not implemented")
+}
+func (UnimplementedPeopleServer) BeginBrowserSignIn(context.Context, *BeginBrowserSignInRequest) (*BeginBrowserSignInResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginBrowserSignIn not implemented")
+}
+func (UnimplementedPeopleServer) FinishBrowserSignIn(context.Context, *FinishBrowserSignInRequest) (*FinishBrowserSignInResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishBrowserSignIn not implemented")
+}
+func (UnimplementedPeopleServer) EndBrowserSession(context.Context, *EndBrowserSessionRequest) (*EndBrowserSessionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndBrowserSession not implemented")
 }
 func (UnimplementedPeopleServer) mustEmbedUnimplementedPeopleServer() {}
 func (UnimplementedPeopleServer) testEmbeddedByValue()                {}
@@ -504,6 +560,60 @@ func _People_SignIn_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _People_BeginBrowserSignIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginBrowserSignInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).BeginBrowserSignIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_BeginBrowserSignIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).BeginBrowserSignIn(ctx, req.(*BeginBrowserSignInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _People_FinishBrowserSignIn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishBrowserSignInRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).FinishBrowserSignIn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_FinishBrowserSignIn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).FinishBrowserSignIn(ctx, req.(*FinishBrowserSignInRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _People_EndBrowserSession_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndBrowserSessionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeopleServer).EndBrowserSession(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: People_EndBrowserSession_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeopleServer).EndBrowserSession(ctx, req.(*EndBrowserSessionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // People_ServiceDesc is the grpc.ServiceDesc for People service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -558,6 +668,18 @@ var People_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignIn",
 			Handler:    _People_SignIn_Handler,
+		},
+		{
+			MethodName: "BeginBrowserSignIn",
+			Handler:    _People_BeginBrowserSignIn_Handler,
+		},
+		{
+			MethodName: "FinishBrowserSignIn",
+			Handler:    _People_FinishBrowserSignIn_Handler,
+		},
+		{
+			MethodName: "EndBrowserSession",
+			Handler:    _People_EndBrowserSession_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

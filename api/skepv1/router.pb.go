@@ -185,7 +185,11 @@ type RouterSettings struct {
 	// The forwarding headers that are taken from trusted proxies, in lower case; empty for all.
 	TrustedHeaders []string `protobuf:"bytes,8,rep,name=trusted_headers,json=trustedHeaders,proto3" json:"trusted_headers,omitempty"`
 	// The responses to the pending HTTP-01 challenges, by HOST/TOKEN.
-	Challenges    map[string]string `protobuf:"bytes,9,rep,name=challenges,proto3" json:"challenges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Challenges map[string]string `protobuf:"bytes,9,rep,name=challenges,proto3" json:"challenges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The name of the web UI. A router has no certificate for it.
+	UiHost string `protobuf:"bytes,10,opt,name=ui_host,json=uiHost,proto3" json:"ui_host,omitempty"`
+	// If true, the router passes connections for ui_host to its daemon, which is a manager. Otherwise it refuses them.
+	UiServed      bool `protobuf:"varint,11,opt,name=ui_served,json=uiServed,proto3" json:"ui_served,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +285,20 @@ func (x *RouterSettings) GetChallenges() map[string]string {
 		return x.Challenges
 	}
 	return nil
+}
+
+func (x *RouterSettings) GetUiHost() string {
+	if x != nil {
+		return x.UiHost
+	}
+	return ""
+}
+
+func (x *RouterSettings) GetUiServed() bool {
+	if x != nil {
+		return x.UiServed
+	}
+	return false
 }
 
 // RouterLink is the router's attachment to an overlay network.
@@ -1082,7 +1100,7 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\bservices\x18\x03 \x03(\v2\x16.skep.v1.RoutedServiceR\bservices\x12)\n" +
 	"\x10removed_services\x18\x04 \x03(\tR\x0fremovedServices\x12>\n" +
 	"\fcertificates\x18\x05 \x03(\v2\x1a.skep.v1.RouterCertificateR\fcertificates\x121\n" +
-	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xc2\x03\n" +
+	"\x14removed_certificates\x18\x06 \x03(\tR\x13removedCertificates\"\xf8\x03\n" +
 	"\x0eRouterSettings\x12\x1b\n" +
 	"\thttp_port\x18\x01 \x01(\rR\bhttpPort\x12\x1d\n" +
 	"\n" +
@@ -1096,7 +1114,10 @@ const file_skep_v1_router_proto_rawDesc = "" +
 	"\x0ftrusted_headers\x18\b \x03(\tR\x0etrustedHeaders\x12G\n" +
 	"\n" +
 	"challenges\x18\t \x03(\v2'.skep.v1.RouterSettings.ChallengesEntryR\n" +
-	"challenges\x1a=\n" +
+	"challenges\x12\x17\n" +
+	"\aui_host\x18\n" +
+	" \x01(\tR\x06uiHost\x12\x1b\n" +
+	"\tui_served\x18\v \x01(\bR\buiServed\x1a=\n" +
 	"\x0fChallengesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +

@@ -31,12 +31,16 @@ type IdentityProvider struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The HTTPS URL that its tokens have in the claim iss.
 	Issuer string `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	// The public client with which people sign in. Empty for a provider of tokens for CI jobs.
+	// The client with which people sign in. Empty for a provider of tokens for CI jobs.
 	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The scopes that people request in addition to openid, email and profile.
 	Scopes []string `protobuf:"bytes,4,rep,name=scopes,proto3" json:"scopes,omitempty"`
 	// The CA certificates of its HTTPS server, in PEM. Empty for those of the system.
-	Ca            []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
+	Ca []byte `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
+	// True if the client has a secret, which is in a ProviderSecret. Only the leader can then redeem a code.
+	HasSecret bool `protobuf:"varint,6,opt,name=has_secret,json=hasSecret,proto3" json:"has_secret,omitempty"`
+	// The loopback port of the redirect URI of skep login; zero for any.
+	CallbackPort  uint32 `protobuf:"varint,7,opt,name=callback_port,json=callbackPort,proto3" json:"callback_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,6 +110,127 @@ func (x *IdentityProvider) GetCa() []byte {
 	return nil
 }
 
+func (x *IdentityProvider) GetHasSecret() bool {
+	if x != nil {
+		return x.HasSecret
+	}
+	return false
+}
+
+func (x *IdentityProvider) GetCallbackPort() uint32 {
+	if x != nil {
+		return x.CallbackPort
+	}
+	return 0
+}
+
+// ProviderSecret is the payload of a resource of kind skep.sso-secret. No API returns it.
+type ProviderSecret struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClientSecret  string                 `protobuf:"bytes,1,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProviderSecret) Reset() {
+	*x = ProviderSecret{}
+	mi := &file_skep_v1_signin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProviderSecret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProviderSecret) ProtoMessage() {}
+
+func (x *ProviderSecret) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProviderSecret.ProtoReflect.Descriptor instead.
+func (*ProviderSecret) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ProviderSecret) GetClientSecret() string {
+	if x != nil {
+		return x.ClientSecret
+	}
+	return ""
+}
+
+// AuthorizationCode is what a provider sends to a redirect URI, with all that is needed to redeem it.
+type AuthorizationCode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Code  string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// The PKCE code verifier.
+	Verifier      string `protobuf:"bytes,2,opt,name=verifier,proto3" json:"verifier,omitempty"`
+	RedirectUri   string `protobuf:"bytes,3,opt,name=redirect_uri,json=redirectUri,proto3" json:"redirect_uri,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuthorizationCode) Reset() {
+	*x = AuthorizationCode{}
+	mi := &file_skep_v1_signin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuthorizationCode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuthorizationCode) ProtoMessage() {}
+
+func (x *AuthorizationCode) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuthorizationCode.ProtoReflect.Descriptor instead.
+func (*AuthorizationCode) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AuthorizationCode) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *AuthorizationCode) GetVerifier() string {
+	if x != nil {
+		return x.Verifier
+	}
+	return ""
+}
+
+func (x *AuthorizationCode) GetRedirectUri() string {
+	if x != nil {
+		return x.RedirectUri
+	}
+	return ""
+}
+
 // SignInRule defines who may sign in as a user.
 type SignInRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -119,7 +244,7 @@ type SignInRule struct {
 
 func (x *SignInRule) Reset() {
 	*x = SignInRule{}
-	mi := &file_skep_v1_signin_proto_msgTypes[1]
+	mi := &file_skep_v1_signin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -131,7 +256,7 @@ func (x *SignInRule) String() string {
 func (*SignInRule) ProtoMessage() {}
 
 func (x *SignInRule) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[1]
+	mi := &file_skep_v1_signin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -144,7 +269,7 @@ func (x *SignInRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRule.ProtoReflect.Descriptor instead.
 func (*SignInRule) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SignInRule) GetProvider() string {
@@ -161,7 +286,8 @@ func (x *SignInRule) GetClaims() []string {
 	return nil
 }
 
-// SignInSession is the payload of a resource of kind skep.sso-session: one token that was exchanged for a certificate.
+// SignInSession is the payload of a resource of kind skep.sso-session: one token that was exchanged for a certificate,
+// or for a cookie of the web UI.
 type SignInSession struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The session_epoch that the user had. The certificate is revoked once the user has another.
@@ -180,14 +306,16 @@ type SignInSession struct {
 	// Until when the token would be accepted.
 	TokenEnds *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=token_ends,json=tokenEnds,proto3" json:"token_ends,omitempty"`
 	// The SHA-256 of the audience, the user's name and the certificate's public key, in hexadecimal.
-	Binding       string `protobuf:"bytes,9,opt,name=binding,proto3" json:"binding,omitempty"`
+	Binding string `protobuf:"bytes,9,opt,name=binding,proto3" json:"binding,omitempty"`
+	// True for a session at the web UI's public name. It has no certificate: digest is that of the cookie's secret.
+	Browser       bool `protobuf:"varint,10,opt,name=browser,proto3" json:"browser,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignInSession) Reset() {
 	*x = SignInSession{}
-	mi := &file_skep_v1_signin_proto_msgTypes[2]
+	mi := &file_skep_v1_signin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +327,7 @@ func (x *SignInSession) String() string {
 func (*SignInSession) ProtoMessage() {}
 
 func (x *SignInSession) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[2]
+	mi := &file_skep_v1_signin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +340,7 @@ func (x *SignInSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInSession.ProtoReflect.Descriptor instead.
 func (*SignInSession) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SignInSession) GetEpoch() string {
@@ -278,6 +406,13 @@ func (x *SignInSession) GetBinding() string {
 	return ""
 }
 
+func (x *SignInSession) GetBrowser() bool {
+	if x != nil {
+		return x.Browser
+	}
+	return false
+}
+
 type ListProvidersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If true, the leader contacts each provider.
@@ -288,7 +423,7 @@ type ListProvidersRequest struct {
 
 func (x *ListProvidersRequest) Reset() {
 	*x = ListProvidersRequest{}
-	mi := &file_skep_v1_signin_proto_msgTypes[3]
+	mi := &file_skep_v1_signin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -300,7 +435,7 @@ func (x *ListProvidersRequest) String() string {
 func (*ListProvidersRequest) ProtoMessage() {}
 
 func (x *ListProvidersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[3]
+	mi := &file_skep_v1_signin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -313,7 +448,7 @@ func (x *ListProvidersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersRequest.ProtoReflect.Descriptor instead.
 func (*ListProvidersRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListProvidersRequest) GetCheck() bool {
@@ -333,7 +468,7 @@ type ListProvidersResponse struct {
 
 func (x *ListProvidersResponse) Reset() {
 	*x = ListProvidersResponse{}
-	mi := &file_skep_v1_signin_proto_msgTypes[4]
+	mi := &file_skep_v1_signin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -345,7 +480,7 @@ func (x *ListProvidersResponse) String() string {
 func (*ListProvidersResponse) ProtoMessage() {}
 
 func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[4]
+	mi := &file_skep_v1_signin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -358,7 +493,7 @@ func (x *ListProvidersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProvidersResponse.ProtoReflect.Descriptor instead.
 func (*ListProvidersResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListProvidersResponse) GetProviders() []*ProviderInfo {
@@ -381,7 +516,7 @@ type ProviderInfo struct {
 
 func (x *ProviderInfo) Reset() {
 	*x = ProviderInfo{}
-	mi := &file_skep_v1_signin_proto_msgTypes[5]
+	mi := &file_skep_v1_signin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +528,7 @@ func (x *ProviderInfo) String() string {
 func (*ProviderInfo) ProtoMessage() {}
 
 func (x *ProviderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[5]
+	mi := &file_skep_v1_signin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +541,7 @@ func (x *ProviderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProviderInfo.ProtoReflect.Descriptor instead.
 func (*ProviderInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProviderInfo) GetProvider() *IdentityProvider {
@@ -434,14 +569,16 @@ type AddProviderRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Provider *IdentityProvider      `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
 	// If true, replace a provider of that name. Another issuer or client revokes the certificates of its users.
-	Replace       bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	Replace bool `protobuf:"varint,2,opt,name=replace,proto3" json:"replace,omitempty"`
+	// The secret of the provider's client; empty if it has none.
+	ClientSecret  string `protobuf:"bytes,3,opt,name=client_secret,json=clientSecret,proto3" json:"client_secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AddProviderRequest) Reset() {
 	*x = AddProviderRequest{}
-	mi := &file_skep_v1_signin_proto_msgTypes[6]
+	mi := &file_skep_v1_signin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +590,7 @@ func (x *AddProviderRequest) String() string {
 func (*AddProviderRequest) ProtoMessage() {}
 
 func (x *AddProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[6]
+	mi := &file_skep_v1_signin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +603,7 @@ func (x *AddProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddProviderRequest.ProtoReflect.Descriptor instead.
 func (*AddProviderRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddProviderRequest) GetProvider() *IdentityProvider {
@@ -483,6 +620,13 @@ func (x *AddProviderRequest) GetReplace() bool {
 	return false
 }
 
+func (x *AddProviderRequest) GetClientSecret() string {
+	if x != nil {
+		return x.ClientSecret
+	}
+	return ""
+}
+
 type RemoveProviderRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -492,7 +636,7 @@ type RemoveProviderRequest struct {
 
 func (x *RemoveProviderRequest) Reset() {
 	*x = RemoveProviderRequest{}
-	mi := &file_skep_v1_signin_proto_msgTypes[7]
+	mi := &file_skep_v1_signin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +648,7 @@ func (x *RemoveProviderRequest) String() string {
 func (*RemoveProviderRequest) ProtoMessage() {}
 
 func (x *RemoveProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[7]
+	mi := &file_skep_v1_signin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +661,7 @@ func (x *RemoveProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveProviderRequest.ProtoReflect.Descriptor instead.
 func (*RemoveProviderRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveProviderRequest) GetName() string {
@@ -535,7 +679,7 @@ type RemoveProviderResponse struct {
 
 func (x *RemoveProviderResponse) Reset() {
 	*x = RemoveProviderResponse{}
-	mi := &file_skep_v1_signin_proto_msgTypes[8]
+	mi := &file_skep_v1_signin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +691,7 @@ func (x *RemoveProviderResponse) String() string {
 func (*RemoveProviderResponse) ProtoMessage() {}
 
 func (x *RemoveProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[8]
+	mi := &file_skep_v1_signin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +704,7 @@ func (x *RemoveProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveProviderResponse.ProtoReflect.Descriptor instead.
 func (*RemoveProviderResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{10}
 }
 
 type SignInRequest struct {
@@ -570,14 +714,18 @@ type SignInRequest struct {
 	// An ID token of the user's provider.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// A certificate signing request in PEM. Only its public key is used.
-	Csr           []byte `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
+	Csr []byte `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
+	// Set instead of token, for the leader to redeem.
+	Code *AuthorizationCode `protobuf:"bytes,4,opt,name=code,proto3" json:"code,omitempty"`
+	// With token, the access token with which the leader may read further claims from the provider's UserInfo endpoint.
+	AccessToken   string `protobuf:"bytes,5,opt,name=access_token,json=accessToken,proto3" json:"access_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SignInRequest) Reset() {
 	*x = SignInRequest{}
-	mi := &file_skep_v1_signin_proto_msgTypes[9]
+	mi := &file_skep_v1_signin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -589,7 +737,7 @@ func (x *SignInRequest) String() string {
 func (*SignInRequest) ProtoMessage() {}
 
 func (x *SignInRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[9]
+	mi := &file_skep_v1_signin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -602,7 +750,7 @@ func (x *SignInRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInRequest.ProtoReflect.Descriptor instead.
 func (*SignInRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SignInRequest) GetUser() string {
@@ -626,6 +774,20 @@ func (x *SignInRequest) GetCsr() []byte {
 	return nil
 }
 
+func (x *SignInRequest) GetCode() *AuthorizationCode {
+	if x != nil {
+		return x.Code
+	}
+	return nil
+}
+
+func (x *SignInRequest) GetAccessToken() string {
+	if x != nil {
+		return x.AccessToken
+	}
+	return ""
+}
+
 type SignInResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The certificate in PEM, and its SHA-256 in hexadecimal.
@@ -646,7 +808,7 @@ type SignInResponse struct {
 
 func (x *SignInResponse) Reset() {
 	*x = SignInResponse{}
-	mi := &file_skep_v1_signin_proto_msgTypes[10]
+	mi := &file_skep_v1_signin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -658,7 +820,7 @@ func (x *SignInResponse) String() string {
 func (*SignInResponse) ProtoMessage() {}
 
 func (x *SignInResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_signin_proto_msgTypes[10]
+	mi := &file_skep_v1_signin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -671,7 +833,7 @@ func (x *SignInResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignInResponse.ProtoReflect.Descriptor instead.
 func (*SignInResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_signin_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SignInResponse) GetCertificate() []byte {
@@ -730,21 +892,332 @@ func (x *SignInResponse) GetTeams() []string {
 	return nil
 }
 
+type BeginBrowserSignInRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Provider      string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginBrowserSignInRequest) Reset() {
+	*x = BeginBrowserSignInRequest{}
+	mi := &file_skep_v1_signin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginBrowserSignInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginBrowserSignInRequest) ProtoMessage() {}
+
+func (x *BeginBrowserSignInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginBrowserSignInRequest.ProtoReflect.Descriptor instead.
+func (*BeginBrowserSignInRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *BeginBrowserSignInRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+type BeginBrowserSignInResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL of the provider's authorization endpoint.
+	AuthorizationEndpoint string `protobuf:"bytes,1,opt,name=authorization_endpoint,json=authorizationEndpoint,proto3" json:"authorization_endpoint,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *BeginBrowserSignInResponse) Reset() {
+	*x = BeginBrowserSignInResponse{}
+	mi := &file_skep_v1_signin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginBrowserSignInResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginBrowserSignInResponse) ProtoMessage() {}
+
+func (x *BeginBrowserSignInResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginBrowserSignInResponse.ProtoReflect.Descriptor instead.
+func (*BeginBrowserSignInResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *BeginBrowserSignInResponse) GetAuthorizationEndpoint() string {
+	if x != nil {
+		return x.AuthorizationEndpoint
+	}
+	return ""
+}
+
+type FinishBrowserSignInRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	Code     *AuthorizationCode     `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`
+	// The nonce that the ID token must have.
+	Nonce string `protobuf:"bytes,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// The SHA-256 of the new cookie's secret, in hexadecimal.
+	Session       string `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishBrowserSignInRequest) Reset() {
+	*x = FinishBrowserSignInRequest{}
+	mi := &file_skep_v1_signin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishBrowserSignInRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishBrowserSignInRequest) ProtoMessage() {}
+
+func (x *FinishBrowserSignInRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishBrowserSignInRequest.ProtoReflect.Descriptor instead.
+func (*FinishBrowserSignInRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FinishBrowserSignInRequest) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *FinishBrowserSignInRequest) GetCode() *AuthorizationCode {
+	if x != nil {
+		return x.Code
+	}
+	return nil
+}
+
+func (x *FinishBrowserSignInRequest) GetNonce() string {
+	if x != nil {
+		return x.Nonce
+	}
+	return ""
+}
+
+func (x *FinishBrowserSignInRequest) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+type FinishBrowserSignInResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The person, as named in the audit log.
+	Identity string `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	// The users whose rules the person satisfies, sorted. The cookie is a session of each.
+	Users         []string               `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
+	Ends          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=ends,proto3" json:"ends,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishBrowserSignInResponse) Reset() {
+	*x = FinishBrowserSignInResponse{}
+	mi := &file_skep_v1_signin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishBrowserSignInResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishBrowserSignInResponse) ProtoMessage() {}
+
+func (x *FinishBrowserSignInResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishBrowserSignInResponse.ProtoReflect.Descriptor instead.
+func (*FinishBrowserSignInResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *FinishBrowserSignInResponse) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *FinishBrowserSignInResponse) GetUsers() []string {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *FinishBrowserSignInResponse) GetEnds() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+type EndBrowserSessionRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in FinishBrowserSignInRequest.
+	Session       string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndBrowserSessionRequest) Reset() {
+	*x = EndBrowserSessionRequest{}
+	mi := &file_skep_v1_signin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndBrowserSessionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndBrowserSessionRequest) ProtoMessage() {}
+
+func (x *EndBrowserSessionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndBrowserSessionRequest.ProtoReflect.Descriptor instead.
+func (*EndBrowserSessionRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *EndBrowserSessionRequest) GetSession() string {
+	if x != nil {
+		return x.Session
+	}
+	return ""
+}
+
+type EndBrowserSessionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndBrowserSessionResponse) Reset() {
+	*x = EndBrowserSessionResponse{}
+	mi := &file_skep_v1_signin_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndBrowserSessionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndBrowserSessionResponse) ProtoMessage() {}
+
+func (x *EndBrowserSessionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_signin_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndBrowserSessionResponse.ProtoReflect.Descriptor instead.
+func (*EndBrowserSessionResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_signin_proto_rawDescGZIP(), []int{18}
+}
+
 var File_skep_v1_signin_proto protoreflect.FileDescriptor
 
 const file_skep_v1_signin_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/signin.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x83\x01\n" +
+	"\x14skep/v1/signin.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc7\x01\n" +
 	"\x10IdentityProvider\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06issuer\x18\x02 \x01(\tR\x06issuer\x12\x1b\n" +
 	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x16\n" +
 	"\x06scopes\x18\x04 \x03(\tR\x06scopes\x12\x0e\n" +
-	"\x02ca\x18\x05 \x01(\fR\x02ca\"@\n" +
+	"\x02ca\x18\x05 \x01(\fR\x02ca\x12\x1d\n" +
+	"\n" +
+	"has_secret\x18\x06 \x01(\bR\thasSecret\x12#\n" +
+	"\rcallback_port\x18\a \x01(\rR\fcallbackPort\":\n" +
+	"\x0eProviderSecret\x12(\n" +
+	"\rclient_secret\x18\x01 \x01(\tB\x03\x80\x01\x01R\fclientSecret\"p\n" +
+	"\x11AuthorizationCode\x12\x17\n" +
+	"\x04code\x18\x01 \x01(\tB\x03\x80\x01\x01R\x04code\x12\x1f\n" +
+	"\bverifier\x18\x02 \x01(\tB\x03\x80\x01\x01R\bverifier\x12!\n" +
+	"\fredirect_uri\x18\x03 \x01(\tR\vredirectUri\"@\n" +
 	"\n" +
 	"SignInRule\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x16\n" +
-	"\x06claims\x18\x02 \x03(\tR\x06claims\"\xca\x02\n" +
+	"\x06claims\x18\x02 \x03(\tR\x06claims\"\xe4\x02\n" +
 	"\rSignInSession\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\tR\x05epoch\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\fR\vcertificate\x12\x16\n" +
@@ -755,7 +1228,9 @@ const file_skep_v1_signin_proto_rawDesc = "" +
 	"\ftoken_digest\x18\a \x01(\tR\vtokenDigest\x129\n" +
 	"\n" +
 	"token_ends\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\ttokenEnds\x12\x18\n" +
-	"\abinding\x18\t \x01(\tR\abinding\",\n" +
+	"\abinding\x18\t \x01(\tR\abinding\x12\x18\n" +
+	"\abrowser\x18\n" +
+	" \x01(\bR\abrowser\",\n" +
 	"\x14ListProvidersRequest\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\bR\x05check\"L\n" +
 	"\x15ListProvidersResponse\x123\n" +
@@ -763,17 +1238,20 @@ const file_skep_v1_signin_proto_rawDesc = "" +
 	"\fProviderInfo\x125\n" +
 	"\bprovider\x18\x01 \x01(\v2\x19.skep.v1.IdentityProviderR\bprovider\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"e\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x8f\x01\n" +
 	"\x12AddProviderRequest\x125\n" +
 	"\bprovider\x18\x01 \x01(\v2\x19.skep.v1.IdentityProviderR\bprovider\x12\x18\n" +
-	"\areplace\x18\x02 \x01(\bR\areplace\"+\n" +
+	"\areplace\x18\x02 \x01(\bR\areplace\x12(\n" +
+	"\rclient_secret\x18\x03 \x01(\tB\x03\x80\x01\x01R\fclientSecret\"+\n" +
 	"\x15RemoveProviderRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x18\n" +
-	"\x16RemoveProviderResponse\"P\n" +
+	"\x16RemoveProviderResponse\"\xa8\x01\n" +
 	"\rSignInRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x10\n" +
-	"\x03csr\x18\x03 \x01(\fR\x03csr\"\xec\x01\n" +
+	"\x03csr\x18\x03 \x01(\fR\x03csr\x12.\n" +
+	"\x04code\x18\x04 \x01(\v2\x1a.skep.v1.AuthorizationCodeR\x04code\x12&\n" +
+	"\faccess_token\x18\x05 \x01(\tB\x03\x80\x01\x01R\vaccessToken\"\xec\x01\n" +
 	"\x0eSignInResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12.\n" +
@@ -782,7 +1260,23 @@ const file_skep_v1_signin_proto_rawDesc = "" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x12\x12\n" +
 	"\x04role\x18\x06 \x01(\tR\x04role\x12\x16\n" +
 	"\x06stacks\x18\a \x03(\tR\x06stacks\x12\x14\n" +
-	"\x05teams\x18\b \x03(\tR\x05teamsB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\x05teams\x18\b \x03(\tR\x05teams\"7\n" +
+	"\x19BeginBrowserSignInRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\"S\n" +
+	"\x1aBeginBrowserSignInResponse\x125\n" +
+	"\x16authorization_endpoint\x18\x01 \x01(\tR\x15authorizationEndpoint\"\x9d\x01\n" +
+	"\x1aFinishBrowserSignInRequest\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x12.\n" +
+	"\x04code\x18\x02 \x01(\v2\x1a.skep.v1.AuthorizationCodeR\x04code\x12\x19\n" +
+	"\x05nonce\x18\x03 \x01(\tB\x03\x80\x01\x01R\x05nonce\x12\x18\n" +
+	"\asession\x18\x04 \x01(\tR\asession\"\x7f\n" +
+	"\x1bFinishBrowserSignInResponse\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x14\n" +
+	"\x05users\x18\x02 \x03(\tR\x05users\x12.\n" +
+	"\x04ends\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\"4\n" +
+	"\x18EndBrowserSessionRequest\x12\x18\n" +
+	"\asession\x18\x01 \x01(\tR\asession\"\x1b\n" +
+	"\x19EndBrowserSessionResponseB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_signin_proto_rawDescOnce sync.Once
@@ -796,33 +1290,44 @@ func file_skep_v1_signin_proto_rawDescGZIP() []byte {
 	return file_skep_v1_signin_proto_rawDescData
 }
 
-var file_skep_v1_signin_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_skep_v1_signin_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_skep_v1_signin_proto_goTypes = []any{
-	(*IdentityProvider)(nil),       // 0: skep.v1.IdentityProvider
-	(*SignInRule)(nil),             // 1: skep.v1.SignInRule
-	(*SignInSession)(nil),          // 2: skep.v1.SignInSession
-	(*ListProvidersRequest)(nil),   // 3: skep.v1.ListProvidersRequest
-	(*ListProvidersResponse)(nil),  // 4: skep.v1.ListProvidersResponse
-	(*ProviderInfo)(nil),           // 5: skep.v1.ProviderInfo
-	(*AddProviderRequest)(nil),     // 6: skep.v1.AddProviderRequest
-	(*RemoveProviderRequest)(nil),  // 7: skep.v1.RemoveProviderRequest
-	(*RemoveProviderResponse)(nil), // 8: skep.v1.RemoveProviderResponse
-	(*SignInRequest)(nil),          // 9: skep.v1.SignInRequest
-	(*SignInResponse)(nil),         // 10: skep.v1.SignInResponse
-	(*timestamppb.Timestamp)(nil),  // 11: google.protobuf.Timestamp
+	(*IdentityProvider)(nil),            // 0: skep.v1.IdentityProvider
+	(*ProviderSecret)(nil),              // 1: skep.v1.ProviderSecret
+	(*AuthorizationCode)(nil),           // 2: skep.v1.AuthorizationCode
+	(*SignInRule)(nil),                  // 3: skep.v1.SignInRule
+	(*SignInSession)(nil),               // 4: skep.v1.SignInSession
+	(*ListProvidersRequest)(nil),        // 5: skep.v1.ListProvidersRequest
+	(*ListProvidersResponse)(nil),       // 6: skep.v1.ListProvidersResponse
+	(*ProviderInfo)(nil),                // 7: skep.v1.ProviderInfo
+	(*AddProviderRequest)(nil),          // 8: skep.v1.AddProviderRequest
+	(*RemoveProviderRequest)(nil),       // 9: skep.v1.RemoveProviderRequest
+	(*RemoveProviderResponse)(nil),      // 10: skep.v1.RemoveProviderResponse
+	(*SignInRequest)(nil),               // 11: skep.v1.SignInRequest
+	(*SignInResponse)(nil),              // 12: skep.v1.SignInResponse
+	(*BeginBrowserSignInRequest)(nil),   // 13: skep.v1.BeginBrowserSignInRequest
+	(*BeginBrowserSignInResponse)(nil),  // 14: skep.v1.BeginBrowserSignInResponse
+	(*FinishBrowserSignInRequest)(nil),  // 15: skep.v1.FinishBrowserSignInRequest
+	(*FinishBrowserSignInResponse)(nil), // 16: skep.v1.FinishBrowserSignInResponse
+	(*EndBrowserSessionRequest)(nil),    // 17: skep.v1.EndBrowserSessionRequest
+	(*EndBrowserSessionResponse)(nil),   // 18: skep.v1.EndBrowserSessionResponse
+	(*timestamppb.Timestamp)(nil),       // 19: google.protobuf.Timestamp
 }
 var file_skep_v1_signin_proto_depIdxs = []int32{
-	11, // 0: skep.v1.SignInSession.ends:type_name -> google.protobuf.Timestamp
-	11, // 1: skep.v1.SignInSession.token_ends:type_name -> google.protobuf.Timestamp
-	5,  // 2: skep.v1.ListProvidersResponse.providers:type_name -> skep.v1.ProviderInfo
+	19, // 0: skep.v1.SignInSession.ends:type_name -> google.protobuf.Timestamp
+	19, // 1: skep.v1.SignInSession.token_ends:type_name -> google.protobuf.Timestamp
+	7,  // 2: skep.v1.ListProvidersResponse.providers:type_name -> skep.v1.ProviderInfo
 	0,  // 3: skep.v1.ProviderInfo.provider:type_name -> skep.v1.IdentityProvider
 	0,  // 4: skep.v1.AddProviderRequest.provider:type_name -> skep.v1.IdentityProvider
-	11, // 5: skep.v1.SignInResponse.ends:type_name -> google.protobuf.Timestamp
-	6,  // [6:6] is the sub-list for method output_type
-	6,  // [6:6] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	2,  // 5: skep.v1.SignInRequest.code:type_name -> skep.v1.AuthorizationCode
+	19, // 6: skep.v1.SignInResponse.ends:type_name -> google.protobuf.Timestamp
+	2,  // 7: skep.v1.FinishBrowserSignInRequest.code:type_name -> skep.v1.AuthorizationCode
+	19, // 8: skep.v1.FinishBrowserSignInResponse.ends:type_name -> google.protobuf.Timestamp
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_signin_proto_init() }
@@ -836,7 +1341,7 @@ func file_skep_v1_signin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_signin_proto_rawDesc), len(file_skep_v1_signin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -162,7 +162,7 @@ func Levels() []LevelSpec {
 		{Level: LevelStandby, Since: "0.30.0", Kinds: []string{model.StandbyKind}, Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.superseded_ids", "skep.v1.VolumeTransfer.standby", "skep.v1.VolumeTransfer.node_is_off",
 		}},
-		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{model.ProjectVolumeKind}, Settings: []protoreflect.FullName{
+		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{model.ProjectVolumeKind, model.ProviderSecretKind}, Settings: []protoreflect.FullName{
 			"skep.v1.GitSource.profiles", "skep.v1.GitRecord.hold", "skep.v1.GitRecord.accepted", "skep.v1.GitRecord.plan_request",
 			"skep.v1.GitStatus.warnings", "skep.v1.GitStatus.replaced", "skep.v1.GitStatus.blocked_by", "skep.v1.GitStatus.plan",
 			"skep.v1.PutGitRequest.pause", "skep.v1.ControlGitRequest.accept", "skep.v1.ControlGitRequest.plan", "skep.v1.ControlGitRequest.hold",
@@ -171,6 +171,9 @@ func Levels() []LevelSpec {
 			"skep.v1.StackVariables.authors", "skep.v1.ServiceRollouts.created_level", "skep.v1.PlanStackRequest.only_privileges",
 			"skep.v1.AutoPrune.on",
 			"skep.v1.Event.problem", "skep.v1.Announcement.announced_at",
+			"skep.v1.HTTPSSettings.ui", "skep.v1.ServeUIRequest.ui", "skep.v1.SignInSession.browser", "skep.v1.UserCertificate.public",
+			"skep.v1.IdentityProvider.has_secret", "skep.v1.IdentityProvider.callback_port", "skep.v1.AddProviderRequest.client_secret",
+			"skep.v1.UserCertificate.other_hosts",
 		}},
 	}
 }

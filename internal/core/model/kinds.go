@@ -70,6 +70,8 @@ const (
 	SignaturesKind = "skep.signatures"
 	// ProviderKind is the kind of the resources that hold an identity provider. Each is named KIND/PROVIDER.
 	ProviderKind = "skep.sso-provider"
+	// ProviderSecretKind is the kind of the resources that hold the client secret of a provider. Each is named KIND/PROVIDER.
+	ProviderSecretKind = "skep.sso-secret" //nolint:gosec // a name, not a credential
 	// SessionKind is the kind of the resources that record a sign-in. Each is named KIND/EPOCH/CERTIFICATE-DIGEST.
 	SessionKind = "skep.sso-session"
 	// UserKind is the kind of the resources that hold the swarm's users. Each is named KIND/USER.
