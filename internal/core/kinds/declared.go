@@ -85,6 +85,7 @@ func All() []Kind {
 		{model.UserKind, Swarm, Auditors, NoInput, Unlisted, nil},
 		{model.UserAuthorityKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.ProviderKind, Swarm, Auditors, NoInput, Unlisted, nil},
+		{model.ProviderSecretKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.SessionKind, Swarm, Auditors, NoInput, Unlisted, nil},
 
 		// The swarm itself.

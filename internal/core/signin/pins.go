@@ -84,12 +84,14 @@ func isID(claim string) bool {
 
 // isAssigned reports whether a claim is neither part of the protocol nor of the profile that people edit themselves.
 func isAssigned(claim string) bool {
-	const (
-		protocol = "iss aud azp exp iat nbf jti nonce auth_time acr amr at_hash sid typ ver scope client_id"
-		profile  = "name given_name family_name middle_name nickname preferred_username profile picture website gender birthdate " +
-			"zoneinfo locale address updated_at email_verified phone_number phone_number_verified"
-	)
-	return !slices.Contains(strings.Fields(protocol+" "+profile), claim)
+	const profile = "name given_name family_name middle_name nickname preferred_username profile picture website gender birthdate " +
+		"zoneinfo locale address updated_at email_verified phone_number phone_number_verified"
+	return !isProtocol(claim) && !slices.Contains(strings.Fields(profile), claim)
+}
+
+// isProtocol reports whether a claim describes a token rather than its subject.
+func isProtocol(claim string) bool {
+	return slices.Contains(strings.Fields("iss aud azp exp iat nbf jti nonce auth_time acr amr at_hash sid typ ver scope client_id"), claim)
 }
 
 // Warnings returns what an admin should know about a valid rule.

@@ -27,6 +27,8 @@ type Token struct {
 	Payload          []byte
 	Claims           Claims
 	IssuedAt, Expiry time.Time
+	// LacksUserInfo is true if the provider's UserInfo endpoint could not be read, so that claims may be missing.
+	LacksUserInfo bool
 }
 
 // ends returns when the token is no longer accepted.

@@ -79,6 +79,7 @@ func samples() map[string]kindSample {
 		"skep.signatures":        {new(skepv1.ImageSignatures), "digest"},
 		"skep.socket-approval":   {new(skepv1.SocketApproval), "ID"},
 		"skep.sso-provider":      {new(skepv1.IdentityProvider), "corp"},
+		"skep.sso-secret":        {new(skepv1.ProviderSecret), "corp"},
 		"skep.sso-session":       {new(skepv1.SignInSession), "epoch/digest"},
 		"skep.stack":             {new(skepv1.StackHistory), "shop"},
 		"skep.standby":           {new(skepv1.Standby), "shop_web/1"},

@@ -1,5 +1,5 @@
-// Package idp talks to OpenID Connect providers: it reads their configuration and keys, and has go-oidc verify ID tokens
-// with them. What a token permits is left to core/signin.
+// Package idp talks to OpenID Connect providers: it reads their configuration and keys, redeems codes, and has go-oidc
+// verify ID tokens. What a token permits is left to core/signin.
 //
 // A Verifier owns the cached keys, and is safe for concurrent use. Nothing runs between calls.
 package idp
@@ -24,11 +24,25 @@ const (
 	maxResponseBytes = 1 << 20
 	// Every forged token makes go-oidc fetch the keys again. Beyond this rate, requests wait and share one fetch.
 	requestsPerSecond, requestBurst = 1, 10
+	// A sign-in takes up to two requests. Beyond this rate they wait, or fail if their timeout would pass first.
+	signInRequestsPerSecond, signInRequestBurst = 20, 100
 )
 
 // NewClient returns an HTTP client for a provider. It uses only HTTPS, also after a redirect, and bounds the duration,
 // size and rate of its requests.
 func NewClient(p *skepv1.IdentityProvider) *http.Client {
+	return newClient(p, rate.NewLimiter(requestsPerSecond, requestBurst))
+}
+
+// newSignInClient returns a client for the requests that carry a code, a secret or an access token. It follows no
+// redirect. Its rate is separate, so that anonymous callers with invented codes cannot delay the reading of keys.
+func newSignInClient(p *skepv1.IdentityProvider) *http.Client {
+	client := newClient(p, rate.NewLimiter(signInRequestsPerSecond, signInRequestBurst))
+	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return client
+}
+
+func newClient(p *skepv1.IdentityProvider, pace *rate.Limiter) *http.Client {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if len(p.GetCa()) > 0 {
 		config.RootCAs = x509.NewCertPool()
@@ -36,7 +50,7 @@ func NewClient(p *skepv1.IdentityProvider) *http.Client {
 	}
 	return &http.Client{Timeout: requestTimeout, Transport: boundedTransport{
 		next: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableKeepAlives: true},
-		pace: rate.NewLimiter(requestsPerSecond, requestBurst),
+		pace: pace,
 	}}
 }
 

@@ -32,7 +32,8 @@ type Verifier struct {
 // remote is the access to one provider.
 type remote struct {
 	spec      *skepv1.IdentityProvider
-	client    *http.Client
+	client    *http.Client // for the configuration and the keys
+	signIns   *http.Client
 	discovery singleflight.Group
 	cached    atomic.Pointer[discovered]
 }
@@ -46,25 +47,27 @@ type discovered struct {
 // Verify checks the signature, the issuer and the validity period of a provider's token. It contacts no address that the
 // token names. Its errors are Denied or Unavailable, and contain nothing of the provider's responses.
 func (v *Verifier) Verify(ctx context.Context, p *skepv1.IdentityProvider, raw string, now time.Time) (signin.Token, error) {
-	provider, err := v.remote(p).discover(ctx, now)
-	if err != nil {
-		return signin.Token{}, unreachable(p)
-	}
+	return v.VerifyWithUserInfo(ctx, p, raw, "", now)
+}
+
+func verify(ctx context.Context, provider *oidc.Provider, p *skepv1.IdentityProvider, raw string,
+	now time.Time,
+) (signin.Token, *oidc.IDToken, error) {
 	// The audience depends on the swarm's state, so signin.Exchange checks it within the transaction.
 	config := &oidc.Config{SkipClientIDCheck: true, Now: func() time.Time { return now }}
 	token, err := provider.Verifier(config).Verify(ctx, raw)
 	if err != nil {
-		return signin.Token{}, explain(p, err)
+		return signin.Token{}, nil, explain(p, err)
 	}
 	var payload json.RawMessage
 	if err := token.Claims(&payload); err != nil {
-		return signin.Token{}, explain(p, err)
+		return signin.Token{}, nil, explain(p, err)
 	}
 	claims, err := signin.ParseClaims(payload)
 	if err != nil {
-		return signin.Token{}, explain(p, err)
+		return signin.Token{}, nil, explain(p, err)
 	}
-	return signin.Token{Payload: payload, Claims: claims, IssuedAt: token.IssuedAt, Expiry: token.Expiry}, nil
+	return signin.Token{Payload: payload, Claims: claims, IssuedAt: token.IssuedAt, Expiry: token.Expiry}, token, nil
 }
 
 // Forget drops what is cached of a provider.
@@ -83,7 +86,7 @@ func (v *Verifier) remote(p *skepv1.IdentityProvider) *remote {
 	if v.providers == nil {
 		v.providers = map[string]*remote{}
 	}
-	r := &remote{spec: p, client: NewClient(p)}
+	r := &remote{spec: p, client: NewClient(p), signIns: newSignInClient(p)}
 	v.providers[p.GetName()] = r
 	return r
 }
@@ -116,7 +119,9 @@ func explain(p *skepv1.IdentityProvider, err error) error {
 	return model.Errorf(model.Denied, "the token is not valid (%#.200q): get an ID token from provider %s", err.Error(), p.GetName())
 }
 
-func unreachable(p *skepv1.IdentityProvider) error {
-	return model.Errorf(model.Unavailable, "the swarm cannot read the keys of provider %s: "+
-		"try again later, or have an admin run `skep sso ls --check`", p.GetName())
+func unreachable(p *skepv1.IdentityProvider) error { return unavailable(p, "cannot read the keys") }
+
+func unavailable(p *skepv1.IdentityProvider, failure string) error {
+	return model.Errorf(model.Unavailable, "the swarm %s of provider %s: "+
+		"try again later, or have an admin run `skep sso ls --check`", failure, p.GetName())
 }

@@ -1,0 +1,22 @@
+package signin
+
+import "maps"
+
+// WithUserInfo returns the token with the claims that only the provider's UserInfo response has. It never replaces a claim,
+// and adds none that describes the token itself. A response about another subject is a Denied error.
+func (t Token) WithUserInfo(info Claims) (Token, error) {
+	if subject := t.Claims.text("sub"); subject == "" || info.text("sub") != subject {
+		return Token{}, denyf("the provider's UserInfo describes another person than the ID token: sign in again")
+	}
+	// An address from one source must not count as verified because of the other.
+	agrees := func(name string) bool { return t.Claims[name] == nil || t.Claims.text(name) == info.text(name) }
+	takesEmail := agrees("email") && agrees("email_verified")
+	t.Claims = maps.Clone(t.Claims)
+	for name, value := range info {
+		isEmail := name == "email" || name == "email_verified"
+		if t.Claims[name] == nil && !isProtocol(name) && (takesEmail || !isEmail) {
+			t.Claims[name] = value
+		}
+	}
+	return t, nil
+}
