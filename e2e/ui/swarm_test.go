@@ -103,7 +103,7 @@ func TestBrowser(t *testing.T) {
 		}))
 		defer page.Close()
 		other.do(t, chromedp.Navigate(page.URL), chromedp.Click(chromedp.ID("b")))
-		other.shows(t, 30*time.Second, "Cross-origin write requests are not allowed")
+		other.shows(t, 30*time.Second, "Cross-origin requests are not allowed")
 	})
 	t.Run("seven tabs", func(t *testing.T) {
 		harness.SkipUnlessFull(t)

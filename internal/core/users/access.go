@@ -12,6 +12,8 @@ type Access struct {
 	Scope Scope
 	// Teams are the teams that the caller is a member of. Scope includes their stacks.
 	Teams []string
+	// Capped is set for an admin at the web UI's public name, whose Role is Operator.
+	Capped bool
 }
 
 // AccessOf returns a caller's permissions according to s. Inside a write, pass the transaction's snapshot. A nil p is
@@ -53,7 +55,12 @@ func Identify(s *store.Snapshot, p *skepv1.Person) (_ Access, identity string, _
 	if len(stacks) == 0 && len(u.GetTeams()) > 0 { // an empty scope would be the whole swarm
 		return Access{}, "", model.Errorf(model.Denied, "the teams of user %s do not exist: ask an admin (skep user set %[1]s)", u.GetName())
 	}
-	return Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}, session.GetIdentity(), nil
+	access := Access{Role: role, Scope: ScopeIn(s, stacks), Teams: u.GetTeams()}
+	isPublic := session.GetBrowser() || CertificateOf(u, p.GetCertificate()).GetPublic()
+	if isPublic && role == Admin {
+		access.Role, access.Capped = Operator, true
+	}
+	return access, session.GetIdentity(), nil
 }
 
 // CertificateOf returns the stored record of the user's certificate with a digest, or nil if the user has none.

@@ -29,14 +29,17 @@ func LinkDigest(text string) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// SplitLinkText returns the parts of a LinkText.
+func SplitLinkText(text string) (user, random string) {
+	dot := strings.LastIndexByte(text, '.')
+	return text[:max(dot, 0)], text[dot+1:]
+}
+
 // FindLink returns the user that a LinkText token names and that user's link, or nil if there is no unexpired link.
 // It does not authenticate the token: the caller must compare it with the digests in the link.
 func FindLink(s *store.Snapshot, text string, now time.Time) (*skepv1.User, *skepv1.UserCertificate) {
-	dot := strings.LastIndexByte(text, '.')
-	if dot < 0 {
-		return nil, nil
-	}
-	u := Find(s, text[:dot])
+	name, _ := SplitLinkText(text)
+	u := Find(s, name)
 	if link := LinkOf(u); link != nil && link.GetEnds().AsTime().After(now) {
 		return u, link
 	}

@@ -33,12 +33,12 @@ type Authorizer struct {
 	config Config
 	roles  atomic.Pointer[RoleRules]
 	// publicLimits creates the rate limits of public routes at their first use.
-	publicLimits func() *clientLimits
+	publicLimits func() *ClientLimits
 }
 
 // New returns an Authorizer.
 func New(config Config) *Authorizer {
-	a := &Authorizer{config: config, publicLimits: sync.OnceValue(newClientLimits)}
+	a := &Authorizer{config: config, publicLimits: sync.OnceValue(NewClientLimits)}
 	a.SetRoles(config.Roles)
 	return a
 }
@@ -114,6 +114,9 @@ func refusal(caller Caller, view *View, route *httpapi.Route, object string) (re
 		if caller.Task != "" {
 			advice = "the label skep.api of its service sets the role, up to operator"
 		}
+		if caller.Capped {
+			advice = "a session at the web UI's name is at most an operator, so use `skep ui` or the CLI"
+		}
 		reason = "needs the role " + needs.String()
 		if needs == users.Auditor {
 			reason = "needs the role admin or auditor"
@@ -143,6 +146,8 @@ func admits(route *httpapi.Route, role, needs users.Role) bool {
 func Needs(ctx context.Context, route *httpapi.Route) string {
 	view := ViewOf(ctx)
 	switch needs := roleFor(route, view); {
+	case !admits(route, CallerOf(ctx).Role, needs) && CallerOf(ctx).Capped:
+		return "Needs skep ui or the CLI"
 	case !admits(route, CallerOf(ctx).Role, needs):
 		return "Needs the role " + needs.String()
 	case view != nil && route.Scope == httpapi.WholeSwarm:

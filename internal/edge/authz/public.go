@@ -20,21 +20,23 @@ const (
 	publicBuckets = 256
 )
 
-// clientLimits limits the rate of requests by client address.
-type clientLimits struct {
+// ClientLimits limits the rate of requests by client address.
+type ClientLimits struct {
 	seed    maphash.Seed
 	buckets [publicBuckets]*rate.Limiter
 }
 
-func newClientLimits() *clientLimits {
-	l := &clientLimits{seed: maphash.MakeSeed()}
+// NewClientLimits returns the limits for clients that have not authenticated.
+func NewClientLimits() *ClientLimits {
+	l := &ClientLimits{seed: maphash.MakeSeed()}
 	for i := range l.buckets {
 		l.buckets[i] = rate.NewLimiter(publicPerSecond, publicBurst)
 	}
 	return l
 }
 
-func (l *clientLimits) allow(remoteAddr string, now time.Time) bool {
+// Allow counts a request from HOST:PORT, and reports whether it is within the limit.
+func (l *ClientLimits) Allow(remoteAddr string, now time.Time) bool {
 	from, _ := netip.ParseAddrPort(remoteAddr) // zero for all clients of sockets
 	client := from.Addr().Unmap()
 	if client.Is6() { // one site can use all addresses of its /48, which would reach every bucket
@@ -46,7 +48,7 @@ func (l *clientLimits) allow(remoteAddr string, now time.Time) bool {
 // admitPublic is Gate for a route whose handler authenticates the caller. Requests beyond the rate limit are not audited,
 // so that they cannot displace other records.
 func (a *Authorizer) admitPublic(r *http.Request, route *httpapi.Route) (*http.Request, func(int, error), error) {
-	if !a.publicLimits().allow(r.RemoteAddr, time.Now()) {
+	if !a.publicLimits().Allow(r.RemoteAddr, time.Now()) {
 		return r, nil, httpapi.Errorf(http.StatusTooManyRequests, "too many requests from your address: try again in a minute")
 	}
 	c := &call{record: audit.Record{Who: "anonymous", Role: route.Role.String(), From: r.RemoteAddr, What: route.Pattern}}

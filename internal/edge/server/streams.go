@@ -101,8 +101,10 @@ func (s *stream) check() {
 
 // changesRights reports whether an event may change the permissions of any caller.
 func changesRights(e model.Event) bool {
-	return teams.Concerns(e) || slices.ContainsFunc([]model.Object{e.Old, e.New}, func(o model.Object) bool {
+	old, _ := e.Old.(*api.Resource)
+	isSignOut := old.GetKind() == model.SessionKind && e.New != nil
+	return isSignOut || teams.Concerns(e) || slices.ContainsFunc([]model.Object{e.Old, e.New}, func(o model.Object) bool {
 		r, _ := o.(*api.Resource)
-		return r.GetKind() == model.UserAuthorityKind || r.GetKind() == model.AdmissionKind
+		return r.GetKind() == model.UserAuthorityKind || r.GetKind() == model.AdmissionKind || r.GetKind() == model.HTTPSKind
 	})
 }

@@ -73,6 +73,10 @@ func (v *view) operation(c skepclient.Change) cell {
 	switch c.What { // which are not routes
 	case "open link":
 		what = "opened the link of"
+	case "revoke link":
+		what = "revoked the link of"
+	case "sign in":
+		what = "signed in as"
 	case "sign out":
 		what = "signed out"
 	}

@@ -86,6 +86,8 @@ type frame struct {
 	Swarm, Build    string
 	Version         string // Build without the commit
 	User, Role      string
+	Identity        string // the person who has signed in as User
+	Capped          bool   // an admin has the rights of an operator
 	Problems        int
 	Now             time.Time
 	Nav             []navLink
@@ -104,7 +106,7 @@ func (u *UI) frame(caller authz.Caller, title string) frame {
 	version, _, _ := strings.Cut(u.cfg.Version, "+")
 	f := frame{
 		Title: title, Build: u.cfg.Version, Version: version, User: cmp.Or(caller.User, model.CallerName(caller.Who)),
-		Role: caller.Role.String(), Now: time.Now(),
+		Role: caller.Role.String(), Identity: caller.Identity, Capped: caller.Capped, Now: time.Now(),
 	}
 	group := ""
 	for _, p := range allPages() {

@@ -43,7 +43,9 @@ type Gate struct {
 // New returns a gate for a local address. It reaches managers through dialers, trying the next if one fails.
 func New(addr string, dialers []Dial) *Gate {
 	g := &Gate{host: addr, prefix: "/" + rand.Text() + "/", used: map[string]bool{}}
-	g.rules = rules{names: g.names, pages: g.prefix, enter: g.enter, serve: g.serve, leave: g.leave}
+	g.rules = rules{renderer: newRenderer(), admit: g.admit, pages: g.prefix, serve: g.serve, leave: g.leave, routes: http.NewServeMux()}
+	g.rules.routes.HandleFunc("GET /{$}", g.start)
+	g.rules.routes.HandleFunc("POST /{$}", g.enter)
 	var current atomic.Int64
 	g.proxy = &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -71,15 +73,17 @@ func New(addr string, dialers []Dial) *Gate {
 			},
 		},
 		FlushInterval: -1,
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
-				http.Error(w, "The manager does not accept your certificate: "+err.Error(), http.StatusForbidden)
-				return
-			}
-			http.Error(w, "No manager answers: "+err.Error(), http.StatusBadGateway)
-		},
+		ErrorHandler:  g.proxyError,
 	}
 	return g
+}
+
+func (g *Gate) proxyError(w http.ResponseWriter, r *http.Request, err error) {
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate") {
+		g.rules.show(w, r, forbidden("You have no access", "The manager does not accept your certificate: "+err.Error()))
+		return
+	}
+	g.rules.show(w, r, page{Status: http.StatusBadGateway, Title: "No manager answers", Text: "No manager answers: " + err.Error()})
 }
 
 // Link returns a single-use login link that expires after a minute. It invalidates earlier links.
@@ -93,21 +97,30 @@ func (g *Gate) Link() string {
 // ServeHTTP implements [http.Handler].
 func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) { g.rules.ServeHTTP(w, r) }
 
-// names rejects Host headers other than the gate's local address.
-func (g *Gate) names(host string) string {
+// admit rejects Host headers other than the gate's local address.
+func (g *Gate) admit(r *http.Request) *Refusal {
 	_, port, _ := net.SplitHostPort(g.host)
-	if host == g.host || host == "localhost:"+port {
-		return ""
+	if r.Host == g.host || r.Host == "localhost:"+port {
+		return nil
 	}
-	return "This is http://" + g.host + ", and not " + host +
-		". To forward another port of your machine to it, give both the same number: skep ui --port"
+	return &Refusal{
+		Status: http.StatusMisdirectedRequest, Title: "Wrong address",
+		Text: "This is http://" + g.host + ", and not " + r.Host +
+			". To forward another port of your machine to it, give both the same number with `skep ui --port`.",
+	}
+}
+
+const openTheLink = "Open the link that skep ui printed. Press Enter there for another one."
+
+func (g *Gate) start(w http.ResponseWriter, r *http.Request) {
+	g.rules.show(w, r, page{Status: http.StatusOK, Title: "Sign in", Text: openTheLink, OpensLinks: true})
 }
 
 // enter exchanges a code for a session. A reused code has leaked, so it ends the current session.
 func (g *Gate) enter(w http.ResponseWriter, r *http.Request) {
 	code := r.FormValue("code")
 	if code == "" {
-		http.Error(w, "Open the link that skep ui printed.", http.StatusForbidden)
+		g.rules.show(w, r, forbidden("Sign in", openTheLink))
 		return
 	}
 	g.mu.Lock()
@@ -115,19 +128,20 @@ func (g *Gate) enter(w http.ResponseWriter, r *http.Request) {
 	if g.used[code] {
 		g.code = ""
 		g.endSession()
-		http.Error(w, "This link was used before, so all web UI sessions have been closed. Press Enter where skep ui runs for another link.",
-			http.StatusForbidden)
+		g.rules.show(w, r, forbidden("This link was used before",
+			"This link was used before, so all web UI sessions have been closed. Press Enter where skep ui runs for another link."))
 		return
 	}
 	if subtle.ConstantTimeCompare([]byte(code), []byte(g.code)) != 1 || time.Since(g.made) > linkLife {
-		http.Error(w, "This link does not work any more. Press Enter where skep ui runs for another one.", http.StatusForbidden)
+		g.rules.show(w, r, forbidden("This link has expired",
+			"This link does not work any more. Press Enter where skep ui runs for another one."))
 		return
 	}
 	g.endSession()
 	g.used[code], g.code, g.session, g.ended = true, "", rand.Text(), make(chan struct{})
 	//nolint:gosec // without TLS, as it never leaves the machine
 	http.SetCookie(w, &http.Cookie{Name: cookieName, Value: g.session, Path: g.prefix, HttpOnly: true, SameSite: http.SameSiteStrictMode})
-	_, _ = w.Write([]byte(g.prefix + "overview")) // fails only if the browser has disconnected
+	continueTo(w, r, g.prefix+"overview")
 }
 
 // endSession ends the session, if there is one, and its open requests. The caller holds g.mu.
@@ -150,7 +164,9 @@ func (g *Gate) leave(w http.ResponseWriter, r *http.Request) {
 		g.endSession()
 	}
 	g.mu.Unlock()
-	_, _ = w.Write([]byte("You have signed out. Press Enter where skep ui runs for another link.")) // the browser may be gone
+	g.rules.show(w, r, page{
+		Status: http.StatusOK, Title: "Signed out", Text: "You have signed out. Press Enter where skep ui runs for another link.",
+	})
 }
 
 func (g *Gate) serve(w http.ResponseWriter, r *http.Request) {
@@ -158,7 +174,7 @@ func (g *Gate) serve(w http.ResponseWriter, r *http.Request) {
 	in, ended := g.inSession(r), g.ended
 	g.mu.Unlock()
 	if !in {
-		http.Error(w, "Open the link that skep ui printed. Press Enter there for another one.", http.StatusForbidden)
+		g.rules.show(w, r, forbidden("Sign in", openTheLink))
 		return
 	}
 	ctx, cancel := context.WithCancel(r.Context())

@@ -1,30 +1,30 @@
-// Package uigate authenticates browsers by login link and forwards only their web UI requests. Gate serves
-// a single user on the local host; Team serves all users to whom an administrator gave a link.
+// Package uigate authenticates browsers and forwards only their web UI requests. Gate serves a single user on the local
+// host. Team serves all users who have a link, or who sign in with an identity provider.
 //
-// Other users can reach the port, and other sites can send requests to it through the browser. Links are
-// therefore single-use, the Host header must belong to the gate, and cross-origin writes are rejected.
+// Other users can reach the port, and other sites can send requests to it through the browser. Links are therefore
+// single-use, the Host header must belong to the gate, and other origins can only navigate to a page.
 package uigate
 
 import (
-	_ "embed"
 	"net/http"
+	"net/url"
 	"strings"
 )
 
-//go:embed enter.html
-var enterPage []byte
-
-//go:embed enter.js
-var enterScript []byte
+// maxForm bounds the body of a request that is not for the web UI itself.
+const maxForm = 4 << 10
 
 // rules are the checks that every gate applies to requests.
 type rules struct {
-	// names returns why a Host header is rejected, or "". This guards against DNS rebinding.
-	names func(host string) string
-	// pages is the path prefix of the web UI. serve handles those paths, enter handles login codes, and leave signs out.
-	pages               string
-	enter, serve, leave http.HandlerFunc
-	origin              http.CrossOriginProtection
+	renderer
+
+	// admit returns why a request is refused, whoever sends it, or nil. It checks the Host header, against DNS rebinding.
+	admit func(*http.Request) *Refusal
+	// pages is the path prefix of the web UI. serve handles those paths, and leave signs out.
+	pages        string
+	serve, leave http.HandlerFunc
+	// routes has all other paths.
+	routes *http.ServeMux
 }
 
 // ServeHTTP implements [http.Handler].
@@ -32,33 +32,42 @@ func (g *rules) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
-	if refusal := g.names(r.Host); refusal != "" {
-		http.Error(w, refusal, http.StatusMisdirectedRequest)
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	if refusal := g.admit(r); refusal != nil {
+		g.show(w, r, refusal.page())
 		return
 	}
-	if err := g.origin.Check(r); err != nil {
-		http.Error(w, "Cross-origin write requests are not allowed.", http.StatusForbidden)
+	if isCrossOrigin(r) {
+		g.show(w, r, forbidden("This request came from another site",
+			"Cross-origin requests are not allowed. Open the web UI in a tab of its own."))
 		return
 	}
+	_, pattern := g.routes.Handler(r)
 	switch {
 	case r.URL.Path == g.pages+"signout" && r.Method == http.MethodPost:
 		g.leave(w, r)
 	case strings.HasPrefix(r.URL.Path, g.pages) && !strings.Contains(r.URL.Path, ".."): // ".." would escape the prefix
 		g.serve(w, r)
-	case r.URL.Path == "/" && r.Method == http.MethodPost:
-		r.Body = http.MaxBytesReader(w, r.Body, maxCode)
-		g.enter(w, r)
-	case r.URL.Path == "/":
-		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; connect-src 'self'; base-uri 'none'; frame-ancestors 'none'")
-		h.Set("Content-Type", "text/html; charset=utf-8")
-		_, _ = w.Write(enterPage) // the browser is gone if it cannot be written
-	case r.URL.Path == "/enter.js":
-		h.Set("Content-Type", "text/javascript; charset=utf-8")
-		_, _ = w.Write(enterScript) // likewise
+	case pattern != "":
+		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		g.routes.ServeHTTP(w, r)
 	default:
-		http.NotFound(w, r)
+		g.show(w, r, page{Status: http.StatusNotFound, Title: "Page not found", Text: "The web UI has no page at this address.", Retry: "/"})
 	}
 }
 
-// maxCode bounds a request that brings a code.
-const maxCode = 4 << 10
+// isCrossOrigin reports whether another origin has caused a request, other than by following a link. That includes
+// sibling subdomains, whose requests carry cookies in spite of SameSite.
+func isCrossOrigin(r *http.Request) bool {
+	switch r.Header.Get("Sec-Fetch-Site") {
+	case "same-origin", "none":
+		return false
+	case "": // WebSocket handshakes and old browsers have only Origin
+		text := r.Header.Get("Origin")
+		origin, err := url.Parse(text)
+		return text != "" && (err != nil || origin.Host != r.Host)
+	}
+	isNavigation := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+	return !isNavigation || r.Method != http.MethodGet
+}

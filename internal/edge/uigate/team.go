@@ -1,76 +1,183 @@
 package uigate
 
 import (
-	"context"
 	"net/http"
+	"time"
 )
 
 // teamCookie holds a browser's session. The __Host- prefix makes browsers accept it only from this host and
 // send it only over TLS.
 const teamCookie = "__Host-skep"
 
-// NoManager is the refusal of a Door that has no user data. Unlike the others, it may be temporary.
-const NoManager = "This node is not a manager at the moment, or no link has been created yet. Try another manager."
-
-// Door is the authentication backend of a team gate.
-type Door interface {
-	// Foreign returns why a Host header is rejected, or "" if the gate's certificate covers it.
-	Foreign(host string) string
-	// Enter exchanges a link's code for a session. Had is the browser's current session, or "", and code is ""
-	// if the browser has no link. A refusal is shown to the user.
-	Enter(ctx context.Context, code, had string) (session, refusal string)
-	// Session returns r authenticated as the session's user, and a function to call after the
-	// response; or why the session is invalid.
-	Session(r *http.Request, session string) (authenticated *http.Request, done func(), refusal string)
-	// Leave revokes a session and its link. A session that has already ended is no error.
-	Leave(ctx context.Context, session string) error
+// Session is the value of a browser's cookie, and its remaining lifetime.
+type Session struct {
+	Cookie string
+	Life   time.Duration
 }
 
-// Team returns a gate for all users who were given a link. Web UI requests go to next.
-func Team(door Door, next http.Handler) http.Handler {
-	return &rules{
-		names: door.Foreign, pages: pages,
-		enter: func(w http.ResponseWriter, r *http.Request) {
-			session, refusal := door.Enter(r.Context(), r.FormValue("code"), SessionOf(r))
-			if refusal != "" {
-				http.Error(w, refusal, http.StatusForbidden)
-				return
-			}
-			// Lax, because users share links to pages. Following one changes nothing.
-			http.SetCookie(w, &http.Cookie{
-				Name: teamCookie, Value: session, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
-			})
-			_, _ = w.Write([]byte(pages + "overview")) // the browser is gone if it cannot be written
-		},
-		leave: func(w http.ResponseWriter, r *http.Request) {
-			if err := door.Leave(r.Context(), SessionOf(r)); err != nil {
-				http.Error(w, "You are still signed in: "+err.Error(), http.StatusServiceUnavailable)
-				return
-			}
-			http.SetCookie(w, &http.Cookie{Name: teamCookie, Path: "/", MaxAge: -1, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
-			_, _ = w.Write([]byte("You have signed out. Ask an administrator for another link.")) // the browser may be gone
-		},
-		serve: func(w http.ResponseWriter, r *http.Request) {
-			authenticated, done, refusal := door.Session(r, SessionOf(r))
-			if refusal == NoManager {
-				w.Header().Set("Retry-After", "1") // open pages keep reconnecting
-			}
-			if refusal != "" {
-				http.Error(w, refusal, http.StatusForbidden)
-				return
-			}
-			defer done()
-			authenticated.Header.Del("Cookie")
-			next.ServeHTTP(w, authenticated)
-		},
+// Backend authenticates the users of a team gate. Its methods return a nil Refusal on success.
+type Backend interface {
+	// Admit checks the Host header and the client's address.
+	Admit(r *http.Request) *Refusal
+	// Find returns the session of a cookie. ok is false if it is not valid.
+	Find(cookie string) (s Session, ok bool)
+	// OpenLink exchanges a link's code for a session. had is the browser's cookie, or "".
+	OpenLink(r *http.Request, code, had string) (Session, *Refusal)
+	// RevokeLink revokes the link with a code, and its session.
+	RevokeLink(r *http.Request, code string) *Refusal
+	// Authenticate returns r as a request of the cookie's user, and a function to call after the response.
+	Authenticate(r *http.Request, cookie string) (authenticated *http.Request, done func(), _ *Refusal)
+	// SignOut ends a session, and its link if it has one. A session that has already ended is no error.
+	SignOut(r *http.Request, cookie string) *Refusal
+}
+
+// team is a gate for all users of a swarm.
+type team struct {
+	rules
+
+	backend Backend
+	sso     SSO // nil if the gate has only links
+	next    http.Handler
+}
+
+// Team returns a gate for all users who have a link or, unless sso is nil, an identity provider. Web UI requests go to next.
+func Team(backend Backend, sso SSO, next http.Handler) http.Handler {
+	g := &team{backend: backend, sso: sso, next: next}
+	g.rules = rules{
+		renderer: newRenderer(), admit: backend.Admit, pages: pages, serve: g.servePages, leave: g.signOut, routes: http.NewServeMux(),
 	}
+	g.routes.HandleFunc("GET /{$}", g.start)
+	g.routes.HandleFunc("POST /{$}", g.openLink)
+	g.routes.HandleFunc("POST /revoke", g.revokeLink)
+	if sso != nil {
+		g.routes.HandleFunc("GET /signin/{provider}", g.beginSignIn)
+		g.routes.HandleFunc("GET /callback/{issuer}", g.finishSignIn)
+		g.routes.HandleFunc("GET /choose", g.offerUsers)
+		g.routes.HandleFunc("POST /choose", g.chooseUser)
+	}
+	return g
 }
 
-// SessionOf returns the session that a browser has sent to a team gate, or "".
-func SessionOf(r *http.Request) string {
-	cookie, err := r.Cookie(teamCookie)
+// withSignIn adds the ways to sign in to a page.
+func (g *team) withSignIn(r *http.Request, p page) page {
+	if g.sso != nil {
+		p.Providers = g.sso.Providers()
+	}
+	advice := "Ask an administrator for a link, and open it in this browser."
+	switch {
+	case len(p.Providers) > 0 && wantsHTML(r):
+		advice = "Sign in with your account, or open a link from an administrator."
+	case len(p.Providers) > 0:
+		advice = "Reload the page to sign in."
+	}
+	if p.Text != "" {
+		p.Text += " "
+	}
+	p.Text += advice
+	return p
+}
+
+func (g *team) start(w http.ResponseWriter, r *http.Request) {
+	_, isSignedIn := g.backend.Find(SessionOf(r))
+	g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Sign in", OpensLinks: true, SignedIn: isSignedIn}))
+}
+
+func (g *team) openLink(w http.ResponseWriter, r *http.Request) {
+	code := r.PostFormValue("code")
+	session, isSignedIn := g.backend.Find(SessionOf(r))
+	if code == "" && !isSignedIn {
+		g.show(w, r, g.withSignIn(r, forbidden("Sign in", "")))
+		return
+	}
+	if code != "" {
+		var refusal *Refusal
+		if session, refusal = g.backend.OpenLink(r, code, SessionOf(r)); refusal != nil {
+			g.refuseLink(w, r, refusal, code)
+			return
+		}
+	}
+	setCookie(w, teamCookie, session.Cookie, session.Life)
+	continueTo(w, r, pages+"overview")
+}
+
+func (g *team) refuseLink(w http.ResponseWriter, r *http.Request, refusal *Refusal, code string) {
+	p := refusal.page()
+	switch {
+	case refusal.UsedLink:
+		p.UsedLink = code
+	case refusal.Temporary:
+		p.Text += " Open the link again in a moment."
+	case g.sso != nil:
+		p.Providers = g.sso.Providers()
+	}
+	g.show(w, r, p)
+}
+
+func (g *team) revokeLink(w http.ResponseWriter, r *http.Request) {
+	code := r.PostFormValue("code")
+	if refusal := g.backend.RevokeLink(r, code); refusal != nil {
+		g.refuseLink(w, r, refusal, code)
+		return
+	}
+	g.show(w, r, page{
+		Status: http.StatusOK, Title: "The link is revoked",
+		Text: "The browser that had opened it is signed out. Ask an administrator for a new link. " +
+			"If someone else may have used it, the audit log shows what was changed.",
+	})
+}
+
+func (g *team) signOut(w http.ResponseWriter, r *http.Request) {
+	if refusal := g.backend.SignOut(r, SessionOf(r)); refusal != nil {
+		p := refusal.page()
+		p.Title, p.Text, p.Retry = "You are still signed in", "You are still signed in. "+p.Text, pages+"overview"
+		g.show(w, r, p)
+		return
+	}
+	setCookie(w, teamCookie, "", 0)
+	g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Signed out", Text: "You have signed out."}))
+}
+
+func (g *team) servePages(w http.ResponseWriter, r *http.Request) {
+	cookie := SessionOf(r)
+	authenticated, done, refusal := g.backend.Authenticate(r, cookie)
+	if refusal == nil {
+		defer done()
+		authenticated.Header.Del("Cookie")
+		g.next.ServeHTTP(w, authenticated)
+		return
+	}
+	p, here := refusal.page(), pages+"overview"
+	if r.Method == http.MethodGet {
+		here = r.URL.RequestURI()
+	}
+	if refusal.Temporary {
+		p.Retry = here
+	} else {
+		p.Next = here
+		p = g.withSignIn(r, p)
+	}
+	g.show(w, r, p)
+}
+
+// setCookie sets a cookie, or deletes it if life is zero. It is Lax, because users share links to pages, and providers
+// redirect here. Following a link changes nothing.
+func setCookie(w http.ResponseWriter, name, value string, life time.Duration) {
+	maxAge := -1
+	if life > 0 {
+		maxAge = int(life.Seconds()) + 1
+	}
+	http.SetCookie(w, &http.Cookie{
+		Name: name, Value: value, Path: "/", MaxAge: maxAge, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+	})
+}
+
+func cookieOf(r *http.Request, name string) string {
+	cookie, err := r.Cookie(name)
 	if err != nil {
 		return ""
 	}
 	return cookie.Value
 }
+
+// SessionOf returns the cookie that a browser has sent to a team gate, or "".
+func SessionOf(r *http.Request) string { return cookieOf(r, teamCookie) }

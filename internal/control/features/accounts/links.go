@@ -47,8 +47,7 @@ func isDigest(text string) bool {
 	return err == nil && len(sum) == 32
 }
 
-// OpenLink exchanges a link for a browser session. If the link is used a second time, one of the two
-// browsers is unauthorized, so the link and its session are revoked.
+// OpenLink exchanges a link for a browser session. A link that has a session is revoked with it, unless the request keeps it.
 func (o *Server) OpenLink(ctx context.Context, req *skepv1.OpenLinkRequest) (*skepv1.OpenLinkResponse, error) {
 	resp := new(skepv1.OpenLinkResponse)
 	err := o.state.Update(ctx, func(tx *store.Tx) error {
@@ -60,11 +59,14 @@ func (o *Server) OpenLink(ctx context.Context, req *skepv1.OpenLinkRequest) (*sk
 			return model.Errorf(model.Denied, "this link does not work any more: ask an administrator for another one")
 		case !isDigest(req.GetSession()):
 			return model.Invalidf("user %s: the request has no digest of a session", u.GetName())
+		case link.GetDigest() != "" && req.GetKeep():
+			resp.Used = link.GetDigest() != req.GetSession() // otherwise the request was repeated
+			return nil
 		case link.GetDigest() != "":
 			resp.Used = true
 			return users.Remove(tx, u.GetName())
 		}
-		link.Digest = req.GetSession()
+		link.Digest, link.Public = req.GetSession(), req.GetPublic()
 		return users.Put(tx, o.random, u)
 	})
 	if err != nil {

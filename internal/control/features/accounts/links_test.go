@@ -16,7 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
-// TestLinks: a link gives one browser a session, with the rights of a user. A second browser ends it.
+// TestLinks: a link gives one browser a session, with the rights of a user. Only a request without keep revokes it.
 func TestLinks(t *testing.T) {
 	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)), fixture.SkepNode("1", api.NodeRole_MANAGER, "9.1.0", "4"))
 	o, ctx := accounts.New(state, rand.Reader), t.Context()
@@ -62,6 +62,14 @@ func TestLinks(t *testing.T) {
 	}
 	if u, _ := users.FindLink(state.View(), session, time.Now().Add(time.Hour)); u != nil {
 		t.Errorf("the session of %v has no end", u)
+	}
+	for other, isUsed := range map[string]bool{session: false, "alice.phone": true} {
+		resp, err := o.OpenLink(ctx, &skepv1.OpenLinkRequest{
+			Name: "alice", Link: users.LinkDigest(code), Session: users.LinkDigest(other), Keep: true,
+		})
+		if _, lost := access(); err != nil || resp.GetUsed() != isUsed || lost != nil {
+			t.Errorf("the link again, for %s: %v, %v, %v", other, resp, err, lost)
+		}
 	}
 	if resp, err := open(code, "alice.thief"); err != nil || !resp.GetUsed() {
 		t.Errorf("the link again: %v, %v", resp, err)

@@ -75,7 +75,7 @@
 
   document.addEventListener('submit', (e) => {
     const form = e.target;
-    if (form.id === 'signout' && !confirm('Sign out? You need a new link to sign in again.')) e.preventDefault();
+    if (form.matches('#signout:not([data-sso])') && !confirm('Sign out? You need a new link to sign in again.')) e.preventDefault();
     if (!form.matches('.act, #plan form')) return;
     e.preventDefault();
     if (!dialog.open) opener = e.submitter?.id;

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"unicode"
@@ -57,25 +56,6 @@ func hyphenated(name string) string {
 		}
 		return '-'
 	}, name)
-}
-
-// forwardedClient returns the last address in X-Forwarded-For that is not a trusted proxy; the client could have forged
-// those before it. If that entry is malformed, the result is the zero address, which no allow-list contains.
-func forwardedClient(h http.Header, peer netip.Addr, trusted []netip.Prefix) netip.Addr {
-	for _, list := range slices.Backward(h["X-Forwarded-For"]) {
-		for _, item := range slices.Backward(strings.Split(list, ",")) {
-			item = strings.TrimSpace(item)
-			addr, err := netip.ParseAddr(item)
-			if err != nil {
-				withPort, _ := netip.ParseAddrPort(item)
-				addr = withPort.Addr()
-			}
-			if peer = addr.Unmap().WithZone(""); !contains(trusted, peer) {
-				return peer
-			}
-		}
-	}
-	return peer
 }
 
 // forwardedHTTPS reports whether a proxy received the request over HTTPS.

@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"strconv"
 	"time"
+
+	"github.com/skep-dev/skep/internal/platform/forwarded"
 )
 
 // statusClientGone is recorded for a request whose client disconnected before the response, as in nginx.
@@ -61,7 +63,7 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 	x.path = originalPath(r.URL)
 	x.trusted, x.client = contains(x.table.TrustedProxies, c.peer), c.peer
 	if x.trusted {
-		x.client = forwardedClient(r.Header, c.peer, x.table.TrustedProxies)
+		x.client = forwarded.Client(r.Header, c.peer, x.table.TrustedProxies)
 	}
 	if r.ProtoMajor == 1 && r.ContentLength != 0 {
 		// The server reads a body that the handler leaves unread.
