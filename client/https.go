@@ -26,6 +26,16 @@ func (c *Client) RenewAccount(ctx context.Context, req *skepv1.RenewAccountReque
 	return call[skepv1.RenewAccountResponse](ctx, c, post("/https/account", nil, req))
 }
 
+// ServedUI describes the name at which managers serve the web UI.
+func (c *Client) ServedUI(ctx context.Context) (*skepv1.ServeUIResponse, error) {
+	return call[skepv1.ServeUIResponse](ctx, c, get("/https/ui", nil))
+}
+
+// ServeUI replaces the settings with which managers serve the web UI at a name. Without any, they stop.
+func (c *Client) ServeUI(ctx context.Context, req *skepv1.ServeUIRequest) (*skepv1.ServeUIResponse, error) {
+	return call[skepv1.ServeUIResponse](ctx, c, post("/https/ui", nil, req))
+}
+
 // LocalRoot returns the root certificate of the local authority for .localhost, .test and .internal.
 func (c *Client) LocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
 	return call[skepv1.GetLocalRootResponse](ctx, c, get("/https/root", nil))

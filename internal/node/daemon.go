@@ -218,9 +218,14 @@ func reloads(ctx context.Context, cfg *Config, take func(*Settings, authz.RoleRu
 
 // forServer returns the configuration of the API's listeners.
 func (c *Config) forServer() server.Config {
+	var uiConnections <-chan net.Conn
+	if router, ok := c.Router.(interface{ UIConnections() <-chan net.Conn }); ok { // the routers of tests have no ports
+		uiConnections = router.UIConnections()
+	}
 	return server.Config{
 		Hosts: c.Hosts, Group: c.Group, DockerSocket: c.DockerSocket, Listeners: c.Listeners, AnyClient: c.AnyClient, Clear: c.Clear,
 		UIAddr: c.UIAddr, LinkHost: c.linkHost(), Now: c.machine().Now, Audit: c.audit, Log: c.Log, ListenForUsers: c.listenReserved,
+		UIConnections: uiConnections,
 		Listen:        func(ctx context.Context, addr string) (net.Listener, error) { return c.listen(ctx, nil, addr) },
 		TLSFiles:      func() server.TLSFiles { return c.now().tlsFiles() },
 		SocketCreated: func(ctx context.Context, path string) { remount(ctx, c, path) },

@@ -36,11 +36,11 @@ func checkServiceRoutes(ctx context.Context, s *store.Snapshot, old, service *ap
 	}
 	var had []string
 	if routes.Labeled(old) {
-		for _, f := range faultsOf(routes.Preview(s, old), now) {
+		for _, f := range faultsOf(s, routes.Preview(s, old), now) {
 			had = append(had, f.Err.Error())
 		}
 	}
-	for _, f := range faultsOf(routes.Preview(s, service), now) {
+	for _, f := range faultsOf(s, routes.Preview(s, service), now) {
 		if !slices.Contains(had, f.Err.Error()) {
 			return model.Errorf(model.KindOf(f.Err), "service %s: %v", name, f.Err)
 		}
@@ -62,7 +62,7 @@ func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 	}
 	owners := teams.Of(s)
 	for _, site := range routes.SitesOf(s, s.ServicesWithLabel(routes.UsersLabel, routes.CertificateLabel)...) {
-		for _, f := range faultsOf(site, tx.Now()) {
+		for _, f := range faultsOf(s, site, tx.Now()) {
 			candidates := routes.SecretNames(owners, site.Service.GetSpec().GetAnnotations(), f.Secret)
 			i := slices.IndexFunc(candidates, func(name string) bool { return slices.Contains(names, name) })
 			switch {
@@ -78,10 +78,11 @@ func checkRouteSecrets(_ context.Context, tx *store.Tx) error {
 }
 
 // faultsOf returns the faults of a site, including those of its own certificate.
-func faultsOf(site routes.Site, now time.Time) []routes.Fault {
+func faultsOf(s *store.Snapshot, site routes.Site, now time.Time) []routes.Fault {
 	if secret := site.CertificateSecret; secret != nil {
 		data := secret.GetSpec().GetData()
-		if err := cmp.Or(certs.CheckOwn(data, site.Hosts()), certs.CheckValidity(data, now)); err != nil {
+		err := cmp.Or(certs.CheckOwn(data, site.Hosts()), certs.CheckNotForUI(data, routes.UIHost(s)), certs.CheckValidity(data, now))
+		if err != nil {
 			return append(site.Faults, routes.Fault{
 				Secret: site.Certificate, Err: model.Invalidf("label %s: secret %s: %v", routes.CertificateLabel, model.NameOf(secret), err),
 			})

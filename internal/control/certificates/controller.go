@@ -152,7 +152,7 @@ func (t *term) reconcileAll(ctx context.Context, s *store.Snapshot) {
 }
 
 // wanted returns the claim that the goroutine of a host must have, or the zero value if it needs none. The record of a
-// host that does not use it has a claim without a service.
+// host that does not use it has a claim that is not used.
 func (t *term) wanted(s *store.Snapshot, name string) routes.ServedHost {
 	if c, served := t.table.ServedHost(name); served && certs.Source(t.settings, c) != certs.Secret {
 		return c
@@ -171,7 +171,7 @@ func (t *term) reconcile(ctx context.Context, s *store.Snapshot, hosts []string)
 			h.stop()
 			delete(t.hosts, name)
 		}
-		if delete(t.ordering, name); c.Service != "" && certs.Source(t.settings, c) == certs.ACME {
+		if delete(t.ordering, name); c.Used() && certs.Source(t.settings, c) == certs.ACME {
 			t.ordering[name] = true
 		}
 	}

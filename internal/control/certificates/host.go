@@ -21,21 +21,20 @@ import (
 // maxSleep bounds a wait, so that a corrected clock takes effect.
 const maxSleep = time.Hour
 
-// errOutdated means that the authority or the keys have changed since a goroutine started. It is about to stop.
-var errOutdated = errors.New("the authority or the keys have changed")
+// errOutdated means that the settings or the keys have changed since a goroutine started. It is about to stop.
+var errOutdated = errors.New("the settings or the keys have changed")
 
 // host runs the steps for one host name.
 type host struct {
 	routine
 
 	controller *Controller
-	// claim has no service if the certificate is unused.
-	claim     routes.ServedHost
-	settings  *skepv1.ACMESettings
-	keys      *skepv1.HTTPSKeys
-	authority *authority // nil unless the host needs ACME
-	resolver  resolver
-	log       *slog.Logger
+	claim      routes.ServedHost
+	settings   *skepv1.ACMESettings
+	keys       *skepv1.HTTPSKeys
+	authority  *authority // nil unless the host needs ACME
+	resolver   resolver
+	log        *slog.Logger
 }
 
 func newHost(c *Controller, claim routes.ServedHost, settings *skepv1.ACMESettings, keys *skepv1.HTTPSKeys) *host {
@@ -55,10 +54,13 @@ func (h *host) now() time.Time {
 func (h *host) view() certs.View { return certs.Read(h.controller.cfg.State.View(), h.claim) }
 
 // edit changes the host's records and returns the state that has the change. It fails only when ctx has ended. An
-// outdated goroutine changes nothing: it would sign the orders of a new account with the former key, for example.
+// outdated goroutine changes nothing: it would sign the orders of a new account with the former key, for example, or
+// store a key of the web UI for a host that a service may now route.
 func (h *host) edit(ctx context.Context, change func(certs.View)) (*store.Snapshot, error) {
 	return h.controller.update(ctx, func(tx *store.Tx) error {
-		if s := tx.Snapshot(); !proto.Equal(routes.Settings().Get(s).GetAcme(), h.settings) || !proto.Equal(certs.Keys().Get(s), h.keys) {
+		settings := routes.Settings().Get(tx.Snapshot())
+		isUI := settings.GetUi().GetHost() == h.claim.Host
+		if isUI != h.claim.UI || !proto.Equal(settings.GetAcme(), h.settings) || !proto.Equal(certs.Keys().Get(tx.Snapshot()), h.keys) {
 			return errOutdated
 		}
 		return certs.Edit(tx, rand.Reader, h.claim, change)
@@ -66,7 +68,7 @@ func (h *host) edit(ctx context.Context, change func(certs.View)) (*store.Snapsh
 }
 
 func (h *host) run(ctx context.Context) {
-	if h.claim.Service == "" {
+	if !h.claim.Used() {
 		h.retire(ctx)
 		return
 	}

@@ -68,7 +68,11 @@ func (v View) next(now time.Time) Plan {
 		if !askAt.After(now) {
 			return Plan{Step: AskWindow}
 		}
-		return Plan{Wake: model.Earlier(askAt, timeOf(r.GetCurrent().GetRenewAt()))}
+		p := Plan{Wake: model.Earlier(askAt, timeOf(r.GetCurrent().GetRenewAt()))}
+		if v.Claim.UI {
+			p.Poll = uiLookupInterval
+		}
+		return p
 	}
 	switch h := v.hold(now); {
 	case h.active(now):

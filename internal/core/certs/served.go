@@ -15,7 +15,7 @@ func ServedNames(host string) []string { return []string{host, alpnPrefix + host
 
 // Served returns the certificates that routers need for the claims, including responses to pending TLS-ALPN-01
 // challenges. The result depends only on resources and on the claims: an expired certificate is served until it is
-// replaced.
+// replaced. It has no certificate that is valid for the name of the web UI.
 func Served(s *store.Snapshot, claims []routes.ServedHost) (certificates []*skepv1.RouterCertificate) {
 	s = s.Whole()
 	add := func(name string, chain, key []byte) {
@@ -24,10 +24,13 @@ func Served(s *store.Snapshot, claims []routes.ServedHost) (certificates []*skep
 		}
 	}
 	bundles := map[*api.Secret]*bundle{} // hosts often share a secret; nil for an invalid one
+	ui := routes.UIHost(s)
 	for _, c := range claims {
 		if c.Own == "" {
 			r := Records().Get(s, c.Host)
-			add(c.Host, r.GetCurrent().GetChain(), r.GetCurrent().GetKey())
+			if c.Host != ui {
+				add(c.Host, r.GetCurrent().GetChain(), r.GetCurrent().GetKey())
+			}
 			add(alpnPrefix+c.Host, r.GetOrder().GetAlpnChain(), r.GetOrder().GetAlpnKey())
 			continue
 		}
@@ -36,7 +39,7 @@ func Served(s *store.Snapshot, claims []routes.ServedHost) (certificates []*skep
 			b, _ = parseBundle(c.Secret.GetSpec().GetData()) // Status reports the error
 			bundles[c.Secret] = b
 		}
-		if b != nil && covers(b.leaf, c.Host) {
+		if b != nil && covers(b.leaf, c.Host) && !b.coversUI(ui) {
 			add(c.Host, b.chain, b.key)
 		}
 	}

@@ -48,7 +48,7 @@ func Status(s *store.Snapshot, c routes.ServedHost, now time.Time) *skepv1.Certi
 func (v View) Status(s *store.Snapshot, now time.Time) *skepv1.CertificateStatus {
 	c := v.Claim
 	if c.Own != "" {
-		return ownStatus(c, now)
+		return ownStatus(c, routes.UIHost(s), now)
 	}
 	current := v.Record.GetCurrent()
 	out := &skepv1.CertificateStatus{Host: c.Host, Source: Source(v.Settings, c), NotAfter: current.GetNotAfter()}
@@ -159,6 +159,9 @@ func (v View) failureNotes(s *store.Snapshot) []string {
 func (v View) addressAdvice(s *store.Snapshot) string {
 	settings, lookup := routes.Settings().Get(s), v.Record.GetLookup()
 	if lookup.GetUnresolvedSince() != nil {
+		if v.Claim.UI {
+			return "the name does not resolve: create an A or AAAA record with the address of each manager"
+		}
 		return "the name does not resolve: create an A or AAAA record with the address of a node"
 	}
 	foreign, routing := slices.Clone(lookup.GetAddresses()), routes.Routing(settings)
@@ -185,7 +188,7 @@ func (v View) addressAdvice(s *store.Snapshot) string {
 	}
 }
 
-func ownStatus(c routes.ServedHost, now time.Time) *skepv1.CertificateStatus {
+func ownStatus(c routes.ServedHost, ui string, now time.Time) *skepv1.CertificateStatus {
 	out := &skepv1.CertificateStatus{Host: c.Host, Source: Secret, State: Unusable}
 	if c.Secret == nil {
 		out.Notes = []string{"secret " + c.Own + " does not exist: create it, or remove the label skep.https.certificate"}
@@ -195,6 +198,9 @@ func ownStatus(c routes.ServedHost, now time.Time) *skepv1.CertificateStatus {
 	b, err := parseBundle(c.Secret.GetSpec().GetData())
 	if err == nil {
 		err = b.check(c.Host)
+	}
+	if err == nil && b.coversUI(ui) {
+		err = errCoversUI(ui)
 	}
 	if err != nil {
 		out.Notes = []string{fmt.Sprintf("secret %s: %v", c.Own, err), replace}

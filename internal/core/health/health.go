@@ -71,7 +71,7 @@ func sources() []source {
 		portProblems, bindingProblems,
 		reportOnly(subnetProblems, distanceProblems, teamProblems),
 		routeProblems,
-		reportOnly(routerProblems),
+		reportOnly(routerProblems, uiProblems),
 		certificateProblems, scaleProblems,
 		reportOnly(clusterVolumeProblems),
 		transferProblems,

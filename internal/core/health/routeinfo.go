@@ -21,10 +21,17 @@ import (
 func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
 	resp := describeSites(in, routes.Sites(in.State), now)
 	resp.Grants = routes.Grants(in.State)
+	if ui := newEvaluation(in, now).uiRoute(); ui != nil {
+		resp.Routes = append(resp.Routes, ui)
+		slices.SortFunc(resp.GetRoutes(), compareRoutes)
+	}
+	if !in.State.Scoped() {
+		resp.Faults = append(resp.Faults, uiOffline(in.State)...)
+	}
 	return resp
 }
 
-// RoutesOfStack is Routes for the services of a stack, without the grants.
+// RoutesOfStack is Routes for the services of a stack, without the grants and the web UI.
 func RoutesOfStack(in Input, stack string, now time.Time) *skepv1.ListRoutesResponse {
 	return describeSites(in, routes.SitesOf(in.State, slices.Collect(in.State.ServicesOfStack(stack))...), now)
 }
@@ -50,10 +57,12 @@ func describeSites(in Input, sites []routes.Site, now time.Time) *skepv1.ListRou
 			resp.Routes = append(resp.Routes, e.redirectInfo(site, host, claims))
 		}
 	}
-	slices.SortFunc(resp.GetRoutes(), func(a, b *skepv1.RouteInfo) int {
-		return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetPath(), b.GetPath()))
-	})
+	slices.SortFunc(resp.GetRoutes(), compareRoutes)
 	return resp
+}
+
+func compareRoutes(a, b *skepv1.RouteInfo) int {
+	return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetPath(), b.GetPath()))
 }
 
 func (e *evaluation) certificateOf(host string, claims []routes.ServedHost) *skepv1.CertificateStatus {
@@ -91,6 +100,9 @@ func (e *evaluation) routeInfo(site routes.Site, r *skepv1.Route, claims []route
 // the scope of the input is described as if it did not exist.
 func ExplainRoute(in Input, host, path string, now time.Time) *skepv1.ExplainRouteResponse {
 	e, settings, sites := newEvaluation(in, now), routes.Settings().Get(in.State), routes.Sites(in.State)
+	if ui := e.uiRoute(); ui != nil && ui.GetHost() == host {
+		return e.explainUI(ui)
+	}
 	site, r, ok := routes.Match(sites, host, path)
 	if !ok || !settings.GetEnabled() {
 		return &skepv1.ExplainRouteResponse{Notes: whyNoRoute(settings, sites, host, path)}

@@ -137,11 +137,17 @@ func routeURL(settings *skepv1.HTTPSSettings, r *skepv1.Route) string {
 func routerProblems(e *evaluation) []*skepv1.Problem {
 	settings := routes.Settings().Get(e.State)
 	sites := slices.DeleteFunc(slices.Clone(e.sites), func(s routes.Site) bool { return len(s.Routes) == 0 })
-	if len(sites) == 0 || !settings.GetEnabled() {
+	if !settings.GetEnabled() {
 		return nil
 	}
-	nodes := e.routingNodes(settings)
-	if len(nodes) == 0 {
+	var nodes []*api.Node
+	switch {
+	case len(sites) > 0:
+		nodes = e.routingNodes(settings)
+	case settings.GetUi() != nil && !e.State.Scoped():
+		nodes = routes.RoutingManagers(e.State)
+	}
+	if len(nodes) == 0 && len(sites) > 0 {
 		return withCommand("skep https ls", Type{problemcode.RouterMissing, Outage, OfSwarm}.Plain(noRouterText(settings)))
 	}
 	var failed Groups

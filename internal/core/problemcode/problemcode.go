@@ -130,6 +130,8 @@ const (
 	RouteAuthFailing = "route-auth-failing"
 	RouterError      = "router-error"
 	RouterMissing    = "router-missing"
+	UINotServed      = "ui-not-served"
+	UIAddress        = "ui-address"
 )
 
 // Area: HTTPS certificates.

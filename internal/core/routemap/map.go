@@ -145,17 +145,19 @@ func (m *Map) putCertificates(s *store.Snapshot, hosts []string) (challenges boo
 }
 
 // putRouters decides which nodes run a router. One keeps running without routes while it has an address, which lasts
-// until the tasks of a removed service have finished their requests.
+// until the tasks of a removed service have finished their requests. For the web UI alone, only managers run one.
 func (m *Map) putRouters(s *store.Snapshot) {
 	settings := routes.Settings().Get(s)
 	challenges, thumbprint := certs.HTTPResponses(s, m.claimsOf(maps.Keys(m.challenged)))
 	routers, routing := map[string]*skepv1.RouterSettings{}, routes.Routing(settings)
 	for n := range s.Nodes() {
-		if links := routes.Links(n); routing(n) && len(m.services.byKey)+len(links) > 0 {
+		servesUI := settings.GetUi().GetHost() != "" && n.GetRole() == api.NodeRole_MANAGER
+		if links := routes.Links(n); routing(n) && (servesUI || len(m.services.byKey)+len(links) > 0) {
 			routers[n.GetId()] = unchanged(m.routers[n.GetId()], &skepv1.RouterSettings{
 				HttpPort: settings.GetHttpPort(), HttpsPort: settings.GetHttpsPort(), TrustedProxies: settings.GetTrustedProxies(),
 				ProxyProtocol: settings.GetProxyProtocol(), AcmeThumbprint: thumbprint, Links: links,
 				PublicPort: settings.GetPublicPort(), TrustedHeaders: settings.GetTrustedHeaders(), Challenges: challenges,
+				UiHost: settings.GetUi().GetHost(), UiServed: servesUI,
 			})
 		}
 	}

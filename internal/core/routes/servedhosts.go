@@ -24,18 +24,28 @@ type ServedHost struct {
 	// certificates for new names within a week; zero means no limit.
 	Tenant      string
 	WeeklyLimit int
+	// UI is set for the name of the web UI, which has no service. Its key must not leave the managers.
+	UI bool
 }
 
-// ServedHosts returns the hosts that the routers serve in the snapshot's scope, sorted by host. It is empty
-// while HTTPS is disabled.
+// Used reports whether a service or the web UI uses the host.
+func (c ServedHost) Used() bool { return c.Service != "" || c.UI }
+
+// ServedHosts returns the hosts that the routers serve in the snapshot's scope, sorted by host. The name of the web UI
+// is in no scope, and comes last. The result is empty while HTTPS is disabled.
 func ServedHosts(s *store.Snapshot) []ServedHost {
-	if !Settings().Get(s).GetEnabled() {
+	settings := Settings().Get(s)
+	if !settings.GetEnabled() {
 		return nil
 	}
-	return ServedHostsOf(s, Sites(s))
+	list := ServedHostsOf(s, Sites(s))
+	if ui, ok := ServedUI(settings); ok && !s.Scoped() {
+		list = append(list, ui)
+	}
+	return list
 }
 
-// ServedHostOf returns the result of ServedHosts for one host, or the zero value.
+// ServedHostOf returns the result of ServedHosts for one host of a service, or the zero value.
 func ServedHostOf(s *store.Snapshot, host string) ServedHost {
 	for _, c := range ServedHostsOf(s, SitesOf(s, slices.Collect(s.ServicesAtHost(host))...)) {
 		if c.Host == host && Settings().Get(s).GetEnabled() {
@@ -45,8 +55,7 @@ func ServedHostOf(s *store.Snapshot, host string) ServedHost {
 	return ServedHost{}
 }
 
-// ServedHostsOf is ServedHosts for a caller that has the sites. If services share a host, one's own certificate
-// serves all.
+// ServedHostsOf returns the hosts of some sites, sorted. If services share a host, one's own certificate serves all.
 func ServedHostsOf(s *store.Snapshot, sites []Site) []ServedHost {
 	owners, byHost := teams.Of(s), make(map[string]ServedHost, len(sites))
 	for _, site := range sites {

@@ -153,6 +153,7 @@ type evaluation struct {
 	state  *store.Snapshot
 	owners teams.Owners
 	hosts  map[string]*hostUse
+	uiHost string
 }
 
 // hostUse records who uses one host.
@@ -169,7 +170,7 @@ func evaluate(s *store.Snapshot, services []*api.Service) []Site {
 	if len(services) == 0 {
 		return nil
 	}
-	e := evaluation{state: s, owners: teams.Of(s), hosts: make(map[string]*hostUse, len(services))}
+	e := evaluation{state: s, owners: teams.Of(s), hosts: make(map[string]*hostUse, len(services)), uiHost: UIHost(s)}
 	sites := make([]Site, len(services))
 	for i, v := range services {
 		sites[i] = e.site(v)
@@ -195,7 +196,7 @@ func (e evaluation) site(service *api.Service) Site {
 	site := Site{Service: service, Tenant: e.owners.Tenant(a.GetName()), Spec: spec}
 	e.readSecrets(&site)
 	refused := func(host, path string, redirect bool) bool {
-		err := cmp.Or(checkGrant(e.owners, a.GetName(), host), e.conflict(&site, host, path, redirect))
+		err := cmp.Or(checkGrant(e.owners, a.GetName(), host), checkReserved(e.uiHost, host), e.conflict(&site, host, path, redirect))
 		if err != nil {
 			site.Faults = append(site.Faults, Fault{Host: host, Err: err})
 		} else {

@@ -21,6 +21,7 @@ type Table struct {
 	enabled bool
 	sites   map[string]Site       // by service ID
 	served  map[string]ServedHost // by host
+	ui      ServedHost            // zero unless the web UI is served
 }
 
 // Affected lists the IDs of the services whose sites may have changed, and the hosts whose claims may have.
@@ -31,6 +32,9 @@ func (t *Table) Site(serviceID string) Site { return t.sites[serviceID] }
 
 // ServedHost returns a host, if it is served.
 func (t *Table) ServedHost(host string) (ServedHost, bool) {
+	if t.ui.UI && host == t.ui.Host {
+		return t.ui, true
+	}
 	c, ok := t.served[host]
 	return c, ok
 }
@@ -38,7 +42,14 @@ func (t *Table) ServedHost(host string) (ServedHost, bool) {
 // Reset evaluates all services. A zero Table needs it first.
 func (t *Table) Reset(s *store.Snapshot) Affected {
 	services, hosts := slices.Collect(maps.Keys(t.sites)), slices.Collect(maps.Keys(t.served))
-	t.enabled, t.sites, t.served = Settings().Get(s).GetEnabled(), map[string]Site{}, map[string]ServedHost{}
+	settings, formerUI := Settings().Get(s), t.ui
+	t.enabled, t.sites, t.served = settings.GetEnabled(), map[string]Site{}, map[string]ServedHost{}
+	t.ui, _ = ServedUI(settings)
+	for _, c := range []ServedHost{formerUI, t.ui} {
+		if c.UI {
+			hosts = append(hosts, c.Host)
+		}
+	}
 	if t.enabled {
 		t.put(s, labeled(s))
 	}

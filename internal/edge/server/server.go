@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,8 @@ type Config struct {
 	AnyClient, Clear bool
 	// UIAddr serves the web UI over TLS; empty disables it.
 	UIAddr string
+	// UIConnections are the TLS connections for the name of the web UI, from the node's router; nil without a router.
+	UIConnections <-chan net.Conn
 	// LinkHost replaces the manager's address in access links; empty keeps that.
 	LinkHost string
 	// TLSFiles returns the certificate files that are in effect.
@@ -58,6 +61,7 @@ type Server struct {
 	users    *userServer
 	browsers *browsers
 	certs    *apiCerts
+	name     *publicName
 	// api is what Start serves; nil before.
 	api atomic.Pointer[http.Handler]
 	// started is closed once api is set.
@@ -69,6 +73,7 @@ func New(cfg Config) *Server {
 	users := newUserServer(&cfg)
 	return &Server{
 		cfg: &cfg, users: users, browsers: &browsers{users: users}, certs: &apiCerts{cfg: &cfg, users: users}, started: make(chan struct{}),
+		name: &publicName{cfg: &cfg},
 	}
 }
 
@@ -81,9 +86,13 @@ func (s *Server) Browsers() skepapi.Browsers { return s.browsers }
 // Check returns the host check that reports a port that users need and that cannot be bound.
 func (s *Server) Check() checks.Check { return s.users.check() }
 
-// FollowUsers serves the users in a manager's state until ctx ends. The hosts are those of the manager's swarm addresses.
+// FollowUsers serves the users in a manager's state, and the web UI at its name, until ctx ends. The hosts are those of
+// the manager's swarm addresses.
 func (s *Server) FollowUsers(ctx context.Context, state replica.State, advertiseHost, listenHost string) {
+	var followers sync.WaitGroup
+	followers.Go(func() { s.name.follow(ctx, state) })
 	s.users.follow(ctx, state, advertiseHost, listenHost)
+	followers.Wait()
 }
 
 // Reload reads certificate files again, for connections made from then on.
@@ -102,6 +111,7 @@ func (s *Server) Start(ctx context.Context, group *errgroup.Group, api http.Hand
 		return err
 	}
 	group.Go(func() error { return s.users.run(ctx, group, forClients) })
+	s.name.serve(ctx, group, s.browsers.public(handler))
 	return s.browsers.serve(ctx, group, handler)
 }
 

@@ -35,6 +35,17 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Doc:     "Gives the ACME account a new key, or replaces the account.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewAccount, nil),
 		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/https/ui", Role: users.Admin,
+			Doc: "Describes the name at which managers serve the web UI.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.ServeUI, func(_ *http.Request, req *skepv1.ServeUIRequest) { req.DryRun = true }),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/ui", Role: users.Admin,
+			Summary: "set the name of the web UI to",
+			Doc:     "Replaces the settings with which managers serve the web UI at a name. Without `ui`, they stop.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.ServeUI, func(r *http.Request, req *skepv1.ServeUIRequest) {
+			authz.SetObject(r, cmp.Or(req.GetUi().GetHost(), "none"))
+		}),
+		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/https/root", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Returns the root certificate of the local authority for `.localhost`, `.test` and `.internal`.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.GetLocalRoot, nil),

@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/detached"
 	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/worker/router/companion"
+	"github.com/skep-dev/skep/internal/worker/router/proxy"
 )
 
 // callTimeout is the time after which a router that does not reply is killed.
@@ -72,14 +73,19 @@ func newInstance(socket string, c *net.UnixConn) (*instance, error) {
 	return i, nil
 }
 
-// read passes each status to observe and delivers the replies, until the connection ends.
-func (i *instance) read(observe func(*companion.Status)) {
+// read passes each status to observe and each client's connection to take, and delivers the replies, until the connection
+// to the process ends.
+func (i *instance) read(observe func(*companion.Status), take func(proxy.Handover, []int)) {
 	defer close(i.ended)
 	for {
 		var r reply
 		var err error
 		if r.files, err = detached.Receive(i.conn, &r.Status); err != nil {
 			return
+		}
+		if r.Handover != nil {
+			take(*r.Handover, r.files)
+			continue
 		}
 		last := r.Status
 		last.Activity, last.Config, last.Tasks, last.Services, last.Responses = nil, nil, nil, nil, nil

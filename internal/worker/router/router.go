@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,6 +55,7 @@ type Router struct {
 	metrics *metrics
 	logs    *accessLogs
 	work    chan struct{} // signaled when Run has something to do
+	ui      chan net.Conn // the connections for the web UI
 
 	mu        sync.Mutex
 	queue     []queued    // bounded by the caller of Apply, who waits
@@ -78,7 +80,7 @@ func New(cfg Config) *Router {
 	r := &Router{
 		cfg: cfg, metrics: newMetrics(), logs: newAccessLogs(filepath.Join(cfg.Dir, "access"), cfg.Log),
 		work: make(chan struct{}, 1), changed: make(chan struct{}), woken: make(chan struct{}),
-		failing: map[string]time.Time{}, failed: make(chan struct{}),
+		failing: map[string]time.Time{}, failed: make(chan struct{}), ui: make(chan net.Conn, maxHandovers),
 	}
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(r.metrics)

@@ -175,7 +175,7 @@ func (s *supervisor) watch(socket string, c *net.UnixConn) (*instance, error) {
 		return nil, err
 	}
 	s.readers.Go(func() {
-		i.read(s.observe)
+		i.read(s.observe, s.takeHandover)
 		s.wake()
 	})
 	return i, nil

@@ -205,6 +205,9 @@ func describe(s *store.Snapshot) *skepv1.EnableHTTPSResponse {
 	} else if resp.GetRoutingNodes() == 0 {
 		resp.Warnings = append(resp.Warnings, "no node matches the constraints, so none routes: label a node, or change --constraint")
 	}
+	if host := settings.GetUi().GetHost(); host != "" && len(routes.RoutingManagers(s)) == 0 {
+		resp.Warnings = append(resp.Warnings, "the web UI at "+host+" is offline: "+health.NoRoutingManager(settings))
+	}
 	return resp
 }
 
@@ -224,6 +227,10 @@ func (h *Server) DisableHTTPS(ctx context.Context, req *skepv1.DisableHTTPSReque
 		if slices.Sort(resp.GetServices()); len(resp.GetServices()) > 0 && !req.GetForce() {
 			return model.Errorf(model.Precondition, "the router serves %s: remove the label %s there, or use --force to take the routes offline",
 				services(resp.GetServices()), routes.Label)
+		}
+		if host := settings.GetUi().GetHost(); host != "" && !req.GetForce() {
+			return model.Errorf(model.Precondition,
+				"the router serves the web UI at %s: run `skep ui serve --off` first, or use --force to take it offline", host)
 		}
 		settings.Enabled = false
 		return routes.Settings().Put(tx, h.random, settings)

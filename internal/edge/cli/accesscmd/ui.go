@@ -49,7 +49,7 @@ The printed link is single-use and expires after a minute. Press Enter for a new
 	}
 	c.Flags().Uint16Var(&port, "port", 0, "local port to listen on; 0 picks a free one")
 	c.Flags().BoolVar(&noOpen, "no-open", false, "print the link without opening a browser")
-	c.AddCommand(uiLinkCommand(a))
+	c.AddCommand(uiLinkCommand(a), uiServeCommand(a))
 	return c
 }
 

@@ -77,6 +77,9 @@ func RouteTarget(r *skepv1.RouteInfo) string {
 	if r.GetRedirect() != "" {
 		return "redirect to " + r.GetRedirect()
 	}
+	if r.GetService() == "" {
+		return "web UI"
+	}
 	var ports []string
 	for _, port := range r.GetPorts() {
 		ports = append(ports, fmt.Sprint(port))

@@ -189,8 +189,8 @@ func disableCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "disable",
 		Short: "Stop the HTTPS router and release its ports",
 		Long: `Stop the HTTPS router on all nodes and release its ports. The command is refused while services have
-routes, unless you force it. Settings and certificates are kept for the next skep https enable, but
-certificates are not renewed meanwhile.`,
+routes or the web UI has a name, unless you force it. Settings and certificates are kept for the next
+skep https enable, but certificates are not renewed meanwhile.`,
 		Example: `  skep https disable`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -199,10 +199,16 @@ certificates are not renewed meanwhile.`,
 				if len(r.GetServices()) > 0 {
 					a.Infof("The routes of these services are offline: %s", cmdutil.ListSome(r.GetServices()))
 				}
+				if !req.GetForce() {
+					return nil
+				}
+				if ui, _ := cmdutil.Call(c.Context(), a, (*skepclient.Client).ServedUI); ui.GetUi() != nil { // older managers fail
+					a.Infof("The web UI at %s is offline.", ui.GetUi().GetHost())
+				}
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "disable HTTPS even if services have routes")
+	c.Flags().BoolVar(&req.Force, "force", false, "disable HTTPS even if services have routes or the web UI has a name")
 	return c
 }

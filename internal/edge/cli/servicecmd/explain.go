@@ -126,6 +126,8 @@ func explainRoute(a *cmdutil.App, c *cobra.Command, url string) error {
 			a.Infof("no route for %s", url)
 		case r.GetRedirect() != "":
 			a.Infof("%s, from service %s; %s", cmdutil.RouteTarget(r), r.GetService(), served)
+		case r.GetService() == "":
+			a.Infof("%s; %s", cmdutil.RouteTarget(r), served)
 		default:
 			a.Infof("%s: %d of %s ready; %s", cmdutil.RouteTarget(r), r.GetReady(), planfmt.Plural(int(r.GetDesired()), "task"), served)
 		}

@@ -52,7 +52,8 @@ func Run(ctx context.Context, socket string, log *slog.Logger) error {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		return fmt.Errorf("read the limit on open files: %w", err)
 	}
-	s := &server{proxy: proxy.New(proxy.Options{Limits: proxy.DefaultLimits(files.Cur), Log: log}), log: log, calls: make(chan call)}
+	s := &server{log: log, calls: make(chan call), handovers: make(chan handover, maxHandovers)}
+	s.proxy = proxy.New(proxy.Options{Limits: proxy.DefaultLimits(files.Cur), HandOver: s.queueHandover, Log: log})
 	go memory.Spare(ctx)
 	go s.acceptDaemons(control)
 	failed := make(chan error, 1)
@@ -62,6 +63,8 @@ func Run(ctx context.Context, socket string, log *slog.Logger) error {
 		select {
 		case c := <-s.calls:
 			s.handle(c)
+		case h := <-s.handovers:
+			s.handOver(h)
 		case <-s.proxy.Changed():
 			if report == nil {
 				report = time.After(reportDelay)
@@ -87,6 +90,8 @@ type server struct {
 	proxy *proxy.Proxy
 	log   *slog.Logger
 	calls chan call
+	// handovers are the connections for the web UI that wait for Run.
+	handovers chan handover
 
 	daemon    *net.UnixConn // sent the last request; nil if it is gone
 	listeners []listener
@@ -197,6 +202,10 @@ func (s *server) send(status Status, files ...int) {
 		return
 	}
 	status.Report, status.Retired = s.proxy.Report(), s.finished != nil
+	s.write(status, files...)
+}
+
+func (s *server) write(status Status, files ...int) {
 	if err := detached.Send(s.daemon, status, files...); err != nil {
 		_ = s.daemon.Close()
 		s.daemon = nil

@@ -32,4 +32,6 @@ type Status struct {
 	// Services is nil unless it was asked for and the router's version supports it.
 	Services  map[string]proxy.ServiceStats `json:",omitzero"`
 	Responses []proxy.RouteResponses        `json:",omitempty"`
+	// Handover describes the socket that comes with the message, which then has no other field.
+	Handover *proxy.Handover `json:",omitempty"`
 }

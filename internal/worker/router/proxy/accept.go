@@ -65,6 +65,7 @@ func (p *Proxy) admit(c *conn, t *table, peer netip.Addr, port uint16) {
 		return
 	}
 	if port == t.HTTPSPort {
+		c.recording = t.UIServed
 		p.accepted.put(tls.Server(c, p.tls))
 	} else {
 		p.accepted.put(c)
@@ -92,6 +93,9 @@ type conn struct {
 	extraPause atomic.Int64
 	// multiplexed is set by the first HTTP/2 request.
 	multiplexed atomic.Bool
+	// While recording is set, which ends with the ClientHello, received has all that TLS has read.
+	recording bool
+	received  []byte
 }
 
 // Write lets the handlers of an HTTP/2 connection run after a short write. The server then sends their frames together,

@@ -46,6 +46,9 @@ type Settings struct {
 	Thumbprint string `json:",omitempty"`
 	// Networks are the IDs of the networks that the router is attached to. Tasks in other networks get no requests.
 	Networks []string `json:",omitempty"`
+	// UIHost is the name of the web UI. With UIServed, its TLS connections go to Options.HandOver; otherwise they fail.
+	UIHost   string `json:",omitempty"`
+	UIServed bool   `json:",omitempty"`
 }
 
 func (s *Settings) publicPort() uint16 { return cmp.Or(s.PublicPort, s.HTTPSPort) }

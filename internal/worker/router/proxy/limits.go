@@ -31,6 +31,8 @@ const (
 // Limits on sizes and counts.
 const (
 	maxHeaderBytes = 64 << 10
+	// maxHelloBytes is how much is recorded of a connection that may be for the web UI.
+	maxHelloBytes = 32 << 10
 	// maxShortBody is the size up to which a request's body is read before a task is chosen.
 	maxShortBody = 1400
 	// maxStreams is the number of concurrent requests on one HTTP/2 connection.

@@ -18,6 +18,9 @@ type Options struct {
 	Limits Limits
 	// Dial connects to a task; nil uses TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// HandOver takes a connection for the web UI; nil refuses those. It must not block, and must duplicate the socket,
+	// which is closed when it returns.
+	HandOver func(c net.Conn, h Handover)
 	// Log is required. Errors that clients cause are not logged.
 	Log *slog.Logger
 }

@@ -89,6 +89,11 @@ func growStack(i int) byte {
 // selectRoute sets the route and returns the path after its prefix. If ok is false, it has responded.
 func (x *exchange) selectRoute() (rest string, ok bool) {
 	r := x.r
+	forUI := x.table.isUI(x.host)
+	if forUI && r.TLS != nil { // the connection is for another name
+		x.refuse(http.StatusMisdirectedRequest, "")
+		return "", false
+	}
 	if x.path == healthPath {
 		x.reportHealth()
 		return "", false
@@ -99,6 +104,10 @@ func (x *exchange) selectRoute() (rest string, ok bool) {
 	}
 	if response, ok := x.table.challengeResponse(r, x.host); ok {
 		x.respond(http.StatusOK, response)
+		return "", false
+	}
+	if forUI {
+		x.answerForUI()
 		return "", false
 	}
 	s := x.table.site(x.host)
@@ -145,7 +154,8 @@ func (x *exchange) secure() bool {
 
 // reportHealth answers the health check of a load balancer.
 func (x *exchange) reportHealth() {
-	if len(x.table.Networks) == 0 {
+	onlyUI := x.table.UIServed && len(x.table.sites)+len(x.table.wildcards) == 0
+	if len(x.table.Networks) == 0 && !onlyUI {
 		x.refuse(http.StatusServiceUnavailable, "")
 	} else {
 		x.respond(http.StatusOK, "ok\n")

@@ -31,16 +31,17 @@ func (p *Proxy) tlsConfig() *tls.Config {
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return p.table.Load().certificate(strings.ToLower(hello.ServerName)), nil
 		},
-		GetConfigForClient: p.challengeConfig,
+		GetConfigForClient: p.configForClient,
 	}
 }
 
-// challengeConfig returns the configuration that answers a TLS-ALPN-01 challenge; nil for other clients.
-func (p *Proxy) challengeConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	if !slices.Equal(hello.SupportedProtos, []string{challengeProtocol}) {
-		return nil, nil
-	}
-	pair := p.table.Load().certificates[challengeProtocol+":"+strings.ToLower(hello.ServerName)]
+func isChallenge(hello *tls.ClientHelloInfo) bool {
+	return slices.Equal(hello.SupportedProtos, []string{challengeProtocol})
+}
+
+// challengeConfig returns the configuration that answers a TLS-ALPN-01 challenge.
+func (t *table) challengeConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	pair := t.certificates[challengeProtocol+":"+strings.ToLower(hello.ServerName)]
 	if pair == nil {
 		return nil, errors.New("no challenge is pending for this name")
 	}
@@ -62,7 +63,7 @@ func (t *table) covers(state *tls.ConnectionState, host string) bool {
 // challengeResponse returns the response to an HTTP-01 challenge; ok is false for any other request.
 func (t *table) challengeResponse(r *http.Request, host string) (response string, ok bool) {
 	token, ok := strings.CutPrefix(r.URL.Path, challengePath)
-	if !ok || t.sites[host] == nil || r.Method != http.MethodGet && r.Method != http.MethodHead {
+	if !ok || t.sites[host] == nil && !t.isUI(host) || r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return "", false
 	}
 	if len(t.Challenges) > 0 || t.Thumbprint == "" {
