@@ -60,15 +60,19 @@ func (p *Proxy) admitProxied(c *conn, t *table, peer netip.Addr, port uint16) {
 
 func (p *Proxy) admit(c *conn, t *table, peer netip.Addr, port uint16) {
 	c.peer, c.peerText = peer, peer.String()
-	if !p.clients.identify(c, contains(t.TrustedProxies, peer)) {
+	trusted, server := contains(t.TrustedProxies, peer), p.accepted
+	if !p.clients.identify(c, trusted) {
 		_ = c.Close()
 		return
 	}
+	if trusted {
+		server = p.proxied
+	}
 	if port == t.HTTPSPort {
 		c.recording = t.UIServed
-		p.accepted.put(tls.Server(c, p.tls))
+		server.put(tls.Server(c, p.tls))
 	} else {
-		p.accepted.put(c)
+		server.put(c)
 	}
 }
 

@@ -10,6 +10,9 @@ const (
 	progressTimeout = time.Minute
 	// idleTimeout closes a client's connection that has no request.
 	idleTimeout = 3 * time.Minute
+	// proxyIdleTimeout replaces it for trusted proxies. It exceeds the time for which load balancers keep a connection,
+	// such as Google's 10 minutes: they respond with 502 to a request that they send while the router closes it.
+	proxyIdleTimeout = 20 * time.Minute
 	// connectTimeout applies to the first attempt to connect to a task. It doubles up to maxConnectTimeout for further ones.
 	connectTimeout, maxConnectTimeout = time.Second, 4 * time.Second
 	// avoidFor is how long a task is avoided after a failed connection.

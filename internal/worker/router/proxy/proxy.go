@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Options configure a Proxy.
@@ -32,6 +34,7 @@ type Proxy struct {
 	table    atomic.Pointer[table]
 	clients  *clients
 	accepted *handoff
+	proxied  *handoff  // like accepted, for trusted proxies
 	buffers  sync.Pool // of *buffer
 	encoders encoders
 	checks   chan struct{} // holds a value for each running password check
@@ -53,8 +56,9 @@ func New(opts Options) *Proxy {
 		opts.Dial = new(net.Dialer).DialContext
 	}
 	p := &Proxy{
-		opts: opts, clients: newClients(opts.Limits), accepted: newHandoff(), buffers: sync.Pool{New: func() any { return new(buffer) }},
-		checks: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2)), changed: make(chan struct{}, 1),
+		opts: opts, clients: newClients(opts.Limits), accepted: newHandoff(), proxied: newHandoff(),
+		buffers: sync.Pool{New: func() any { return new(buffer) }},
+		checks:  make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2)), changed: make(chan struct{}, 1),
 		pools: map[string]*pool{}, draining: map[*task]bool{},
 	}
 	p.tls = p.tlsConfig()
@@ -64,9 +68,22 @@ func New(opts Options) *Proxy {
 
 // Run serves the connections that Accept accepts until ctx is done, and then closes them.
 func (p *Proxy) Run(ctx context.Context) error {
+	proxied := make(chan error, 1)
+	go func() { proxied <- p.serveAll(ctx, p.proxied, proxyIdleTimeout) }()
+	err := errors.Join(p.serveAll(ctx, p.accepted, idleTimeout), p.proxied.Close(), <-proxied)
+	p.clients.closeAll()
+	p.Update(Update{Complete: true}) // closes the pooled connections
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// serveAll serves the connections of a listener until ctx is done.
+func (p *Proxy) serveAll(ctx context.Context, l net.Listener, idle time.Duration) error {
 	server := &http.Server{
 		Handler:           http.HandlerFunc(p.serve),
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idle, MaxHeaderBytes: maxHeaderBytes,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, WriteByteTimeout: progressTimeout, MaxReadFrameSize: maxFrameBytes,
 			MaxReceiveBufferPerStream: uploadWindow, MaxReceiveBufferPerConnection: 2 * uploadWindow,
@@ -76,13 +93,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		ConnContext:                  withConn,
 	}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	err := server.Serve(p.accepted)
-	p.clients.closeAll()
-	p.Update(Update{Complete: true}) // closes the pooled connections
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
+	return server.Serve(l)
 }
 
 // panicsOnly drops the messages of net/http about failed handshakes and protocol errors, with which any client could
