@@ -3,6 +3,7 @@ package certs
 import (
 	"fmt"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -151,7 +152,30 @@ func (v View) failureNotes(s *store.Snapshot) []string {
 	if !slices.ContainsFunc(f.GetChallenges(), func(e *skepv1.HostCertificate_ChallengeError) bool { return e.GetChallenge() != DNS01 }) {
 		return notes
 	}
+	if advice := v.proxyAdvice(); advice != "" {
+		return append(notes, advice)
+	}
 	return append(notes, v.addressAdvice(s))
+}
+
+// proxyTLSFailure matches an authority's report of status 525 or 526, with which proxies such as Cloudflare's report a
+// failed handshake with the origin, or a certificate that they do not accept.
+var proxyTLSFailure = regexp.MustCompile(`(: |returned |status code )52[56]\b`)
+
+// proxyAdvice returns "" unless the HTTP-01 challenge has failed at a proxy in front of the routers.
+func (v View) proxyAdvice() string {
+	for _, e := range v.Record.GetFailure().GetChallenges() {
+		if e.GetChallenge() != HTTP01 || !proxyTLSFailure.MatchString(e.GetText()) {
+			continue
+		}
+		advice := "a proxy such as Cloudflare's redirects the challenge to HTTPS, and demands a valid certificate for that: " +
+			"exempt /.well-known/acme-challenge/ from its redirect, let it accept any certificate until this one is issued, "
+		if v.Claim.UI {
+			return advice + "or use DNS-01"
+		}
+		return advice + "use DNS-01, or supply its origin certificate with the label " + routes.CertificateLabel
+	}
+	return ""
 }
 
 // addressAdvice compares the host's addresses with those of the routing nodes. It only advises: behind NAT or a load
@@ -184,7 +208,8 @@ func (v View) addressAdvice(s *store.Snapshot) string {
 		return "authorities prefer IPv6, and no routing node is known by the address " + list + ": remove the AAAA record if it is stale"
 	default:
 		return "no routing node is known by the address " + list + ": if it is a node's public address, allow or forward " +
-			"ports 80 and 443 in the provider's firewall, security group or router; otherwise correct the DNS record"
+			"ports 80 and 443 in the provider's firewall, security group or router; if it is a proxy's, let that pass " +
+			"/.well-known/acme-challenge/ to the nodes; otherwise correct the DNS record"
 	}
 }
 

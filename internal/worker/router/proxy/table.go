@@ -20,6 +20,7 @@ type table struct {
 	sites        map[string]*site // by host
 	wildcards    map[string]*site // by the domain after "*."
 	certificates map[string]*keyPair
+	challenged   map[string]bool // the hosts of Challenges
 	faults       []string
 	// sessionCookies are the SessionCookies of all authentication servers, by tenant.
 	sessionCookies map[string][]string
@@ -80,6 +81,11 @@ func newTable(c *Config, pools map[string]*pool, previous *table) *table {
 		if pair != nil {
 			t.certificates[name] = pair
 		}
+	}
+	t.challenged = map[string]bool{}
+	for key := range t.Challenges {
+		host, _, _ := strings.Cut(key, "/")
+		t.challenged[host] = true
 	}
 	slices.Sort(t.faults)
 	return t

@@ -1,11 +1,18 @@
 package proxy
 
 import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 )
 
 const (
@@ -18,6 +25,7 @@ const (
 )
 
 func (p *Proxy) tlsConfig() *tls.Config {
+	placeholder := sync.OnceValues(newPlaceholder)
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"h2", "http/1.1"},
@@ -29,10 +37,32 @@ func (p *Proxy) tlsConfig() *tls.Config {
 		},
 		// Without a certificate, the handshake fails with the alert unrecognized_name.
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return p.table.Load().certificate(strings.ToLower(hello.ServerName)), nil
+			t, host := p.table.Load(), strings.ToLower(hello.ServerName)
+			c := t.certificate(host)
+			if c == nil && t.challenged[host] {
+				return placeholder()
+			}
+			return c, nil
 		},
 		GetConfigForClient: p.configForClient,
 	}
+}
+
+// newPlaceholder returns the self-signed certificate for hosts that have none, and a pending HTTP-01 challenge. It lets a
+// proxy that redirects to HTTPS fetch the response. At other times, browsers get no warning that users could dismiss.
+func newPlaceholder() (*tls.Certificate, error) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "Skep placeholder"}, NotBefore: time.Now().AddDate(0, 0, -1), NotAfter: time.Now().AddDate(10, 0, 0),
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return nil, err
+	}
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
 func isChallenge(hello *tls.ClientHelloInfo) bool {
