@@ -224,8 +224,8 @@ full-hosts: deps-full-hosts e2e-programs ## installation, an upgrade from 1.0.0 
 full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, commits at the size limit, and the cost of idle repositories (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/git
 
-full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on with a real provider and Chromium, through failures (root)
-	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security
+full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on and the web UI's name, with real providers and Chromium, through failures (root)
+	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security ./e2e/ui
 
 full-failover: deps-full-failover e2e-programs ## examples/postgres-ha and examples/keepalived while nodes fail (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/failover
@@ -235,7 +235,7 @@ full-standby: deps-full-standby build $(BIN)/gotestsum ## standby copies of real
 	SKEP_FULL=1 $(E2ETEST) -run '^TestStandbyPowerLoss$$' ./e2e/machines
 
 full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
-	SKEP_FULL=1 $(E2ETEST) ./e2e/ui
+	SKEP_FULL=1 $(E2ETEST) -skip 'TestSignIn' ./e2e/ui
 
 full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos; a node with a full, stalled or failed disk (root)
 	SKEP_FULL=1 SKEP_CRASH_TIME=5m SKEP_CHAOS_TIME=5m $(E2ETEST) -run '^Test(Crash|NetworkChaos|SickNode)$$' ./e2e/faults

@@ -40,10 +40,10 @@ type upgrade struct {
 }
 
 // newUpgrade starts a swarm of the program old.
-func newUpgrade(t *testing.T, old string, managers, workers int) *upgrade {
+func newUpgrade(t *testing.T, old string, managers, workers int, more ...string) *upgrade {
 	t.Helper()
 	return &upgrade{
-		Swarm: harness.NewSwarmOf(t, old, managers, workers), t: t, old: old, now: harness.SkepBinary(t), steady: map[string]string{},
+		Swarm: harness.NewSwarmOf(t, old, managers, workers, more...), t: t, old: old, now: harness.SkepBinary(t), steady: map[string]string{},
 		downtimes: map[string][]downtime{}, moved: map[string][]move{}, slow: map[string]bool{}, clients: harness.NewTraffic("", nil, 0),
 	}
 }

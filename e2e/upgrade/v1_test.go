@@ -21,7 +21,7 @@ type v1Scenario interface {
 // TestFromV1 upgrades a swarm of version 1.0.0 node by node, with the data that its scenarios have written.
 func TestFromV1(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	u := newUpgrade(t, v1WithBuilder(t), 3, 1)
+	u := newUpgrade(t, v1WithBuilder(t), 3, 1, uiAddr)
 	u.LoadImages(t)
 	checkout := newDamagedCheckout(t, u)
 	secretVariable := newFirstSecretVariable(t, u)
@@ -32,6 +32,7 @@ func TestFromV1(t *testing.T) {
 		newOldPulledImage(t, u),
 		firstStartFault{u},
 		newOldImport(t, u),
+		newOldWebUI(t, u, checkout.Host),
 		newOldStandby(t, u), // it kills w1
 		newOldLastCopy(t, u),
 	}

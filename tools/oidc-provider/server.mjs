@@ -1,11 +1,12 @@
 // Runs oidc-provider for the tests: node server.mjs ISSUER DIR. DIR has cert.pem and key.pem, and the file account with the
 // name of the person at the browser. Each start creates a new signing key, and withdraws the previous one.
+// A third argument is the origin of a web UI. Its client skep-ui has a secret, and ID tokens then lack the claims of UserInfo.
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import Provider from 'oidc-provider';
 
-const [issuer, dir] = process.argv.slice(2);
+const [issuer, dir, ui] = process.argv.slice(2);
 const read = (name) => readFileSync(`${dir}/${name}`, 'utf8');
 const callback = `http://127.0.0.1/callback/${new URL(issuer).hostname}`;
 const groups = { alice: ['staff', 'shop'], bob: ['staff'] };
@@ -17,10 +18,11 @@ const provider = new Provider(issuer, {
   clients: [
     { client_id: 'skep', application_type: 'native', token_endpoint_auth_method: 'none', redirect_uris: [callback] },
     { client_id: 'runner', client_secret: 'test', grant_types: ['client_credentials'], response_types: [], redirect_uris: [] },
+    ...ui ? [{ client_id: 'skep-ui', client_secret: 'ui-secret', redirect_uris: [ui + new URL(callback).pathname] }] : [],
   ],
   pkce: { required: () => true },
   claims: { email: ['email', 'email_verified'], profile: ['preferred_username'], groups: ['groups'] },
-  conformIdTokenClaims: false,
+  conformIdTokenClaims: Boolean(ui),
   findAccount: (_, name) => ({
     accountId: name,
     claims: () => ({ sub: name, email: `${name}@example.com`, email_verified: true, groups: groups[name] }),
