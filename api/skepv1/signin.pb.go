@@ -1116,7 +1116,9 @@ func (x *FinishBrowserSignInResponse) GetEnds() *timestamppb.Timestamp {
 type EndBrowserSessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in FinishBrowserSignInRequest.
-	Session       string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	Session string `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
+	// The user that the person has chosen, whose session continues; empty to sign out.
+	ExceptUser    string `protobuf:"bytes,2,opt,name=except_user,json=exceptUser,proto3" json:"except_user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1154,6 +1156,13 @@ func (*EndBrowserSessionRequest) Descriptor() ([]byte, []int) {
 func (x *EndBrowserSessionRequest) GetSession() string {
 	if x != nil {
 		return x.Session
+	}
+	return ""
+}
+
+func (x *EndBrowserSessionRequest) GetExceptUser() string {
+	if x != nil {
+		return x.ExceptUser
 	}
 	return ""
 }
@@ -1273,9 +1282,11 @@ const file_skep_v1_signin_proto_rawDesc = "" +
 	"\x1bFinishBrowserSignInResponse\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12.\n" +
-	"\x04ends\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\"4\n" +
+	"\x04ends\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04ends\"U\n" +
 	"\x18EndBrowserSessionRequest\x12\x18\n" +
-	"\asession\x18\x01 \x01(\tR\asession\"\x1b\n" +
+	"\asession\x18\x01 \x01(\tR\asession\x12\x1f\n" +
+	"\vexcept_user\x18\x02 \x01(\tR\n" +
+	"exceptUser\"\x1b\n" +
 	"\x19EndBrowserSessionResponseB%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (

@@ -76,7 +76,7 @@ func (s *namedSwarm) addLink(t *testing.T, args string) string {
 // open loads a page, and waits for some texts.
 func (p *tab) open(t *testing.T, url string, texts ...string) {
 	t.Helper()
-	js[bool](t, p, fmt.Sprintf("(document.body.replaceChildren(), location.assign(%q), true)", url))
+	js[bool](t, p, fmt.Sprintf("(document.body.hidden = true, location.assign(%q), true)", url))
 	p.shows(t, time.Minute, texts...)
 }
 

@@ -124,6 +124,10 @@ func browseLinks(t *testing.T, s *namedSwarm, manual string) {
 	first.shows(t, 10*time.Second, "Your session ended")
 	second.open(t, link, "This link does not work")
 	second.inspect(t, "link-invalid", smallAndLarge...)
+	second.open(t, s.addLink(t, "carol"), "carol", "Live") // which only changes the fragment
+	second.open(t, s.addLink(t, "dave"), "This browser is signed in as carol")
+	second.inspect(t, "link-replaces", smallAndLarge...)
+	second.press(t, "Open the link", "dave", "Live")
 }
 
 // browseAsAdmin signs in at oidc-provider, which sends groups only from UserInfo, and chooses the user that is an admin.
@@ -189,7 +193,7 @@ const attempts = {
 	websocket: () => new Promise((done) => Object.assign(new WebSocket('wss://` + uiHost + `/skep/v1/ui/live/overview'),
 		{ onopen: () => done('open'), onerror: () => done('refused') })),
 	cookie: async () => {
-		for (const name of ['__Host-skep', '__Host-skep-signin']) document.cookie = name + '=x.y; Domain=example.test; Path=/; Secure';
+		for (const name of ['__Host-skep-session', '__Host-skep-signin']) document.cookie = name + '=x.y; Domain=example.test; Path=/; Secure';
 		return document.cookie || 'refused';
 	},
 };

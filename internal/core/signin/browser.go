@@ -38,7 +38,7 @@ func StartBrowserSession(
 	if slices.ContainsFunc(all, func(earlier *skepv1.SignInSession) bool { return earlier.GetTokenDigest() == session.GetTokenDigest() }) {
 		return nil, denyf("the provider's token has already been used: sign in again")
 	}
-	matching, err := matchingUsers(s, p, t.Claims)
+	matching, err := matchingUsers(s, p, t)
 	if err != nil {
 		return nil, err
 	}
@@ -67,12 +67,12 @@ func StartBrowserSession(
 
 // matchingUsers returns the users of a provider whose rules the claims satisfy, and who may use the web UI. It returns
 // an error instead of none, which names no user: anyone may have an account at the provider.
-func matchingUsers(s *store.Snapshot, p *skepv1.IdentityProvider, c Claims) ([]*skepv1.User, error) {
+func matchingUsers(s *store.Snapshot, p *skepv1.IdentityProvider, t Token) ([]*skepv1.User, error) {
 	var matching []*skepv1.User
 	isAuditor := false
 	for _, name := range UsersOf(s, p.GetName()) {
 		switch u := users.Find(s, name); {
-		case checkClaims(u, p, c) != nil:
+		case checkClaims(u, p, t.Claims) != nil:
 		case u.GetRole() == users.Auditor.String():
 			isAuditor = true
 		default:
@@ -84,11 +84,14 @@ func matchingUsers(s *store.Snapshot, p *skepv1.IdentityProvider, c Claims) ([]*
 		return nil, denyf("you match more than %d users: ask an admin to combine them in a team", maxChoices)
 	case len(matching) > 0:
 		return matching, nil
+	case t.LacksUserInfo:
+		return nil, denyf("no user matches the claims of your token, and provider %s has not sent the others from its UserInfo endpoint: "+
+			"try again, or send this message to an admin. The token has: %s", p.GetName(), t.Claims.describe())
 	case isAuditor:
 		return nil, denyf("auditors cannot use the web UI, because it shows logs and configs: use `skep login` instead")
 	}
 	return nil, denyf("no user of this swarm matches your account. Send this message to an admin, who compares it with `skep user ls`. "+
-		"The provider has sent: %s", c.describe())
+		"The provider has sent: %s", t.Claims.describe())
 }
 
 // describe lists the claims that rules usually require, for the person they belong to.
@@ -105,12 +108,12 @@ func (c Claims) describe() string {
 	return strings.Join(parts, "; ")
 }
 
-// EndBrowserSession lets the sessions with a cookie's digest expire now. Their records stay until they are pruned, so
-// that the deployments that they have started continue.
-func EndBrowserSession(tx *store.Tx, random io.Reader, cookieDigest string) error {
+// EndBrowserSession lets the sessions with a cookie's digest expire now, except that of one user. Their records stay until
+// they are pruned, so that the deployments that they have started continue.
+func EndBrowserSession(tx *store.Tx, random io.Reader, cookieDigest, exceptUser string) error {
 	for _, u := range users.Users(tx.Snapshot()) {
 		session := users.SessionOf(tx.Snapshot(), u, cookieDigest)
-		if !session.GetBrowser() || !session.GetEnds().AsTime().After(tx.Now()) {
+		if u.GetName() == exceptUser || !session.GetBrowser() || !session.GetEnds().AsTime().After(tx.Now()) {
 			continue
 		}
 		session.Ends = timestamppb.New(tx.Now().Add(-clockSkew)) // also on a manager whose clock is behind

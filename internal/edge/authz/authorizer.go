@@ -38,7 +38,7 @@ type Authorizer struct {
 
 // New returns an Authorizer.
 func New(config Config) *Authorizer {
-	a := &Authorizer{config: config, publicLimits: sync.OnceValue(NewClientLimits)}
+	a := &Authorizer{config: config, publicLimits: sync.OnceValue(newPublicLimits)}
 	a.SetRoles(config.Roles)
 	return a
 }

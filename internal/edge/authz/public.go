@@ -26,14 +26,16 @@ type ClientLimits struct {
 	buckets [publicBuckets]*rate.Limiter
 }
 
-// NewClientLimits returns the limits for clients that have not authenticated.
-func NewClientLimits() *ClientLimits {
+// NewClientLimits returns limits for clients that have not authenticated.
+func NewClientLimits(perSecond rate.Limit, burst int) *ClientLimits {
 	l := &ClientLimits{seed: maphash.MakeSeed()}
 	for i := range l.buckets {
-		l.buckets[i] = rate.NewLimiter(publicPerSecond, publicBurst)
+		l.buckets[i] = rate.NewLimiter(perSecond, burst)
 	}
 	return l
 }
+
+func newPublicLimits() *ClientLimits { return NewClientLimits(publicPerSecond, publicBurst) }
 
 // Allow counts a request from HOST:PORT, and reports whether it is within the limit.
 func (l *ClientLimits) Allow(remoteAddr string, now time.Time) bool {

@@ -8,7 +8,7 @@ import (
 
 func TestClientLimits(t *testing.T) {
 	for _, form := range []string{"192.0.2.1:%d", "[2001:db8::%d]:1", "[2001:db8:0:%d::1]:1"} {
-		limits, now := NewClientLimits(), time.Now()
+		limits, now := newPublicLimits(), time.Now()
 		count := func(form string, at time.Time) (allowed int) {
 			for i := range 200 {
 				if limits.Allow(fmt.Sprintf(form, i), at) {

@@ -25,6 +25,9 @@ const (
 	replicationWait = 3 * time.Second
 	// leaderWait bounds a call to the leader. With replicationWait, it stays below anonymousTimeout.
 	leaderWait = 22 * time.Second
+	// The limit of each client's links and sign-ins, which take two requests. It is far below the rate at which the leader
+	// calls a provider, so that a few clients cannot use that up.
+	attemptsPerSecond, attemptBurst = 0.2, 60
 )
 
 // browserAuth authenticates the browsers of one listener of the web UI. Links and sessions are stored in the swarm's
@@ -39,13 +42,14 @@ type browserAuth struct {
 
 // gate returns the handler of the listener, which passes the requests of valid sessions to next.
 func (a *browserAuth) gate(next http.Handler) http.Handler {
-	a.limits = authz.NewClientLimits()
+	a.limits = authz.NewClientLimits(attemptsPerSecond, attemptBurst)
 	var sso uigate.SSO
+	cookie := uigate.PortCookie
 	if a.isPublic {
-		sso = a
+		sso, cookie = a, uigate.NameCookie
 	}
-	hasSession := func(r *http.Request) bool { return a.session(uigate.SessionOf(r)) != nil }
-	return identifying(hasSession, uigate.Team(a, sso, next))
+	hasSession := func(r *http.Request) bool { return a.session(uigate.CookieOf(r, cookie)) != nil }
+	return identifying(hasSession, uigate.Team(cookie, a, sso, next))
 }
 
 // state returns this manager's copy of the state, or nil if it has none or the swarm has no users.
@@ -93,7 +97,7 @@ func (a *browserAuth) Find(cookie string) (_ uigate.Session, ok bool) {
 	if session == nil {
 		return uigate.Session{}, false
 	}
-	return uigate.Session{Cookie: cookie, Life: session.Ends.Sub(a.users.cfg.Now())}, true
+	return uigate.Session{Cookie: cookie, Life: session.Ends.Sub(a.users.cfg.Now()), User: session.User.GetName()}, true
 }
 
 // Authenticate implements uigate.Backend. The request is canceled when the session ends or its permissions change.
@@ -146,7 +150,7 @@ func (a *browserAuth) SignOut(r *http.Request, cookie string) *uigate.Refusal {
 	if u.GetSso() == nil {
 		err = a.revokeLink(r.Context(), u)
 	} else {
-		_, err = callLeader(r.Context(), a.manager, skepv1.PeopleClient.EndBrowserSession, &skepv1.EndBrowserSessionRequest{Session: session.Digest})
+		err = a.endSessions(r, cookie, "")
 	}
 	if err != nil {
 		return refusalOf("You are still signed in", err)

@@ -100,8 +100,9 @@ func TestBrowserChoosesAUser(t *testing.T) {
 	client.get(uiName+overview).want(http.StatusOK, `"viewer"`)
 	session, _, _ := strings.Cut(cookie, ";")
 	client.get(uiName+overview, "Cookie", strings.Replace(session, "staff", "bosses", 1)).want(http.StatusForbidden)
-	client.post(uiName+"/skep/v1/ui/signout", nil).want(http.StatusOK)
 	client.get(uiName+overview, "Cookie", strings.Replace(session, "staff", "devs", 1)).want(http.StatusForbidden)
+	client.signIn(nil).want(http.StatusSeeOther, "/choose")
+	client.get(uiName+overview, "Cookie", session).want(http.StatusForbidden)
 }
 
 func TestBrowserLinkOnASecondDevice(t *testing.T) {
@@ -117,6 +118,19 @@ func TestBrowserLinkOnASecondDevice(t *testing.T) {
 	laptop.get(uiName+overview).want(http.StatusOK, "user bob")
 	phone.post(uiName+"/revoke", link).want(http.StatusOK, "The link is revoked")
 	laptop.get(uiName+overview).want(http.StatusForbidden, "was revoked")
+}
+
+func TestOtherSitesCannotReplaceASession(t *testing.T) {
+	u := newNamedUI(t)
+	client, other := u.newClient(0), u.addLink("other", "viewer")
+	client.post(uiName+"/", u.addLink("bob", "viewer")).want(http.StatusSeeOther)
+	client.post(uiName+"/", other).want(http.StatusOK, "This browser is signed in as bob")
+	client.get(uiName+"/signin/corp", "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "document").
+		want(http.StatusOK, "Sign in with corp")
+	client.get(uiName+overview).want(http.StatusOK, "user bob")
+	other.Set("replace", "true")
+	client.post(uiName+"/", other).want(http.StatusSeeOther)
+	client.get(uiName+overview).want(http.StatusOK, "user other")
 }
 
 func TestAdminsAreOperatorsAtTheName(t *testing.T) {
@@ -159,8 +173,8 @@ func TestNameRefusesOtherSessions(t *testing.T) {
 		Name: "root", Link: users.LinkDigest(link.Get("code")), Session: users.LinkDigest(session),
 	}))
 	client := u.newClient(0)
-	client.get(uiName+overview, "Cookie", "__Host-skep="+session).want(http.StatusForbidden)
-	client.post(uiName+"/", link, "Cookie", "__Host-skep="+session).want(http.StatusForbidden, "This link is in use")
+	client.get(uiName+overview, "Cookie", "__Host-skep-session="+session).want(http.StatusForbidden)
+	client.post(uiName+"/", link, "Cookie", "__Host-skep-session="+session).want(http.StatusForbidden, "This link is in use")
 }
 
 func TestOtherSitesOnlyNavigate(t *testing.T) {

@@ -45,13 +45,14 @@ func (a *browserAuth) OpenLink(r *http.Request, code, had string) (uigate.Sessio
 		return uigate.Session{}, refusal
 	}
 	link, cookie := users.LinkOf(u), users.LinkText(u.GetName(), rand.Text())
+	session := uigate.Session{Cookie: cookie, Life: link.GetEnds().AsTime().Sub(a.users.cfg.Now())}
 	isUsed := link.GetDigest() != "" // a leader of release 1.0 would revoke it
 	if !isUsed {
 		resp, err := callLeader(r.Context(), a.manager, skepv1.PeopleClient.OpenLink, &skepv1.OpenLinkRequest{
 			Name: u.GetName(), Link: link.GetLink(), Session: users.LinkDigest(cookie), Keep: true, Public: a.isPublic,
 		})
 		if err != nil {
-			return uigate.Session{}, refusalOf("The link cannot be opened", err)
+			return session, refusalOf("The link cannot be opened", err) // only the response may have been lost
 		}
 		isUsed = resp.GetUsed()
 	}
@@ -68,7 +69,7 @@ func (a *browserAuth) OpenLink(r *http.Request, code, had string) (uigate.Sessio
 	a.audit(r, record)
 	// The link is used now, so the browser gets its cookie even if this manager lags behind.
 	awaitReplication(r.Context(), func() bool { return a.session(cookie) != nil })
-	return uigate.Session{Cookie: cookie, Life: link.GetEnds().AsTime().Sub(a.users.cfg.Now())}, nil
+	return session, nil
 }
 
 // RevokeLink implements uigate.Backend.

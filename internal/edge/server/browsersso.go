@@ -69,7 +69,7 @@ func (a *browserAuth) Begin(r *http.Request, attempt uigate.Attempt) (location s
 }
 
 // Finish implements uigate.SSO.
-func (a *browserAuth) Finish(r *http.Request, attempt uigate.Attempt) (uigate.Session, *uigate.Refusal) {
+func (a *browserAuth) Finish(r *http.Request, attempt uigate.Attempt, had string) (uigate.Session, *uigate.Refusal) {
 	p, redirectURI, refusal := a.provider(r, attempt.Provider)
 	if refusal != nil {
 		return uigate.Session{}, refusal
@@ -92,6 +92,9 @@ func (a *browserAuth) Finish(r *http.Request, attempt uigate.Attempt) (uigate.Se
 	}
 	for _, name := range resp.GetUsers() {
 		a.audit(r, audit.Record{Who: users.Who(name, resp.GetIdentity()), What: "sign in", Object: name, Outcome: audit.Done})
+	}
+	if len(a.Users(had)) > 0 {
+		_ = a.endSessions(r, had, "") // otherwise they expire
 	}
 	cookie := users.LinkText("", secret)
 	awaitReplication(r.Context(), func() bool { return len(a.Users(cookie)) > 0 })
@@ -117,6 +120,22 @@ func (a *browserAuth) Users(cookie string) (choices []uigate.User) {
 		}
 	}
 	return choices
+}
+
+// Choose implements uigate.SSO.
+func (a *browserAuth) Choose(r *http.Request, u uigate.User) *uigate.Refusal {
+	if err := a.endSessions(r, u.Session.Cookie, u.Name); err != nil {
+		return refusalOf(signInFailed, err)
+	}
+	return nil
+}
+
+// endSessions ends the sessions that a cookie has from single sign-on, except that of one user.
+func (a *browserAuth) endSessions(r *http.Request, cookie, exceptUser string) error {
+	_, secret := users.SplitLinkText(cookie)
+	_, err := callLeader(r.Context(), a.manager, skepv1.PeopleClient.EndBrowserSession,
+		&skepv1.EndBrowserSessionRequest{Session: users.LinkDigest(secret), ExceptUser: exceptUser})
+	return err
 }
 
 // describeAccess names what a user may do at the web UI's name.

@@ -109,6 +109,8 @@ func (c *caller) exec(ctx context.Context, container string, args []string) (str
 	switch state, inspectErr := c.ExecInspect(ctx, made.ID, client.ExecInspectOptions{}); {
 	case rest.N == 0:
 		end = "the output is too long, and the command may still run: use skep exec"
+	case ctx.Err() != nil:
+		end = "your session has ended, or your permissions have changed"
 	case limited.Err() != nil:
 		end = "the command has not ended within a minute, and may still run: use skep exec"
 	case err != nil || inspectErr != nil || state.Running:

@@ -113,7 +113,7 @@ func (g *Gate) admit(r *http.Request) *Refusal {
 const openTheLink = "Open the link that skep ui printed. Press Enter there for another one."
 
 func (g *Gate) start(w http.ResponseWriter, r *http.Request) {
-	g.rules.show(w, r, page{Status: http.StatusOK, Title: "Sign in", Text: openTheLink, OpensLinks: true})
+	g.rules.show(w, r, page{Status: http.StatusOK, Title: "Sign in", Text: openTheLink})
 }
 
 // enter exchanges a code for a session. A reused code has leaked, so it ends the current session.

@@ -40,12 +40,12 @@ type page struct {
 	Providers []string
 	Users     []User
 	Next      string
-	// UsedLink is the code of a link that the page offers to revoke.
-	UsedLink string
-	// Retry is where the user can try again.
-	Retry string
-	// OpensLinks is set for the page that links point at. If SignedIn is set too, it continues to the web UI.
-	OpensLinks, SignedIn bool
+	// UsedLink is the code of a link that the page offers to revoke, and OtherLink of one that it offers to open.
+	UsedLink, OtherLink string
+	// Retry is where the user can try again, and Continue where the current session continues.
+	Retry, Continue string
+	// SignedIn makes the start page continue to the web UI.
+	SignedIn bool
 }
 
 func forbidden(title, text string) page {
@@ -83,7 +83,8 @@ func (g renderer) show(w http.ResponseWriter, r *http.Request, p page) {
 	if p.Temporary {
 		h.Set("Retry-After", "1") // open pages keep reconnecting
 	}
-	if !wantsHTML(r) && !p.OpensLinks {
+	opensLinks := r.URL.Path == "/" // a link that is pasted into any such page only changes its fragment
+	if isStartPage := opensLinks && p.Status == http.StatusOK; !wantsHTML(r) && !isStartPage {
 		http.Error(w, p.Text, p.Status)
 		return
 	}
@@ -91,10 +92,11 @@ func (g renderer) show(w http.ResponseWriter, r *http.Request, p page) {
 	err := g.template.Execute(&html, struct {
 		page
 
-		Parts  []string
-		Style  template.CSS
-		Script template.JS
-	}{p, strings.Split(p.Text, "`"), template.CSS(pageStyle), template.JS(pageScript)}) //nolint:gosec // both are embedded files
+		OpensLinks bool
+		Parts      []string
+		Style      template.CSS
+		Script     template.JS
+	}{p, opensLinks, strings.Split(p.Text, "`"), template.CSS(pageStyle), template.JS(pageScript)}) //nolint:gosec // both are embedded files
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

@@ -32,9 +32,12 @@ type SSO interface {
 	// Begin returns the URL of the provider at which the browser continues.
 	Begin(r *http.Request, a Attempt) (location string, _ *Refusal)
 	// Finish takes the provider's redirect. If the person matches several users, the session needs one to be chosen.
-	Finish(r *http.Request, a Attempt) (Session, *Refusal)
+	// had is the browser's cookie, whose session ends.
+	Finish(r *http.Request, a Attempt, had string) (Session, *Refusal)
 	// Users returns the users among which the browser with a cookie may choose.
 	Users(cookie string) []User
+	// Choose ends the sessions that a cookie has as other users.
+	Choose(r *http.Request, u User) *Refusal
 }
 
 // User is a user that a person may sign in as.
@@ -71,7 +74,7 @@ func (a Attempt) cookie() string {
 }
 
 func attemptOf(r *http.Request) Attempt {
-	v, _ := url.ParseQuery(cookieOf(r, attemptCookie)) // what is malformed is missing
+	v, _ := url.ParseQuery(CookieOf(r, attemptCookie)) // what is malformed is missing
 	return Attempt{Provider: v.Get("provider"), secret: v.Get("secret"), next: nextPage(v.Get("next"))}
 }
 
@@ -87,6 +90,10 @@ func nextPage(target string) string {
 
 func (g *team) beginSignIn(w http.ResponseWriter, r *http.Request) {
 	a := Attempt{Provider: r.PathValue("provider"), secret: rand.Text(), next: nextPage(r.URL.Query().Get("next"))}
+	if site := r.Header.Get("Sec-Fetch-Site"); site == "same-site" || site == "cross-site" { // it could replace a session without a click
+		g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Sign in", Next: a.next}))
+		return
+	}
 	location, refusal := g.sso.Begin(r, a)
 	if refusal != nil {
 		g.refuseSignIn(w, r, a, refusal.page())
@@ -114,12 +121,12 @@ func (g *team) finishSignIn(w http.ResponseWriter, r *http.Request) {
 			"You have cancelled, or the provider has refused"+cause+". Try again, or ask an administrator to check this application there."))
 		return
 	}
-	session, refusal := g.sso.Finish(r, a)
+	session, refusal := g.sso.Finish(r, a, CookieOf(r, g.cookie))
 	if refusal != nil {
 		g.refuseSignIn(w, r, a, refusal.page())
 		return
 	}
-	setCookie(w, teamCookie, session.Cookie, session.Life)
+	setCookie(w, g.cookie, session.Cookie, session.Life)
 	if _, isChosen := g.backend.Find(session.Cookie); !isChosen {
 		continueTo(w, r, "/choose?next="+url.QueryEscape(a.next))
 		return
@@ -135,7 +142,7 @@ func (g *team) refuseSignIn(w http.ResponseWriter, r *http.Request, a Attempt, p
 func (g *team) offerUsers(w http.ResponseWriter, r *http.Request) {
 	p := page{
 		Status: http.StatusOK, Title: "Choose a user", Text: "Your account matches several users of this swarm.",
-		Users: g.sso.Users(SessionOf(r)), Next: nextPage(r.FormValue("next")),
+		Users: g.sso.Users(CookieOf(r, g.cookie)), Next: nextPage(r.FormValue("next")),
 	}
 	if len(p.Users) == 0 {
 		p.Status, p.Title, p.Text = http.StatusForbidden, "Sign in", ""
@@ -145,12 +152,18 @@ func (g *team) offerUsers(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *team) chooseUser(w http.ResponseWriter, r *http.Request) {
-	all := g.sso.Users(SessionOf(r))
+	all := g.sso.Users(CookieOf(r, g.cookie))
 	at := slices.IndexFunc(all, func(u User) bool { return u.Name == r.PostFormValue("user") })
 	if at < 0 {
 		g.offerUsers(w, r)
 		return
 	}
-	setCookie(w, teamCookie, all[at].Session.Cookie, all[at].Session.Life)
+	if refusal := g.sso.Choose(r, all[at]); refusal != nil {
+		p := refusal.page()
+		p.Retry = "/choose"
+		g.show(w, r, p)
+		return
+	}
+	setCookie(w, g.cookie, all[at].Session.Cookie, all[at].Session.Life)
 	continueTo(w, r, nextPage(r.PostFormValue("next")))
 }

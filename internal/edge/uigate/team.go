@@ -2,17 +2,25 @@ package uigate
 
 import (
 	"net/http"
+	"strings"
 	"time"
+
+	"github.com/skep-dev/skep/internal/core/users"
 )
 
-// teamCookie holds a browser's session. The __Host- prefix makes browsers accept it only from this host and
-// send it only over TLS.
-const teamCookie = "__Host-skep"
+// The cookies that hold a browser's session. The __Host- prefix makes browsers accept them only from this host and send
+// them only over TLS. They have different names, because all ports of a host share their cookies.
+const (
+	PortCookie = "__Host-skep"
+	NameCookie = "__Host-skep-session"
+)
 
 // Session is the value of a browser's cookie, and its remaining lifetime.
 type Session struct {
 	Cookie string
 	Life   time.Duration
+	// User is set by Backend.Find.
+	User string
 }
 
 // Backend authenticates the users of a team gate. Its methods return a nil Refusal on success.
@@ -21,7 +29,8 @@ type Backend interface {
 	Admit(r *http.Request) *Refusal
 	// Find returns the session of a cookie. ok is false if it is not valid.
 	Find(cookie string) (s Session, ok bool)
-	// OpenLink exchanges a link's code for a session. had is the browser's cookie, or "".
+	// OpenLink exchanges a link's code for a session. had is the browser's cookie, or "". With a refusal, it may
+	// return a session that exists only if the request has taken effect after all.
 	OpenLink(r *http.Request, code, had string) (Session, *Refusal)
 	// RevokeLink revokes the link with a code, and its session.
 	RevokeLink(r *http.Request, code string) *Refusal
@@ -35,14 +44,16 @@ type Backend interface {
 type team struct {
 	rules
 
+	cookie  string
 	backend Backend
 	sso     SSO // nil if the gate has only links
 	next    http.Handler
 }
 
-// Team returns a gate for all users who have a link or, unless sso is nil, an identity provider. Web UI requests go to next.
-func Team(backend Backend, sso SSO, next http.Handler) http.Handler {
-	g := &team{backend: backend, sso: sso, next: next}
+// Team returns a gate for all users who have a link or, unless sso is nil, an identity provider. It keeps their sessions in
+// the cookie with a name. Web UI requests go to next.
+func Team(cookie string, backend Backend, sso SSO, next http.Handler) http.Handler {
+	g := &team{cookie: cookie, backend: backend, sso: sso, next: next}
 	g.rules = rules{
 		renderer: newRenderer(), admit: backend.Admit, pages: pages, serve: g.servePages, leave: g.signOut, routes: http.NewServeMux(),
 	}
@@ -78,25 +89,38 @@ func (g *team) withSignIn(r *http.Request, p page) page {
 }
 
 func (g *team) start(w http.ResponseWriter, r *http.Request) {
-	_, isSignedIn := g.backend.Find(SessionOf(r))
-	g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Sign in", OpensLinks: true, SignedIn: isSignedIn}))
+	_, isSignedIn := g.backend.Find(CookieOf(r, g.cookie))
+	g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Sign in", SignedIn: isSignedIn}))
 }
 
 func (g *team) openLink(w http.ResponseWriter, r *http.Request) {
 	code := r.PostFormValue("code")
-	session, isSignedIn := g.backend.Find(SessionOf(r))
-	if code == "" && !isSignedIn {
+	had, isSignedIn := g.backend.Find(CookieOf(r, g.cookie))
+	user, _ := users.SplitLinkText(code)
+	switch {
+	case code == "" && isSignedIn:
+		setCookie(w, g.cookie, had.Cookie, had.Life)
+		continueTo(w, r, pages+"overview")
+		return
+	case code == "":
 		g.show(w, r, g.withSignIn(r, forbidden("Sign in", "")))
 		return
+	case isSignedIn && !strings.EqualFold(user, had.User) && wantsHTML(r) && r.PostFormValue("replace") == "":
+		// Any site can send the browser to a link of its own.
+		g.show(w, r, page{
+			Status: http.StatusOK, Title: "You are already signed in", OtherLink: code, Continue: pages + "overview",
+			Text: "This browser is signed in as " + had.User + ". Opening another link replaces that session. Do so only if you expected the link.",
+		})
+		return
 	}
-	if code != "" {
-		var refusal *Refusal
-		if session, refusal = g.backend.OpenLink(r, code, SessionOf(r)); refusal != nil {
-			g.refuseLink(w, r, refusal, code)
-			return
-		}
+	session, refusal := g.backend.OpenLink(r, code, CookieOf(r, g.cookie))
+	if refusal == nil || session.Cookie != "" && !isSignedIn {
+		setCookie(w, g.cookie, session.Cookie, session.Life)
 	}
-	setCookie(w, teamCookie, session.Cookie, session.Life)
+	if refusal != nil {
+		g.refuseLink(w, r, refusal, code)
+		return
+	}
 	continueTo(w, r, pages+"overview")
 }
 
@@ -127,18 +151,18 @@ func (g *team) revokeLink(w http.ResponseWriter, r *http.Request) {
 }
 
 func (g *team) signOut(w http.ResponseWriter, r *http.Request) {
-	if refusal := g.backend.SignOut(r, SessionOf(r)); refusal != nil {
+	if refusal := g.backend.SignOut(r, CookieOf(r, g.cookie)); refusal != nil {
 		p := refusal.page()
 		p.Title, p.Text, p.Retry = "You are still signed in", "You are still signed in. "+p.Text, pages+"overview"
 		g.show(w, r, p)
 		return
 	}
-	setCookie(w, teamCookie, "", 0)
+	setCookie(w, g.cookie, "", 0)
 	g.show(w, r, g.withSignIn(r, page{Status: http.StatusOK, Title: "Signed out", Text: "You have signed out."}))
 }
 
 func (g *team) servePages(w http.ResponseWriter, r *http.Request) {
-	cookie := SessionOf(r)
+	cookie := CookieOf(r, g.cookie)
 	authenticated, done, refusal := g.backend.Authenticate(r, cookie)
 	if refusal == nil {
 		defer done()
@@ -171,13 +195,11 @@ func setCookie(w http.ResponseWriter, name, value string, life time.Duration) {
 	})
 }
 
-func cookieOf(r *http.Request, name string) string {
+// CookieOf returns the value of a request's cookie, or "".
+func CookieOf(r *http.Request, name string) string {
 	cookie, err := r.Cookie(name)
 	if err != nil {
 		return ""
 	}
 	return cookie.Value
 }
-
-// SessionOf returns the cookie that a browser has sent to a team gate, or "".
-func SessionOf(r *http.Request) string { return cookieOf(r, teamCookie) }

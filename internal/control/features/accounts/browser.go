@@ -82,9 +82,11 @@ func (o *Server) FinishBrowserSignIn(
 	return resp, nil
 }
 
-// EndBrowserSession signs a browser out.
+// EndBrowserSession signs a browser out, or ends the sessions of the users that it has not chosen.
 func (o *Server) EndBrowserSession(ctx context.Context, req *skepv1.EndBrowserSessionRequest) (*skepv1.EndBrowserSessionResponse, error) {
-	err := o.state.Update(ctx, func(tx *store.Tx) error { return signin.EndBrowserSession(tx, o.random, req.GetSession()) })
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		return signin.EndBrowserSession(tx, o.random, req.GetSession(), req.GetExceptUser())
+	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
