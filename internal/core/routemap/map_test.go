@@ -92,10 +92,14 @@ func randomChange(r *rand.Rand, tx *store.Tx) error {
 	case 11:
 		return tx.SetPolicy(crand.Reader, &skepv1.SwarmPolicy{Hosts: []*skepv1.HostGrant{{Host: host, Stack: "other"}}[:r.IntN(4)/3]})
 	case 0:
-		return routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: r.IntN(4) > 0, HttpsPort: 443 + r.Uint32N(2)})
+		settings := &skepv1.HTTPSSettings{Enabled: r.IntN(4) > 0, HttpsPort: 443 + r.Uint32N(2)}
+		if r.IntN(4) == 0 {
+			settings.Ui = &skepv1.UISettings{Host: host}
+		}
+		return routes.Settings().Put(tx, crand.Reader, settings)
 	case 1:
 		states := []api.NodeStatus_State{api.NodeStatus_READY, api.NodeStatus_DOWN, api.NodeStatus_UNKNOWN}
-		n := &api.Node{Id: node, Status: &api.NodeStatus{State: states[r.IntN(len(states))]}}
+		n := &api.Node{Id: node, Role: api.NodeRole(r.IntN(2)), Status: &api.NodeStatus{State: states[r.IntN(len(states))]}}
 		n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: fmt.Sprint(r.IntN(4) > 0)}}}
 		n.Attachments = task("", "", "", 0).GetNetworks()[:r.IntN(2)]
 		if old := tx.Snapshot().Node(node); old != nil {
@@ -301,5 +305,32 @@ func TestOlderRouterRefusesProtectedService(t *testing.T) {
 	}
 	if got := node.services["wiki"]; !equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// For the web UI alone, only managers route. No router gets its certificate.
+func TestUI(t *testing.T) {
+	description := &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{routespec.RouterLabel: "true"}}}
+	s, _ := write(t, start(t), func(tx *store.Tx) error {
+		return errors.Join(
+			tx.Create(&api.Node{Id: "manager", Role: api.NodeRole_MANAGER, Description: description}),
+			tx.Create(&api.Node{Id: "worker", Description: description}),
+			routes.Settings().Put(tx, crand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "a.test"}}),
+			certs.Records().Put(tx, crand.Reader, "a.test", &skepv1.HostCertificate{
+				Current: &skepv1.HostCertificate_Issued{Chain: []byte("chain"), Key: []byte("key")}, Order: &skepv1.HostCertificate_Order{Token: "t"},
+			}))
+	})
+	m, _ := routemap.New(s)
+	if !m.Routes("manager") || m.Routes("worker") {
+		t.Error("not exactly the manager routes")
+	}
+	m.Apply(write(t, s, func(tx *store.Tx) error { return tx.Create(service("web", "b.test a.test/x")) }))
+	for _, node := range []string{"manager", "worker"} {
+		r := new(received)
+		r.update(m, node)
+		if r.settings.GetUiHost() != "a.test" || r.settings.GetUiServed() != (node == "manager") || len(r.settings.GetChallenges()) != 1 ||
+			len(r.certificates) > 0 || len(r.services["web"].GetRoutes()) != 1 {
+			t.Errorf("the %s has %v, %v and %v", node, r.settings, r.services, r.certificates)
+		}
 	}
 }
