@@ -1,10 +1,13 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -151,6 +154,7 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 	}
 	if limited, ok := handler.(withHeaderLimit); ok {
 		server.MaxHeaderBytes, server.HTTP2 = limited.bytes, &http.HTTP2Config{MaxReadFrameSize: limited.bytes}
+		server.ErrorLog = log.New(panicsOnly{log.Writer()}, "", log.LstdFlags)
 	}
 	acceptSessions(ctx, server)
 	group.Go(func() error {
@@ -177,6 +181,17 @@ type withHeaderLimit struct {
 	http.Handler
 
 	bytes int
+}
+
+// panicsOnly drops the messages of net/http about failed handshakes and protocol errors, with which any client of the
+// web UI could fill the disk.
+type panicsOnly struct{ io.Writer }
+
+func (w panicsOnly) Write(message []byte) (int, error) {
+	if !bytes.Contains(message, []byte("panic serving")) {
+		return len(message), nil
+	}
+	return w.Writer.Write(message)
 }
 
 // withConn stores the layers of a TCP connection in the context of its requests.
