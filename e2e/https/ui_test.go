@@ -68,6 +68,7 @@ func TestUIName(t *testing.T) {
 	p.Dev(t, "kill", "m3")
 	p.wantUI(t, admin, "m1", "m2")
 	p.Dev(t, "start", "m3")
+	p.Refresh(t)
 	p.wantUI(t, admin, "m3")
 
 	t.Log("the worker replaces that manager")
@@ -94,6 +95,9 @@ func TestUIName(t *testing.T) {
 	}
 	for _, n := range p.Nodes {
 		p.wantNoKey(t, n, proxied, shop)
+	}
+	if strings.Contains(p.DaemonLog(t, "m1"), "TLS handshake error") {
+		t.Error("the failed handshakes of clients are logged")
 	}
 	p.skep(t, "ui", "serve", "--off")
 	p.wantRefusal(t, proxied, "m1")

@@ -35,7 +35,7 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Doc:     "Gives the ACME account a new key, or replaces the account.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewAccount, nil),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/https/ui", Role: users.Admin,
+			Pattern: "GET /skep/v1/https/ui", Role: users.Admin, Audit: httpapi.AuditNothing,
 			Doc: "Describes the name at which managers serve the web UI.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.ServeUI, func(_ *http.Request, req *skepv1.ServeUIRequest) { req.DryRun = true }),
 		forward(a, Endpoint{
