@@ -35,8 +35,9 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Doc:     "Gives the ACME account a new key, or replaces the account.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RenewAccount, nil),
 		forward(a, Endpoint{
-			Pattern: "GET /skep/v1/https/ui", Role: users.Admin, Audit: httpapi.AuditNothing,
-			Doc: "Describes the name at which managers serve the web UI.",
+			Pattern: "GET /skep/v1/https/ui", Role: users.Admin,
+			Summary: "looked at the name of the web UI",
+			Doc:     "Describes the name at which managers serve the web UI.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.ServeUI, func(_ *http.Request, req *skepv1.ServeUIRequest) { req.DryRun = true }),
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/https/ui", Role: users.Admin,
