@@ -87,6 +87,44 @@ wait $! || test $? != 124`)
 	s.run("! docker --context devs service ls", "sign in again with `skep login FILE`")
 }
 
+// TestSignInWithClientSecret signs in at oidc-provider, which returns groups only from UserInfo, and compares the port of a
+// confidential client's redirect URI.
+func TestSignInWithClientSecret(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	const secret = "not+for/users"
+	s := newSignInShell(t, 1)
+	s.issuer = "https://" + s.host.Addr.String() + ":8443"
+	s.writeCertificate()
+	s.write("conform", "")
+	s.startProvider()
+	s.write("account", "alice")
+	s.write("secret", "\ufeff"+secret+"\r\n")
+	s.write("xdg-open", "#!/bin/sh\ncurl -fsSL --cacert cert.pem -c \"$(mktemp)\" \"$1\" >page")
+	add := "skep sso add corp --replace --issuer " + s.issuer + " --ca-file cert.pem --scope groups "
+	const (
+		confidential = "--client-id confidential --callback-port 8250 "
+		login        = "DISPLAY=test skep login devs.login"
+		alice        = "You are user devs (alice@example.com)"
+	)
+
+	s.admin(s.manual("People", "sh"))
+	s.run(login, alice)
+	s.admin(add+confidential+"; skep user renew devs -o - >devs.login", "http://127.0.0.1:8250/callback/")
+	s.run("! "+login, "--client-secret-file")
+	s.admin("echo wrong | " + add + confidential + "--client-secret-file -; skep user renew devs -o - >devs.login")
+	s.run("! "+login, "invalid_client", "skep sso add --replace")
+	shown := s.admin(add+confidential+"--client-secret-file secret; "+add+confidential, "with a secret")
+	shown += s.run(login, alice)
+	shown += s.admin("! " + add + confidential + "--client-secret-file " + secret)
+	shown += s.admin("cat devs.login; skep sso ls --json; skep user ls --json; skep audit ls --all --json; skep policy export --all")
+	if strings.Contains(shown, secret) {
+		t.Error("the secret was shown")
+	}
+	if out := s.admin(add + confidential + "--no-client-secret"); strings.Contains(out, "with a secret") {
+		t.Error("the secret was kept")
+	}
+}
+
 // signInPeople has a member of the group and another person sign in with Chromium.
 func (s *signInShell) signInPeople() {
 	const alice = "user devs (alice@example.com)"

@@ -1,8 +1,9 @@
 // Runs oidc-provider for the tests: node server.mjs ISSUER DIR. DIR has cert.pem and key.pem, and the file account with the
 // name of the person at the browser. Each start creates a new signing key, and withdraws the previous one.
 // A third argument is the origin of a web UI. Its client skep-ui has a secret, and ID tokens then lack the claims of UserInfo.
+// They also lack them if DIR has a file named conform.
 import { generateKeyPairSync, randomUUID } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import Provider from 'oidc-provider';
 
@@ -17,12 +18,13 @@ const provider = new Provider(issuer, {
   cookies: { keys: [randomUUID()] },
   clients: [
     { client_id: 'skep', application_type: 'native', token_endpoint_auth_method: 'none', redirect_uris: [callback] },
+    { client_id: 'confidential', client_secret: 'not+for/users', redirect_uris: [callback.replace('/callback', ':8250/callback')] },
     { client_id: 'runner', client_secret: 'test', grant_types: ['client_credentials'], response_types: [], redirect_uris: [] },
     ...ui ? [{ client_id: 'skep-ui', client_secret: 'ui-secret', redirect_uris: [ui + new URL(callback).pathname] }] : [],
   ],
   pkce: { required: () => true },
   claims: { email: ['email', 'email_verified'], profile: ['preferred_username'], groups: ['groups'] },
-  conformIdTokenClaims: Boolean(ui),
+  conformIdTokenClaims: Boolean(ui) || existsSync(`${dir}/conform`),
   findAccount: (_, name) => ({
     accountId: name,
     claims: () => ({ sub: name, email: `${name}@example.com`, email_verified: true, groups: groups[name] }),

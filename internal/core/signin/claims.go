@@ -85,14 +85,29 @@ func (c Claims) matchOne(user, name, want string) error {
 	switch values := c.values(name); {
 	case len(values) == 0:
 		return denyf("the token lacks the claim %s, which user %s requires: check its spelling in `skep user ls`, "+
-			"or have the provider add it to ID tokens", name, user)
+			"and the provider's scopes, or have the provider add it to ID tokens", name, user)
 	case !slices.Contains(values, want):
 		return denyf("the token's claim %s is %.200q, but user %s requires another value: an admin sees it with `skep user ls`",
 			name, strings.Join(values, ", "), user)
 	case name == "email" && !c.hasVerifiedEmail():
-		return denyf("the provider has not verified the token's email address: verify it there, and sign in again")
+		return c.explainUnverified(user)
 	}
 	return nil
+}
+
+// explainUnverified returns the error for an email address that is not verified. Some providers never verify one.
+func (c Claims) explainUnverified(user string) error {
+	const problem = "the provider has not verified the token's email address"
+	switch {
+	case c.text("email_verified") != "":
+		return denyf(problem+": verify it there, or have the provider's administrator mark it as verified; "+
+			"otherwise have an admin require groups or sub instead, with `skep user set %s --claim NAME=VALUE`", user)
+	case c.text("oid") != "" && c.text("tid") != "":
+		return denyf(problem+", and Entra ID verifies none: have an admin require oid, roles or groups instead, "+
+			"as in `skep user set %s --claim oid=%s`", user, escape(c.text("oid")))
+	}
+	return denyf(problem+", and sends no claim email_verified: have an admin require groups or sub instead, "+
+		"with `skep user set %s --claim NAME=VALUE`", user)
 }
 
 // checkJob applies the restrictions of the CI system that issued the claims.
@@ -104,10 +119,18 @@ func (c Claims) checkJob(u *skepv1.User) error {
 		return denyf("outsiders can cause the event %s: deploy on another event, or give user %s the claim event_name=%[1]s",
 			event, u.GetName())
 	}
-	if system, found := systemOf(c); found {
-		if err := system.checkPinned(u.GetName(), u.GetSso()); err != nil {
-			return denyf("%v", err)
+	system, found := systemOf(c)
+	switch {
+	case !found:
+		return nil
+	case system.isImitatedBy(c):
+		if !requiresAny(u.GetSso(), "sub") {
+			return denyf("the token has no ID of its repository: have an admin give user %s the claim sub=%s", u.GetName(), escape(c.text("sub")))
 		}
+		return nil
+	}
+	if err := system.checkPinned(u.GetName(), u.GetSso()); err != nil {
+		return denyf("%v", err)
 	}
 	return nil
 }

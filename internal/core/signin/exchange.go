@@ -34,7 +34,7 @@ func Exchange(tx *store.Tx, random io.Reader, u *skepv1.User, t Token, csrPEM []
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(t.checkTimes(now), t.checkRecipient(p, audience, binding), checkClaims(u, p, t.Claims)); err != nil {
+	if err := cmp.Or(t.checkTimes(now), t.checkRecipient(p, audience, binding), t.explain(checkClaims(u, p, t.Claims))); err != nil {
 		return nil, err
 	}
 	session := &skepv1.SignInSession{

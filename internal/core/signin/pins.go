@@ -16,12 +16,15 @@ type ciSystem struct {
 	// project, run and actor are the claims that identify a job.
 	project, run, actor string
 	hasIssuer           func(issuer string) bool
+	// hasImitators is true if other systems issue the same claims without the pins, as Forgejo does with those of GitHub.
+	hasImitators bool
 }
 
 func ciSystems() []ciSystem {
 	return []ciSystem{
 		{
 			name: "GitHub", pins: []string{"repository_id", "repository_owner_id"}, project: "repository", run: "run_id", actor: "actor",
+			hasImitators: true,
 			hasIssuer: func(issuer string) bool {
 				return strings.HasPrefix(issuer, "https://token.actions.") || strings.HasSuffix(issuer, "/_services/token")
 			},
@@ -41,6 +44,12 @@ func systemOf(claims Claims) (_ ciSystem, found bool) {
 		}
 	}
 	return ciSystem{}, false
+}
+
+// isImitatedBy reports whether claims that resemble those of the system are from another, which has no IDs to require.
+func (c ciSystem) isImitatedBy(claims Claims) bool {
+	hasPin := slices.ContainsFunc(c.pins, func(pin string) bool { return claims[pin] != nil })
+	return c.hasImitators && !hasPin && !c.hasIssuer(claims.text("iss"))
 }
 
 func (c ciSystem) checkPinned(user string, rule *skepv1.SignInRule) error {

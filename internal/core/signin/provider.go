@@ -2,6 +2,7 @@ package signin
 
 import (
 	"io"
+	"math"
 	"net/url"
 	"regexp"
 	"strings"
@@ -47,6 +48,10 @@ func CheckProvider(p *skepv1.IdentityProvider) error {
 		return model.Invalidf("provider %s: %q is not a client ID: copy it from the provider, without spaces", name, p.GetClientId())
 	case !ForPeople(p) && len(p.GetScopes()) > 0:
 		return model.Invalidf("provider %s: only people request scopes: add a client ID, or remove the scopes", name)
+	case !ForPeople(p) && (p.GetHasSecret() || p.GetCallbackPort() != 0):
+		return model.Invalidf("provider %s: only people need a client secret or a callback port: add a client ID, or remove them", name)
+	case p.GetCallbackPort() > math.MaxUint16:
+		return model.Invalidf("provider %s: %d is not a port: choose a callback port up to 65535", name, p.GetCallbackPort())
 	}
 	for _, scope := range p.GetScopes() {
 		if !asciiWord.MatchString(scope) {
@@ -84,14 +89,24 @@ func UsersOf(s *store.Snapshot, provider string) []string {
 	return names
 }
 
-// PutProvider creates or replaces a provider. Another issuer or client revokes the sessions of its users, whose rules
-// must be safe with it too. IDs are taken from random.
+// SameClient reports whether two providers, which may be nil, have the same issuer and client.
+func SameClient(a, b *skepv1.IdentityProvider) bool {
+	return a.GetIssuer() == b.GetIssuer() && a.GetClientId() == b.GetClientId()
+}
+
+// PutProvider creates or replaces a provider. Another issuer or client removes its secret, and revokes the sessions of its
+// users, whose rules must be safe with it too. IDs are taken from random.
 func PutProvider(tx *store.Tx, random io.Reader, p *skepv1.IdentityProvider) error {
 	old := Providers().Get(tx.Snapshot(), p.GetName())
 	if err := Providers().Put(tx, random, p.GetName(), p); err != nil {
 		return err
 	}
-	if old.GetIssuer() == p.GetIssuer() && old.GetClientId() == p.GetClientId() {
+	if !p.GetHasSecret() || !SameClient(old, p) {
+		if err := removeSecret(tx, p.GetName()); err != nil {
+			return err
+		}
+	}
+	if SameClient(old, p) {
 		return nil
 	}
 	for _, name := range UsersOf(tx.Snapshot(), p.GetName()) {
@@ -109,7 +124,7 @@ func PutProvider(tx *store.Tx, random io.Reader, p *skepv1.IdentityProvider) err
 	return nil
 }
 
-// RemoveProvider deletes a provider, unless users sign in with it.
+// RemoveProvider deletes a provider and its secret, unless users sign in with it.
 func RemoveProvider(tx *store.Tx, name string) error {
 	r := Providers().Resource(tx.Snapshot(), name)
 	if r == nil {
@@ -118,6 +133,9 @@ func RemoveProvider(tx *store.Tx, name string) error {
 	if names := UsersOf(tx.Snapshot(), name); len(names) > 0 {
 		return model.Errorf(model.Precondition, "provider %s has users: remove them first, with `skep user rm %s`",
 			name, strings.Join(names, " "))
+	}
+	if err := removeSecret(tx, name); err != nil {
+		return err
 	}
 	return tx.Remove(model.Resources, r.GetId())
 }

@@ -1,10 +1,16 @@
 package signin
 
 import (
+	"io"
+	"regexp"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
+
+// clientSecret matches the characters that RFC 6749 allows in a secret.
+var clientSecret = regexp.MustCompile(`^[ -~]{1,1000}$`)
 
 // secrets declares the client secrets, by the name of their provider.
 func secrets() store.Collection[*skepv1.ProviderSecret] {
@@ -17,4 +23,37 @@ func SecretOf(s *store.Snapshot, p *skepv1.IdentityProvider) string {
 		return ""
 	}
 	return secrets().Get(s.Whole(), p.GetName()).GetClientSecret()
+}
+
+// CheckSecret validates a new secret of a provider's client. Its errors do not contain the secret.
+func CheckSecret(p *skepv1.IdentityProvider, secret string) error {
+	switch {
+	case !clientSecret.MatchString(secret):
+		return model.Invalidf("provider %s: a client secret is one line of at most 1000 ASCII characters: give only the secret", p.GetName())
+	case secret[0] == '{' && secret[len(secret)-1] == '}':
+		return model.Invalidf("provider %s: the client secret is a JSON document: give only the value of its client_secret", p.GetName())
+	}
+	return nil
+}
+
+// PutSecret stores the secret of a provider that PutProvider has stored. If it is empty, a provider that has a secret
+// keeps the previous one. IDs are taken from random.
+func PutSecret(tx *store.Tx, random io.Reader, p *skepv1.IdentityProvider, secret string) error {
+	switch {
+	case !p.GetHasSecret():
+		return nil
+	case secret != "":
+		return secrets().Put(tx, random, p.GetName(), &skepv1.ProviderSecret{ClientSecret: secret})
+	case SecretOf(tx.Snapshot(), p) == "":
+		return model.Invalidf("provider %s has no secret for this issuer and client: give one with --client-secret-file", p.GetName())
+	}
+	return nil
+}
+
+func removeSecret(tx *store.Tx, provider string) error {
+	r := secrets().Resource(tx.Snapshot(), provider)
+	if r == nil {
+		return nil
+	}
+	return tx.Remove(model.Resources, r.GetId())
 }

@@ -2,8 +2,8 @@ package signin
 
 import "maps"
 
-// WithUserInfo returns the token with the claims that only the provider's UserInfo response has. It never replaces a claim,
-// and adds none that describes the token itself. A response about another subject is a Denied error.
+// WithUserInfo returns the token with the claims that only the provider's UserInfo response has. It never replaces a
+// claim, and adds none that describes the token itself. A response about another subject is Denied.
 func (t Token) WithUserInfo(info Claims) (Token, error) {
 	if subject := t.Claims.text("sub"); subject == "" || info.text("sub") != subject {
 		return Token{}, denyf("the provider's UserInfo describes another person than the ID token: sign in again")
@@ -19,4 +19,12 @@ func (t Token) WithUserInfo(info Claims) (Token, error) {
 		}
 	}
 	return t, nil
+}
+
+// explain adds to the refusal of a token's claims that some may be missing. It returns nil for nil.
+func (t Token) explain(refusal error) error {
+	if refusal == nil || !t.LacksUserInfo {
+		return refusal
+	}
+	return denyf("%v. The swarm could not read the provider's UserInfo, which may have further claims, so first try again", refusal)
 }

@@ -32,7 +32,7 @@ func (a *API) signInEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/sso", Role: users.Admin, MaxBody: mediumBody,
 			Summary: "added identity provider",
-			Doc:     "Adds or replaces an OpenID Connect provider.",
+			Doc:     "Adds or replaces an OpenID Connect provider. With has_secret and no client_secret, the same client keeps its secret.",
 		}, skepv1.NewPeopleClient, skepv1.PeopleClient.AddProvider, func(r *http.Request, req *skepv1.AddProviderRequest) {
 			authz.SetObject(r, req.GetProvider().GetName())
 		}),
@@ -46,7 +46,7 @@ func (a *API) signInEndpoints() []Endpoint {
 		withReadTimeout(onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/login", Public: true, MaxBody: signInBody,
 			Summary: "signed in as user",
-			Doc:     "Exchanges an ID token for a user's certificate. It needs no client certificate, and is rate-limited.",
+			Doc:     "Exchanges an ID token or a code for a user's certificate. It needs no client certificate, and is rate-limited.",
 		}, a.signIn)),
 	}
 }

@@ -36,6 +36,8 @@ type Provider struct {
 	// Down makes it answer with an error page, and Requests counts all requests.
 	Down     atomic.Bool
 	Requests atomic.Int64
+	// HasUserInfo adds the endpoint /userinfo to its configuration. The test serves it.
+	HasUserInfo atomic.Bool
 
 	t   *testing.T
 	key atomic.Pointer[jose.JSONWebKey]
@@ -57,10 +59,14 @@ func Serve(t *testing.T, l net.Listener, config *tls.Config) *Provider {
 	p := &Provider{Issuer: "https://" + l.Addr().String(), Mux: http.NewServeMux(), t: t}
 	p.Rotate()
 	p.Mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		p.Respond(w, map[string]any{
+		config := map[string]any{
 			"issuer": p.Issuer, "jwks_uri": p.Issuer + "/keys", "authorization_endpoint": p.Issuer + "/auth", "token_endpoint": p.Issuer + "/token",
 			"id_token_signing_alg_values_supported": []string{"ES256", "HS256", "none"},
-		})
+		}
+		if p.HasUserInfo.Load() {
+			config["userinfo_endpoint"] = p.Issuer + "/userinfo"
+		}
+		p.Respond(w, config)
 	})
 	p.Mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) {
 		p.Respond(w, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Load().Public()}})

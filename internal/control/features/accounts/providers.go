@@ -40,8 +40,13 @@ func (o *Server) ListProviders(ctx context.Context, req *skepv1.ListProvidersReq
 
 // AddProvider stores an identity provider that the leader can use.
 func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest) (*skepv1.ProviderInfo, error) {
+	if req.GetProvider() != nil && req.GetClientSecret() != "" {
+		req = model.Clone(req)
+		req.Provider.HasSecret = true
+	}
 	p := req.GetProvider()
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSignIn)
+	level, _ := levelOf(p)
+	featurelevel.Await(ctx, o.state.Unscoped(), level)
 	if err := o.change(ctx, func(tx *store.Tx) error { return checkAddition(tx.Snapshot(), req) }); err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -57,6 +62,9 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 		if err := signin.PutProvider(tx, o.random, p); err != nil {
 			return err
 		}
+		if err := signin.PutSecret(tx, o.random, p, req.GetClientSecret()); err != nil {
+			return err
+		}
 		info.Users = signin.UsersOf(tx.Snapshot(), p.GetName())
 		if _, err := users.AccessOf(tx.Snapshot(), wire.PrincipalOf(ctx)); err != nil {
 			return checkNotSelf(ctx, wire.PrincipalOf(ctx).GetUser(), "revoke")
@@ -70,14 +78,26 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 	return info, nil
 }
 
+// levelOf returns the feature level that a provider needs, and what needs it.
+func levelOf(p *skepv1.IdentityProvider) (_ feature.Level, what string) {
+	if p.GetHasSecret() || p.GetCallbackPort() != 0 {
+		return feature.LevelSafeguards, "client secrets and callback ports"
+	}
+	return feature.LevelSignIn, "single sign-on"
+}
+
 func checkAddition(s *store.Snapshot, req *skepv1.AddProviderRequest) error {
-	if err := featurelevel.Require(s, feature.LevelSignIn, "single sign-on"); err != nil {
+	level, what := levelOf(req.GetProvider())
+	if err := featurelevel.Require(s, level, what); err != nil {
 		return err
 	}
 	if name := req.GetProvider().GetName(); !req.GetReplace() && signin.Providers().Get(s, name) != nil {
 		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it", name)
 	}
-	return signin.CheckProvider(req.GetProvider())
+	if err := signin.CheckProvider(req.GetProvider()); err != nil || req.GetClientSecret() == "" {
+		return err
+	}
+	return signin.CheckSecret(req.GetProvider(), req.GetClientSecret())
 }
 
 // RemoveProvider deletes an identity provider.

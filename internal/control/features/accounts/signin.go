@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// SignIn exchanges an ID token for a certificate. The user's record selects the provider, and never the token.
+// SignIn exchanges an ID token or a code for a certificate. The user's record selects the provider, and never the token.
 func (o *Server) SignIn(ctx context.Context, req *skepv1.SignInRequest) (*skepv1.SignInResponse, error) {
 	s, err := o.state.Read(ctx)
 	if err != nil {
@@ -25,7 +25,7 @@ func (o *Server) SignIn(ctx context.Context, req *skepv1.SignInRequest) (*skepv1
 		return nil, wire.ToStatus(signin.UnknownUser(req.GetUser()))
 	}
 	// This may wait for the provider, which a transaction must not.
-	token, err := o.verifier.Verify(ctx, p, req.GetToken(), time.Now())
+	token, err := o.tokenOf(ctx, s, p, req)
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
@@ -51,4 +51,17 @@ func (o *Server) SignIn(ctx context.Context, req *skepv1.SignInRequest) (*skepv1
 		Certificate: session.GetCertificate(), Digest: session.GetDigest(), Ends: session.GetEnds(), Identity: session.GetIdentity(),
 		User: u.GetName(), Role: u.GetRole(), Stacks: u.GetStacks(), Teams: u.GetTeams(),
 	}, nil
+}
+
+// tokenOf returns the verified token of a request.
+func (o *Server) tokenOf(
+	ctx context.Context, s *store.Snapshot, p *skepv1.IdentityProvider, req *skepv1.SignInRequest,
+) (signin.Token, error) {
+	if req.GetCode() == nil {
+		return o.verifier.VerifyWithUserInfo(ctx, p, req.GetToken(), req.GetAccessToken(), time.Now())
+	}
+	if err := signin.CheckLoopbackURI(p, req.GetCode().GetRedirectUri()); err != nil {
+		return signin.Token{}, err
+	}
+	return o.verifier.Redeem(ctx, p, signin.SecretOf(s, p), req.GetCode(), time.Now())
 }

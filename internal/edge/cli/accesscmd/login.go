@@ -42,7 +42,7 @@ for an hour. It is stored as a docker context that is named after the file, or w
 SKEP_HOST. The current context does not change.
 
 People sign in with a browser. A job's token comes from --token-file, from the variable SKEP_ID_TOKEN,
-or from GitHub Actions, in this order. Each token works once.
+or from GitHub Actions or Forgejo Actions, in this order. Each token works once.
 
 To store the password of a registry, use skep registry login.`,
 		Example: `  skep login devs.login
@@ -68,6 +68,7 @@ To store the password of a registry, use skep registry login.`,
 			case o.timeout <= 0:
 				return errors.New("--timeout must be positive, such as 1m")
 			}
+			o.source.hasPort = c.Flags().Changed("port")
 			return o.run(c.Context(), a, given[0])
 		},
 	}
@@ -75,7 +76,7 @@ To store the password of a registry, use skep registry login.`,
 	c.Flags().StringVar(&o.context, "context", "", "name of the docker context (default the file's name without its extension)")
 	c.Flags().DurationVar(&o.timeout, "timeout", time.Minute, "how long to retry while the swarm is unavailable")
 	c.Flags().StringVar(&o.source.file, "token-file", "", "file with the ID token of a job; - is standard input")
-	c.Flags().Uint16Var(&o.source.port, "port", 0, "local port that the browser returns to; 0 picks a free one")
+	c.Flags().Uint16Var(&o.source.port, "port", 0, "local port that the browser returns to (default that of the login file, or a free one)")
 	c.Flags().BoolVar(&o.source.noOpen, "no-open", false, "print the link without opening a browser")
 	return c
 }
@@ -100,11 +101,12 @@ func (o *loginOptions) run(ctx context.Context, a *cmdutil.App, path string) err
 	if err != nil {
 		return err
 	}
-	token, err := o.source.token(ctx, a, file, csr)
+	req, err := o.source.request(ctx, a, file, csr)
 	if err != nil {
 		return err
 	}
-	answer, err := exchangeToken(ctx, a, file, &skepv1.SignInRequest{User: file.User, Token: token, Csr: csr}, o.timeout)
+	req.User, req.Csr = file.User, csr
+	answer, err := exchangeToken(ctx, a, file, req, o.timeout)
 	if err != nil {
 		return fmt.Errorf("sign in as user %s: %w", file.User, err)
 	}

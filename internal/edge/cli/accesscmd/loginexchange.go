@@ -19,8 +19,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// exchangeToken sends a token to the swarm of a login file. It retries until a timeout, which is safe because a repeated
-// request gets the same certificate.
+// exchangeToken sends a token or a code to the swarm of a login file. It retries until a timeout, which is safe because a
+// repeated token gets the same certificate, and a provider refuses a code that it has redeemed.
 func exchangeToken(
 	ctx context.Context, a *cmdutil.App, file *loginfile.File, req *skepv1.SignInRequest, timeout time.Duration,
 ) (*skepv1.SignInResponse, error) {
@@ -33,6 +33,10 @@ func exchangeToken(
 		answer, err := client.SignIn(ctx, req)
 		if err == nil {
 			return answer, nil
+		}
+		if req.GetAccessToken() != "" && rejectsField(err, "access_token") {
+			req.AccessToken = ""
+			continue
 		}
 		if ctx.Err() != nil && last != nil {
 			return nil, last // which says more than the timeout
@@ -48,6 +52,12 @@ func exchangeToken(
 			return nil, last
 		}
 	}
+}
+
+// rejectsField reports whether an older daemon has rejected a request, without any effect, because it lacks a field.
+func rejectsField(err error, name string) bool {
+	refusal, ok := errors.AsType[*skepclient.Error](err)
+	return ok && refusal.StatusCode == http.StatusBadRequest && strings.Contains(err.Error(), `unknown field "`+name+`"`)
 }
 
 // anonymousClient returns a client without a certificate, which connects only to the managers of a login file.

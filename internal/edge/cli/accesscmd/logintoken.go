@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/idtoken"
@@ -22,33 +23,41 @@ const tokenVariable = "SKEP_ID_TOKEN" //nolint:gosec // only its name
 
 // tokenSource holds the flags that select where `skep login` gets its token.
 type tokenSource struct {
-	file   string
-	port   uint16
-	noOpen bool
+	file string
+	port uint16
+	// hasPort is true if port replaces that of the login file, even if it is zero.
+	hasPort bool
+	noOpen  bool
 }
 
-func (s tokenSource) token(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (string, error) {
+// request returns a request to sign in, without its user and certificate request.
+func (s tokenSource) request(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (*skepv1.SignInRequest, error) {
 	if signin.ForPeople(file.Provider) {
 		return s.ofPerson(ctx, a, file, csr)
 	}
-	return s.ofJob(ctx, a, file)
+	token, err := s.ofJob(ctx, a, file)
+	return &skepv1.SignInRequest{Token: token}, err
 }
 
-func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (string, error) {
+func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (*skepv1.SignInRequest, error) {
 	if s.file != "" || a.Getenv(tokenVariable) != "" {
-		return "", fmt.Errorf("user %s is for people, who sign in with a browser: remove --token-file and %s, or use the login file of a job",
+		return nil, fmt.Errorf("user %s is for people, who sign in with a browser: remove --token-file and %s, or use the login file of a job",
 			file.User, tokenVariable)
 	}
 	nonce, err := signin.Binding(signin.Audience(file.Authority), file.User, csr)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	loopback, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(s.port))))
+	port, advice := int(s.port), "choose another port with --port, or none for a free one"
+	if fixed := file.Provider.GetCallbackPort(); fixed != 0 && !s.hasPort {
+		port, advice = int(fixed), "the provider returns the browser to this port: stop the program that uses it, such as another `skep login`"
+	}
+	loopback, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	if err != nil {
-		return "", cmdutil.Hint(err, "choose another port with --port, or none for a free one")
+		return nil, cmdutil.Hint(err, advice)
 	}
 	defer loopback.Close() //nolint:errcheck // its server may have closed it
-	token, err := idtoken.FromBrowser(ctx, file.Provider, nonce, loopback, func(link string) {
+	req, err := idtoken.FromBrowser(ctx, file.Provider, nonce, loopback, func(link string) {
 		// Standard output may be JSON. A write error cannot be reported.
 		_, _ = fmt.Fprintf(a.Err, "To sign in to the swarm at %s, open this link:\n\n    %s\n\n", file.Manager, link)
 		if !s.noOpen {
@@ -56,9 +65,9 @@ func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfi
 		}
 	})
 	if err != nil {
-		return "", fmt.Errorf("sign in at provider %s: %w", file.Provider.GetName(), err)
+		return nil, fmt.Errorf("sign in at provider %s: %w", file.Provider.GetName(), err)
 	}
-	return token, nil
+	return req, nil
 }
 
 func (s tokenSource) ofJob(ctx context.Context, a *cmdutil.App, file *loginfile.File) (string, error) {
@@ -75,9 +84,11 @@ func (s tokenSource) ofJob(ctx context.Context, a *cmdutil.App, file *loginfile.
 	case gitHubURL != "":
 		token, err := idtoken.FromGitHub(ctx, idp.NewClient(file.Provider), gitHubURL, a.Getenv("ACTIONS_ID_TOKEN_REQUEST_TOKEN"), audience)
 		if err != nil {
-			return "", fmt.Errorf("request a token from GitHub Actions: %w", err)
+			return "", fmt.Errorf("request a token from %s: %w", file.Provider.GetIssuer(), err)
 		}
 		return token, nil
+	case strings.HasSuffix(file.Provider.GetIssuer(), "/api/actions") && a.Getenv("GITHUB_ACTIONS") != "":
+		return "", errors.New("this job cannot request a token from Forgejo Actions: add `enable-openid-connect: true` to it")
 	case a.Getenv("GITHUB_ACTIONS") != "":
 		return "", errors.New("this job cannot request a token from GitHub Actions: give it the permission `id-token: write`")
 	case a.Getenv("GITLAB_CI") != "":

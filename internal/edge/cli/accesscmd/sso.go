@@ -3,14 +3,12 @@ package accesscmd
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
-	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -31,75 +29,10 @@ login file.`,
 	return c
 }
 
-func ssoAddCommand(a *cmdutil.App) *cobra.Command {
-	var caFile string
-	p := new(skepv1.IdentityProvider)
-	req := &skepv1.AddProviderRequest{Provider: p}
-	c := &cobra.Command{
-		Use:   "add NAME",
-		Short: "Add an identity provider",
-		Long: `Add an OpenID Connect provider, which the managers must be able to reach. By itself, it grants no access.
-
-Without --client-id, it is for the tokens of CI jobs. With --client-id, people sign in with a browser:
-register a public client with the redirect URI http://127.0.0.1/callback/HOST at the provider, where
-HOST is the host name of the issuer.
-
---replace replaces all settings of a provider. Its users then need new login files, and another issuer
-or client ID revokes their certificates.`,
-		Example: `  skep sso add github --issuer https://token.actions.githubusercontent.com
-  skep sso add gitlab --issuer https://gitlab.com
-  skep sso add corp --issuer https://id.example.com --client-id skep --scope groups`,
-		Args: cmdutil.Args(1, 1),
-		RunE: func(c *cobra.Command, given []string) (err error) {
-			p.Name = given[0]
-			if p.GetIssuer() == "" {
-				return fmt.Errorf("provider %s needs --issuer: the URL that its tokens have in the claim iss", p.GetName())
-			}
-			if c.Flags().Changed("client-id") && p.GetClientId() == "" {
-				return errors.New("--client-id is empty: name the client for people, or remove the flag for CI jobs")
-			}
-			if c.Flags().Changed("ca-file") {
-				if p.Ca, err = readCAFile(caFile); err != nil {
-					return err
-				}
-			}
-			if err := signin.CheckProvider(p); err != nil {
-				return err
-			}
-			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, req), func(info *skepv1.ProviderInfo) error {
-				a.Infof("Provider %s is ready for %s.", p.GetName(), describeClients(p))
-				if signin.ForPeople(p) {
-					a.Infof("Its client needs the redirect URI http://127.0.0.1%s", signin.CallbackPath(p))
-				}
-				if len(info.GetUsers()) > 0 {
-					a.Infof("These users need new login files from `skep user renew NAME`: %s", strings.Join(info.GetUsers(), ", "))
-				} else {
-					a.Infof("To grant access: skep user add NAME --role operator --stack STACK --sso %s --claim NAME=VALUE", p.GetName())
-				}
-				return nil
-			})
-		},
-	}
-	c.Flags().StringVar(&p.Issuer, "issuer", "", "URL of the provider, as in the claim iss of its tokens")
-	c.Flags().StringVar(&p.ClientId, "client-id", "", "ID of the public client with which people sign in")
-	c.Flags().StringSliceVar(&p.Scopes, "scope", nil, "scope to request besides openid, email and profile (repeatable)")
-	c.Flags().StringVar(&caFile, "ca-file", "", "CA certificates of the provider's server, in PEM (default those of the system)")
-	c.Flags().BoolVar(&req.Replace, "replace", false, "replace an existing provider of this name")
-	return c
-}
-
-func readCAFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("--ca-file: %w", err)
-	}
-	if data = pki.NormalizePEM(data); len(data) == 0 {
-		return nil, fmt.Errorf("--ca-file: %s has no certificate: name a file in PEM format", path)
-	}
-	return data, nil
-}
-
 func describeClients(p *skepv1.IdentityProvider) string {
+	if p.GetHasSecret() {
+		return "people (client " + p.GetClientId() + ", with a secret)"
+	}
 	if signin.ForPeople(p) {
 		return "people (client " + p.GetClientId() + ")"
 	}

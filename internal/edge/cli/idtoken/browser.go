@@ -25,12 +25,15 @@ import (
 const browserTimeout = 10 * time.Minute
 
 // FromBrowser has a person sign in at a provider, by the authorization code flow with PKCE. It passes the link to open,
-// and receives the redirect on loopback, which the caller closes.
-func FromBrowser(ctx context.Context, p *skepv1.IdentityProvider, nonce string, loopback net.Listener, open func(string)) (string, error) {
+// and receives the redirect on loopback, which the caller closes. The result has the tokens, or the code if only the swarm
+// can redeem it.
+func FromBrowser(
+	ctx context.Context, p *skepv1.IdentityProvider, nonce string, loopback net.Listener, open func(string),
+) (*skepv1.SignInRequest, error) {
 	client := idp.NewClient(p)
 	provider, err := idp.Discover(ctx, client, p.GetIssuer())
 	if err != nil {
-		return "", fmt.Errorf("%w: check your connection to it, and try again", err)
+		return nil, fmt.Errorf("%w: check your connection to it, and try again", err)
 	}
 	callbackPath := signin.CallbackPath(p)
 	config := oauth2.Config{
@@ -40,27 +43,35 @@ func FromBrowser(ctx context.Context, p *skepv1.IdentityProvider, nonce string, 
 	config.Endpoint.AuthStyle = oauth2.AuthStyleInParams
 	// The system would also open a file or a program.
 	if page, err := url.Parse(config.Endpoint.AuthURL); err != nil || page.Scheme != "https" {
-		return "", fmt.Errorf("its sign-in page %q does not use HTTPS: ask its administrator", config.Endpoint.AuthURL)
+		return nil, fmt.Errorf("its sign-in page %q does not use HTTPS: ask its administrator", config.Endpoint.AuthURL)
 	}
 	state, verifier := rand.Text(), oauth2.GenerateVerifier()
 	open(config.AuthCodeURL(state, oidc.Nonce(nonce), oauth2.S256ChallengeOption(verifier)))
 	query, err := awaitRedirect(ctx, loopback, callbackPath, state)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if err := checkRedirect(query, p.GetIssuer()); err != nil {
-		return "", err
+		return nil, err
 	}
-	tokens, err := config.Exchange(oidc.ClientContext(ctx, client), query.Get("code"), oauth2.VerifierOption(verifier))
+	code := &skepv1.AuthorizationCode{Code: query.Get("code"), Verifier: verifier, RedirectUri: config.RedirectURL}
+	if p.GetHasSecret() {
+		return &skepv1.SignInRequest{Code: code}, nil
+	}
+	tokens, err := config.Exchange(oidc.ClientContext(ctx, client), code.GetCode(), oauth2.VerifierOption(verifier))
 	if err != nil {
-		return "", fmt.Errorf("request the token: %#.300q: check that %s is a public client, without a secret", err.Error(), p.GetClientId())
+		return nil, fmt.Errorf("request the token: %#.300q: unless %s is a public client, have an admin add its secret with "+
+			"`skep sso add --replace --client-secret-file`, and write a new login file", err.Error(), p.GetClientId())
 	}
 	text, _ := tokens.Extra("id_token").(string)
-	token, err := Read(strings.NewReader(text))
-	if err != nil {
-		return "", fmt.Errorf("read its ID token: %w", err)
+	req := new(skepv1.SignInRequest)
+	if req.Token, err = Read(strings.NewReader(text)); err != nil {
+		return nil, fmt.Errorf("read its ID token: %w", err)
 	}
-	return token, nil
+	if provider.UserInfoEndpoint() != "" && len(req.GetToken())+len(tokens.AccessToken) <= maxBytes {
+		req.AccessToken = tokens.AccessToken
+	}
+	return req, nil
 }
 
 func checkRedirect(query url.Values, issuer string) error {

@@ -5,9 +5,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/oauth2"
@@ -44,7 +46,7 @@ func TestFromBrowser(t *testing.T) {
 			defer loopback.Close()
 			var browser sync.WaitGroup
 			defer browser.Wait()
-			token, err := FromBrowser(t.Context(), p.Spec("p", "skep"), "binding", loopback, func(link string) {
+			req, err := FromBrowser(t.Context(), p.Spec("p", "skep"), "binding", loopback, func(link string) {
 				_, text, _ := strings.Cut(link, "?")
 				query, _ := url.ParseQuery(text)
 				p.Mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
@@ -60,10 +62,26 @@ func TestFromBrowser(t *testing.T) {
 					wantPage(t, query.Get("redirect_uri")+"?"+redirect+"&state="+query.Get("state"), http.StatusOK)
 				})
 			})
-			if !strings.Contains(fmt.Sprint(token, err), want) {
-				t.Errorf("got %q, %v, want %s", token, err, want)
+			if !strings.Contains(fmt.Sprint(req.GetToken(), err), want) {
+				t.Errorf("got %q, %v, want %s", req, err, want)
 			}
 		})
+	}
+}
+
+func TestFromGitHubRetries(t *testing.T) {
+	for status, want := range map[int]string{http.StatusBadGateway: sample, http.StatusForbidden: "id-token: write"} {
+		var failed atomic.Bool
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if !failed.Swap(true) {
+				w.WriteHeader(status)
+			}
+			fmt.Fprintf(w, `{"value": %q}`, sample)
+		}))
+		if token, err := FromGitHub(t.Context(), server.Client(), server.URL, "", "a"); !strings.Contains(fmt.Sprint(token, err), want) {
+			t.Errorf("after status %d: got %q, %v, want %s", status, token, err, want)
+		}
+		server.Close()
 	}
 }
 

@@ -11,10 +11,16 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
 // maxBytes is the size of the largest token that fits into a request to sign in.
 const maxBytes = 30 << 10
+
+// maxAttempts is how often a token is requested from an endpoint that is unavailable.
+const maxAttempts = 4
 
 var compactJWT = regexp.MustCompile(`^[\w-]{10,}\.[\w-]{10,}\.[\w-]{10,}$`)
 
@@ -35,7 +41,8 @@ func Read(in io.Reader) (string, error) {
 	}
 }
 
-// FromGitHub requests a token for an audience, with the URL and the bearer token that GitHub Actions gives to a job.
+// FromGitHub requests a token for an audience, with the URL and the bearer token that GitHub Actions or Forgejo Actions
+// gives to a job. It retries for a few seconds while the endpoint is unavailable.
 func FromGitHub(ctx context.Context, client *http.Client, url, bearer, audience string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -45,17 +52,31 @@ func FromGitHub(ctx context.Context, client *http.Client, url, bearer, audience 
 	query.Set("audience", audience)
 	req.URL.RawQuery = query.Encode()
 	req.Header.Set("Authorization", "Bearer "+bearer)
+	delay := backoff.New(backoff.Policy{First: time.Second, Max: 4 * time.Second, Jitter: 0.5})
+	for attempt := 1; ; attempt++ {
+		token, isTemporary, err := requestToken(client, req)
+		if !isTemporary || attempt == maxAttempts || delay.Wait(ctx) != nil {
+			return token, err
+		}
+	}
+}
+
+func requestToken(client *http.Client, req *http.Request) (token string, isTemporary bool, _ error) {
 	resp, err := client.Do(req)
 	if err != nil {
-		return "", err
+		return "", true, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("status %d: check that the job has the permission `id-token: write`, and run it again", resp.StatusCode)
+	switch status := resp.StatusCode; {
+	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
+		return "", true, fmt.Errorf("status %d: its token service is unavailable: run the job again later", status)
+	case status != http.StatusOK:
+		return "", false, fmt.Errorf("status %d: check that the job has the permission `id-token: write`, and run it again", status)
 	}
 	var body struct{ Value string }
 	if err := json.NewDecoder(resp.Body).Decode(&body); err != nil {
-		return "", fmt.Errorf("read the response: %w", err)
+		return "", false, fmt.Errorf("read the response: %w", err)
 	}
-	return Read(strings.NewReader(body.Value))
+	token, err = Read(strings.NewReader(body.Value))
+	return token, false, err
 }

@@ -25,10 +25,17 @@ import (
 // Extension ends the default name of a login file.
 const Extension = ".login"
 
-const version = "1"
+// The versions of the format. Only files for a confidential client have the second, because older clients cannot use them.
+const firstVersion, confidentialVersion = "1", "2"
 
-// otherManagers begins the line that lists further managers. It is a comment, because older clients reject unknown keys.
-const otherManagers = "# other-managers: "
+// confidential is the client-type of a client with a secret.
+const confidential = "confidential"
+
+// The beginnings of the lines with optional settings. They are comments, because older clients reject unknown keys.
+const (
+	otherManagers = "# other-managers: "
+	callbackPort  = "# callback-port: "
+)
 
 // File is the content of a login file.
 type File struct {
@@ -48,7 +55,7 @@ func (f *File) Managers() []string { return append([]string{f.Manager}, f.OtherM
 
 // keys returns the keys of the format, in the order in which they are written.
 func keys() []string {
-	return []string{"version", "manager", "user", "provider", "issuer", "client-id", "scopes", "issuer-ca", "authority"}
+	return []string{"version", "manager", "user", "provider", "issuer", "client-id", "client-type", "scopes", "issuer-ca", "authority"}
 }
 
 // AuthorityPEM returns Authority in PEM.
@@ -60,9 +67,12 @@ func (f *File) AuthorityPEM() []byte {
 func (f *File) Encode() ([]byte, error) {
 	p := f.Provider
 	values := map[string]string{
-		"version": version, "manager": f.Manager, "user": f.User, "provider": p.GetName(), "issuer": p.GetIssuer(),
+		"version": firstVersion, "manager": f.Manager, "user": f.User, "provider": p.GetName(), "issuer": p.GetIssuer(),
 		"client-id": p.GetClientId(), "scopes": strings.Join(p.GetScopes(), " "), "issuer-ca": string(p.GetCa()),
 		"authority": string(f.AuthorityPEM()),
+	}
+	if p.GetHasSecret() {
+		values["version"], values["client-type"] = confidentialVersion, confidential
 	}
 	top := &yaml.Node{Kind: yaml.MappingNode}
 	for _, key := range keys() {
@@ -76,6 +86,9 @@ func (f *File) Encode() ([]byte, error) {
 	}
 	if len(f.OtherManagers) > 0 {
 		out.WriteString(otherManagers + strings.Join(f.OtherManagers, " ") + "\n")
+	}
+	if port := p.GetCallbackPort(); port != 0 {
+		out.WriteString(callbackPort + strconv.Itoa(int(port)) + "\n")
 	}
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
@@ -106,17 +119,31 @@ func Parse(name string, data []byte) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-	for line := range strings.Lines(string(text)) {
+	if err := f.readComments(string(text)); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return f, nil
+}
+
+func (f *File) readComments(text string) error {
+	for line := range strings.Lines(text) {
 		if list, ok := strings.CutPrefix(line, otherManagers); ok {
 			f.OtherManagers = append(f.OtherManagers, strings.Fields(list)...)
+		}
+		if value, ok := strings.CutPrefix(line, callbackPort); ok {
+			port, err := strconv.ParseUint(strings.TrimSpace(value), 10, 16)
+			if err != nil {
+				return fmt.Errorf("the callback-port %q must be a number up to 65535", strings.TrimSpace(value))
+			}
+			f.Provider.CallbackPort = uint32(port)
 		}
 	}
 	for _, address := range f.OtherManagers {
 		if !isAddress(address) {
-			return nil, fmt.Errorf("%s: the manager %q must be HOST:PORT", name, address)
+			return fmt.Errorf("the manager %q must be HOST:PORT", address)
 		}
 	}
-	return f, nil
+	return signin.CheckProvider(f.Provider)
 }
 
 func valuesOf(top *yaml.Node) (map[string]string, error) {
@@ -133,8 +160,10 @@ func valuesOf(top *yaml.Node) (map[string]string, error) {
 			return nil, fmt.Errorf("line %d: %s is set twice", line, key)
 		case pair[1].Kind != yaml.ScalarNode || value == "":
 			return nil, fmt.Errorf("line %d: %s takes one value", line, key)
-		case key == "version" && value != version:
-			return nil, fmt.Errorf("line %d: this version of Skep reads only version %s, not %q", line, version, value)
+		case key == "version" && value != firstVersion && value != confidentialVersion:
+			return nil, fmt.Errorf("line %d: this version of Skep reads only version 1 or 2, not %q", line, value)
+		case key == "client-type" && value != confidential:
+			return nil, fmt.Errorf("line %d: the only client-type is %s", line, confidential)
 		}
 		values[key] = value
 	}
@@ -156,13 +185,14 @@ func fileOf(values map[string]string) (*File, error) {
 	}
 	p := &skepv1.IdentityProvider{
 		Name: values["provider"], Issuer: values["issuer"], ClientId: values["client-id"], Scopes: strings.Fields(values["scopes"]),
+		HasSecret: values["client-type"] == confidential,
 	}
 	if ca := values["issuer-ca"]; ca != "" {
 		if p.Ca = pki.NormalizePEM([]byte(ca)); len(p.GetCa()) == 0 {
 			return nil, errors.New("the issuer-ca must be certificates in PEM")
 		}
 	}
-	return &File{Manager: values["manager"], User: values["user"], Authority: certs[0], Provider: p}, signin.CheckProvider(p)
+	return &File{Manager: values["manager"], User: values["user"], Authority: certs[0], Provider: p}, nil
 }
 
 func isAddress(text string) bool {

@@ -43,6 +43,19 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
+// TestNewerSettings checks that only a file which older clients cannot use has a version and keys that they reject.
+func TestNewerSettings(t *testing.T) {
+	for hasSecret, want := range map[bool]string{false: "\n# callback-port: 5556\nversion: 1\n", true: "\nversion: 2\n"} {
+		f, _ := sample(t)
+		f.Provider.HasSecret, f.Provider.CallbackPort = hasSecret, 5556
+		text, _ := f.Encode()
+		got, err := Parse("f", []byte(strings.ReplaceAll(string(text), "\n", "\r\n")))
+		if err != nil || !same(got, f) || !strings.Contains(string(text), want) || strings.Contains(string(text), "client-type") != hasSecret {
+			t.Errorf("got %v, %v from\n%s", got, err, text)
+		}
+	}
+}
+
 func TestInvalidFiles(t *testing.T) {
 	_, text := sample(t)
 	_, certificate, _ := strings.Cut(text, "authority: |\n")
@@ -52,7 +65,9 @@ func TestInvalidFiles(t *testing.T) {
 		"exactly one certificate": text + certificate,
 		"user is set twice":       text + "user: root\n",
 		`no key "audience"`:       text + "audience: skep:other\n",
-		"only version 1":          edit("version: 1", "version: 2"),
+		"only version 1":          edit("version: 1", "version: 3"),
+		"only client-type":        text + "client-type: public\n",
+		"callback-port":           text + "# callback-port: 70000\n",
 		"provider is missing":     edit("provider: corp\n", ""),
 		"takes one value":         edit("corp", "[a, b]"),
 		"must be HOST:PORT":       edit("]:2376", "]"),
