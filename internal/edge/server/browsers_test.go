@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/pki"
 )
 
@@ -49,8 +50,8 @@ func TestBrowserNames(t *testing.T) {
 		{with("swarm.example"), "evil.test", 0, "", "is for swarm.example, and not for evil.test"},
 		{&browsers{users: newUserServer(&Config{})}, "", 0, "", "start it with --ui-addr"},
 	} {
-		got, _, err := c.b.Page(c.host, c.port, "192.0.2.1")
-		if got != c.want || (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
+		page, err := c.b.Page(nil, "viewer", &skepv1.CertificateRequest{Host: c.host, Port: c.port, Manager: "192.0.2.1"})
+		if got := page.URL; got != c.want || (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%q, port %d: %q, %v, want %q %q", c.host, c.port, got, err, c.want, c.refused)
 		}
 	}

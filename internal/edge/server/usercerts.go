@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/internal/core/pki"
@@ -37,6 +38,17 @@ func (u *userServer) admit(config *tls.Config) *tls.Config {
 	config.ClientCAs = config.ClientCAs.Clone()
 	config.ClientCAs.AddCert(k.root.Certs[0])
 	return config
+}
+
+// Covers implements Users.
+func (u *userServer) Covers(host string) bool {
+	hasTLSHost := !u.cfg.Clear && slices.ContainsFunc(u.cfg.Hosts, func(h string) bool { return strings.HasPrefix(h, "tcp://") })
+	if !hasTLSHost {
+		return true
+	}
+	files := u.cfg.TLSFiles()
+	pair, err := readKeyPair(files.Cert, files.Key)
+	return err == nil && pair.Leaf.VerifyHostname(host) == nil
 }
 
 // serverCert is a server certificate of this manager, with the root and host names that it was issued for.

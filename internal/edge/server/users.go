@@ -109,6 +109,7 @@ func knowUsers(s *store.Snapshot, advertiseHost, listenHost string) (*knownUsers
 			if c.GetHost() != "" { // a link may have none
 				k.hosts = append(k.hosts, c.GetHost())
 			}
+			k.hosts = append(k.hosts, c.GetOtherHosts()...)
 			if c.GetPort() != 0 { // links are served at the configured web UI address
 				k.ports = append(k.ports, c.GetPort())
 			}
@@ -191,6 +192,15 @@ func (u *userServer) Serving(ctx context.Context, port uint32) (trust []byte, er
 			return nil, model.Errorf(model.Unavailable, "this manager does not serve users at port %d yet", port)
 		}
 	}
+}
+
+// Listen implements Users.
+func (u *userServer) Listen(port uint32) string {
+	k := u.known.Load()
+	if k == nil || u.hasHost(k.address(port)) {
+		return ""
+	}
+	return k.listen
 }
 
 // check reports a port that users need and that this manager cannot bind.

@@ -23,6 +23,8 @@ import (
 type Firewall interface {
 	// Allow enables or disables that and returns the chains that have rules for it.
 	Allow(ctx context.Context, on bool) ([]string, error)
+	// ClosedPort describes what blocks a TCP port of the host for outside clients, and how to open it; empty if nothing does.
+	ClosedPort(port uint16) string
 }
 
 func (a *API) networkEndpoints() []Endpoint {

@@ -2,7 +2,6 @@ package skepapi
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"time"
 
@@ -11,6 +10,8 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -24,13 +25,27 @@ type Users interface {
 	// Serving waits until this manager serves users on a port, and returns an error if it does not. Trust holds
 	// the PEM certificates, besides the user CA, that clients need to verify the manager there.
 	Serving(ctx context.Context, port uint32) (trust []byte, err error)
+	// Covers reports whether users could verify this manager at a host. Only a configured certificate prevents that.
+	Covers(host string) bool
+	// Listen returns the only address at which this manager serves users on a port; empty if it is not limited to one.
+	Listen(port uint32) string
 }
 
 // Browsers provides web UI access for users to whom an administrator gave a link.
 type Browsers interface {
-	// Page returns the URL of this daemon's web UI, and warnings about using it.
-	// Host and port are "" and 0 unless set explicitly; manager is the daemon's address.
-	Page(host string, port uint32, manager string) (page string, warnings []string, err error)
+	// Page returns where the link of a user with a role leads. The request's host and port are set only if they were chosen.
+	Page(settings *skepv1.HTTPSSettings, role string, req *skepv1.CertificateRequest) (LinkPage, error)
+}
+
+// LinkPage is the address of the web UI for one link.
+type LinkPage struct {
+	URL string
+	// OtherHosts can replace the host of the URL. They are set if that is the one through which the caller is connected.
+	OtherHosts []string
+	// Listen and Port are where the daemon listens for the browser. They are zero if a router or a proxy receives it.
+	Listen   string
+	Port     uint32
+	Warnings []string
 }
 
 func (a *API) userEndpoints() []Endpoint {
@@ -95,7 +110,7 @@ func (a *API) addUser(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.AddUserRequest,
 ) (*skepv1.UserCertificateResponse, error) {
 	authz.SetObject(r, req.GetName())
-	return a.certify(ctx, r, req.GetCertificate(), func() (*skepv1.UserCertificateResponse, error) {
+	return a.certify(ctx, r, req.GetRole(), req.GetCertificate(), func() (*skepv1.UserCertificateResponse, error) {
 		return skepv1.NewPeopleClient(leader).AddUser(ctx, req)
 	})
 }
@@ -104,7 +119,7 @@ func (a *API) renewUser(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, req *skepv1.RenewUserRequest,
 ) (*skepv1.UserCertificateResponse, error) {
 	req.Name = r.PathValue("name")
-	return a.certify(ctx, r, req.GetCertificate(), func() (*skepv1.UserCertificateResponse, error) {
+	return a.certify(ctx, r, "", req.GetCertificate(), func() (*skepv1.UserCertificateResponse, error) {
 		return skepv1.NewPeopleClient(leader).RenewUser(ctx, req)
 	})
 }
@@ -112,19 +127,21 @@ func (a *API) renewUser(
 // issuer has the leader issue a certificate or a link.
 type issuer func() (*skepv1.UserCertificateResponse, error)
 
-// certify completes a certificate request, has it issued, and warns if this manager cannot serve the user yet.
+// certify completes a certificate request, has it issued, and warns if the user cannot reach this manager. The role
+// matters only for a link.
 func (a *API) certify(
-	ctx context.Context, r *http.Request, req *skepv1.CertificateRequest, issue issuer,
+	ctx context.Context, r *http.Request, role string, req *skepv1.CertificateRequest, issue issuer,
 ) (*skepv1.UserCertificateResponse, error) {
 	if req == nil {
 		return nil, model.Invalidf("a user needs a certificate request")
 	}
-	req.Manager = a.Membership.Status().NodeAddr
-	if req.GetLink() != "" {
-		return a.link(req, issue)
+	cursor, err := a.Manager.Follow()
+	if err != nil {
+		return nil, err
 	}
-	if host, _, err := net.SplitHostPort(r.Host); err == nil && r.TLS != nil {
-		req.Manager = host // the address that a remote client used should work for other users too
+	a.fillAddresses(cursor.Snapshot(), r, req)
+	if req.GetLink() != "" {
+		return a.link(cursor.Snapshot(), role, req, issue)
 	}
 	resp, err := issue()
 	if err != nil || a.Users == nil {
@@ -142,22 +159,32 @@ func (a *API) certify(
 	if err != nil {
 		resp.Warnings = append(resp.GetWarnings(), "users cannot reach this manager yet: "+err.Error()+"; it keeps retrying")
 	}
+	info := resp.GetInfo()
+	resp.Warnings = append(resp.GetWarnings(), a.obstacles(defaultHost(info), a.Users.Listen(info.GetPort()), info.GetPort())...)
 	return resp, nil
 }
 
 // link has a link issued, and adds the address of the web UI.
-func (a *API) link(req *skepv1.CertificateRequest, issue issuer) (*skepv1.UserCertificateResponse, error) {
+func (a *API) link(s *store.Snapshot, role string, req *skepv1.CertificateRequest, issue issuer) (*skepv1.UserCertificateResponse, error) {
 	if a.Browsers == nil {
 		return nil, model.Errorf(model.Unimplemented, "this daemon does not serve the web UI")
 	}
-	page, warnings, err := a.Browsers.Page(req.GetHost(), req.GetPort(), req.GetManager())
+	page, err := a.Browsers.Page(routes.Settings().Get(s), role, req)
 	if err != nil {
 		return nil, err
+	}
+	var connected string
+	if len(page.OtherHosts) > 0 {
+		connected = req.GetConnected()
+		req.Host = connected // the certificates of managers must have it
 	}
 	resp, err := issue()
 	if err != nil {
 		return nil, err
 	}
-	resp.Page, resp.Warnings = page, warnings
+	resp.Page, resp.Warnings, resp.Info.OtherHosts = page.URL, page.Warnings, page.OtherHosts
+	if page.Port != 0 {
+		resp.Warnings = append(resp.GetWarnings(), a.obstacles(connected, page.Listen, page.Port)...)
+	}
 	return resp, nil
 }

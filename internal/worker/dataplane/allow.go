@@ -53,6 +53,15 @@ func (d *Dataplane) Blocked() string {
 	return d.firewalls.Blocked()
 }
 
+// ClosedPort describes where the host's other firewalls drop connections from outside to a TCP port, and how to open it.
+// It is empty if they accept them, or cannot be read, which the periodic check reports.
+func (d *Dataplane) ClosedPort(port uint16) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	closed, _ := d.firewalls.ClosedPort(port)
+	return closed
+}
+
 // firewallTraffic returns the traffic that other firewalls must accept. Callers hold mu.
 func (d *Dataplane) firewallTraffic() firewall.Traffic {
 	w := firewall.Traffic{

@@ -27,7 +27,7 @@ func (o *Server) link(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateReque
 	case life < minLinkLife || life > maxLinkLife:
 		return nil, model.Invalidf("a link is valid for at least a minute and at most %d days, not %s",
 			int(maxLinkLife.Hours()/24), life.Round(time.Second))
-	case req.GetHost() != "" && !isHost(req.GetHost()):
+	case req.GetHost() != "" && !users.IsHost(req.GetHost()):
 		return nil, model.Invalidf("user %s: %q is not a valid manager host name or address", u.GetName(), req.GetHost())
 	}
 	// The authority signs the server certificates of managers that have none configured.

@@ -45,10 +45,11 @@ func (o *Server) RenewOwnCertificate(ctx context.Context, req *skepv1.RenewOwnCe
 		others := slices.DeleteFunc(u.GetCertificates(), func(c *skepv1.UserCertificate) bool { return c == presented })
 		u.Certificates = slices.Concat(others, []*skepv1.UserCertificate{presented})
 		life := presented.GetEnds().AsTime().Sub(presented.GetMade().AsTime()).Round(time.Minute)
-		want := &skepv1.CertificateRequest{Csr: req.GetCsr(), Life: durationpb.New(life), Port: presented.GetPort(), Manager: presented.GetHost()}
-		if presented.GetChosen() {
-			want.Host = presented.GetHost()
+		want := &skepv1.CertificateRequest{Csr: req.GetCsr(), Life: durationpb.New(life), Manager: presented.GetHost()}
+		if others := presented.GetOtherHosts(); len(others) > 0 {
+			want.Manager = others[0]
 		}
+		keepAddress(want, presented)
 		resp, err = o.certify(tx, u, want)
 		return err
 	})

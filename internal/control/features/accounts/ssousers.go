@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/signin"
@@ -40,10 +38,7 @@ func (o *Server) describeLogin(tx *store.Tx, u *skepv1.User, req *skepv1.Certifi
 	if err != nil {
 		return nil, err
 	}
-	address := &skepv1.UserCertificate{
-		Made: timestamppb.New(tx.Now()), Host: cmp.Or(req.GetHost(), req.GetManager()), Chosen: req.GetHost() != "",
-		Port: cmp.Or(req.GetPort(), portOfUsers(tx.Snapshot())),
-	}
+	address := newAddress(tx, req)
 	addresses := slices.DeleteFunc(u.GetCertificates(), func(c *skepv1.UserCertificate) bool {
 		return c.GetHost() == address.GetHost() && c.GetPort() == address.GetPort()
 	})

@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
@@ -173,14 +170,9 @@ func (o *Server) RenewUser(ctx context.Context, req *skepv1.RenewUserRequest) (*
 			return model.Invalidf("user %s: a link cannot be renewed, nor take the place of a file: "+
 				"remove it, and add another one with `skep ui link add`", u.GetName())
 		}
-		// Keep the user's host and port for reaching the managers, unless the request overrides them.
 		want := model.Clone(req.GetCertificate())
 		if last := len(u.GetCertificates()) - 1; last >= 0 && want != nil {
-			was := u.GetCertificates()[last]
-			want.Port = cmp.Or(want.GetPort(), was.GetPort())
-			if was.GetChosen() {
-				want.Host = cmp.Or(want.GetHost(), was.GetHost())
-			}
+			keepAddress(want, u.GetCertificates()[last])
 		}
 		if req.GetRevoke() {
 			if err := checkNotSelf(ctx, u.GetName(), "revoke"); err != nil {
@@ -340,7 +332,7 @@ func checkScope(s *store.Snapshot, u *skepv1.User) error {
 
 // certify issues another certificate to a user, and stores the user.
 func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRequest) (*skepv1.UserCertificateResponse, error) {
-	life, host := req.GetLife().AsDuration(), cmp.Or(req.GetHost(), req.GetManager())
+	life := req.GetLife().AsDuration()
 	if life < time.Hour || life > maxUserLife {
 		return nil, model.Invalidf("a user's certificate is valid for at least an hour and at most %d days, not %s",
 			int(maxUserLife.Hours()/24), life)
@@ -356,10 +348,8 @@ func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRe
 	if err != nil {
 		return nil, err
 	}
-	info := &skepv1.UserCertificate{
-		Digest: pki.Digest(cert), Made: timestamppb.New(tx.Now()), Ends: timestamppb.New(cert.NotAfter),
-		Host: host, Chosen: req.GetHost() != "", Port: cmp.Or(req.GetPort(), portOfUsers(tx.Snapshot())),
-	}
+	info := newAddress(tx, req)
+	info.Digest, info.Ends = pki.Digest(cert), timestamppb.New(cert.NotAfter)
 	u.Certificates = slices.DeleteFunc(u.GetCertificates(),
 		func(c *skepv1.UserCertificate) bool { return c.GetEnds().AsTime().Before(tx.Now()) })
 	u.Certificates = append(u.Certificates, info)
@@ -367,41 +357,6 @@ func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRe
 		u.Certificates = u.GetCertificates()[over:]
 	}
 	return &skepv1.UserCertificateResponse{Certificate: certPEM, Authority: root.CertPEM, Info: info, User: u}, users.Put(tx, o.random, u)
-}
-
-// checkAddress validates the host and port at which a user is to reach the managers.
-func checkAddress(s *store.Snapshot, u *skepv1.User, req *skepv1.CertificateRequest) error {
-	switch host := cmp.Or(req.GetHost(), req.GetManager()); {
-	case host == "":
-		return model.Invalidf("user %s: missing the host name or address at which the user reaches the managers", u.GetName())
-	case !isHost(host):
-		return model.Invalidf("user %s: %q is not a valid manager host name or address: give it without port", u.GetName(), host)
-	case req.GetPort() > 65535:
-		return model.Invalidf("invalid port %d", req.GetPort())
-	}
-	return admission.CheckUsersPort(s, req.GetPort())
-}
-
-// isHost reports whether a text can be in a certificate as the name or address of a server.
-func isHost(text string) bool {
-	_, err := netip.ParseAddr(text)
-	return err == nil || len(text) <= 253 && regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$`).MatchString(text)
-}
-
-// portOfUsers returns the port that most users have, which a new one gets.
-func portOfUsers(s *store.Snapshot) uint32 {
-	best, uses := uint32(usersPort), map[uint32]int{}
-	for _, u := range users.Users(s) {
-		for _, c := range u.GetCertificates() {
-			if c.GetPort() == 0 { // a link
-				continue
-			}
-			if uses[c.GetPort()]++; uses[c.GetPort()] > uses[best] {
-				best = c.GetPort()
-			}
-		}
-	}
-	return best
 }
 
 // Problems reports, to admins only, which users need a new certificate.

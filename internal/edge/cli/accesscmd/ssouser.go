@@ -57,7 +57,7 @@ func addSSOUser(c *cobra.Command, a *cmdutil.App, file *userFile, req *skepv1.Ad
 		return userPreview(c.Context(), a, &skepv1.User{Name: req.GetName(), Role: req.GetRole(), Stacks: req.GetStacks(), Teams: req.GetTeams()})
 	}
 	req.Certificate = file.address()
-	return file.writeLogin(c, a, req.GetName(), cmdutil.With((*skepclient.Client).AddUser, req))
+	return file.writeLogin(c, a, req.GetName(), req.GetCertificate(), cmdutil.With((*skepclient.Client).AddUser, req))
 }
 
 // hasSSO reports whether a user is known to have single sign-on.
@@ -69,9 +69,10 @@ func hasSSO(ctx context.Context, a *cmdutil.App, name string) bool {
 }
 
 func renewSSOUser(c *cobra.Command, a *cmdutil.App, file *userFile, name string, revoke bool) error {
-	renew := cmdutil.With((*skepclient.Client).RenewUser, &skepv1.RenewUserRequest{Name: name, Revoke: revoke, Certificate: file.address()})
+	want := file.address()
+	renew := cmdutil.With((*skepclient.Client).RenewUser, &skepv1.RenewUserRequest{Name: name, Revoke: revoke, Certificate: want})
 	if !revoke || slices.ContainsFunc([]string{"output", "manager", "port", "days"}, c.Flags().Changed) {
-		return file.writeLogin(c, a, name, renew)
+		return file.writeLogin(c, a, name, want, renew)
 	}
 	return cmdutil.Show(c.Context(), a, renew, func(*skepv1.UserCertificateResponse) error {
 		a.Infof("All certificates of %s are revoked. Its login files stay valid.", name)
@@ -80,7 +81,9 @@ func renewSSOUser(c *cobra.Command, a *cmdutil.App, file *userFile, name string,
 }
 
 // writeLogin sends a request that adds or renews a user with single sign-on, and writes the login file.
-func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req cmdutil.Request[*skepv1.UserCertificateResponse]) error {
+func (f *userFile) writeLogin(
+	c *cobra.Command, a *cmdutil.App, name string, want *skepv1.CertificateRequest, req cmdutil.Request[*skepv1.UserCertificateResponse],
+) error {
 	if c.Flags().Changed("days") {
 		return fmt.Errorf("user %s: a login file does not expire: remove --days", name)
 	}
@@ -88,7 +91,7 @@ func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req
 	if err != nil {
 		return err
 	}
-	answer, err := cmdutil.Call(c.Context(), a, req)
+	answer, err := issue(c.Context(), a, want, req)
 	if err != nil {
 		return err
 	}
@@ -107,6 +110,7 @@ func (f *userFile) writeLogin(c *cobra.Command, a *cmdutil.App, name string, req
 		return err
 	}
 	if localfile.IsStdout(out) {
+		noteAddresses(a, name, addresses)
 		_, err := cmdutil.Raw(a.Out).Write(data)
 		return err
 	}
@@ -125,11 +129,12 @@ func printLoginFile(a *cmdutil.App, path string, file *loginfile.File, answer *s
 		return a.PrintJSON(map[string]any{
 			"user": u.GetName(), "role": u.GetRole(), "stacks": append([]string{}, u.GetStacks()...), "teams": append([]string{}, u.GetTeams()...),
 			"file": path, "host": "tcp://" + file.Manager, "sso": u.GetSso().GetProvider(), "claims": u.GetSso().GetClaims(),
-			"audience": audience, "warnings": append([]string{}, answer.GetWarnings()...),
+			"audience": audience, "warnings": append([]string{}, answer.GetWarnings()...), "hosts": tcpHosts(file.Managers()),
 		})
 	}
 	a.Infof("User %s is %s, and signs in with %s\n\n%s holds no secret, so you can commit it. To sign in:\n\n    %sskep login %[4]s\n",
 		u.GetName(), describeAccess(u), signin.DescribeRule(u.GetSso()), path, a.DevExec())
+	a.Infof("%s", describeAddresses(u.GetName(), file.Managers()))
 	if !signin.ForPeople(file.Provider) {
 		a.Infof("In GitHub Actions, the job needs the permission `id-token: write`. Elsewhere, set %s\nto a token with the audience %s",
 			tokenVariable, audience)

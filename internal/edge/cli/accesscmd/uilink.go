@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +24,7 @@ func uiLinkCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "link",
 		Short: "Manage access links for the web UI",
 		Long: `Give other users access to the web UI through links, each with a role, stacks and an expiry. They
-need only a browser. The managers serve the web UI at the address set by --ui-addr.`,
+need only a browser. The managers serve the web UI at the name of skep ui serve, or at their --ui-addr.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
   skep ui link ls
   skep ui link rm alice`,
@@ -47,8 +48,11 @@ func uiLinkAddCommand(a *cmdutil.App) *cobra.Command {
 
 The web UI shows logs and configs, so a link cannot have the role auditor.
 
-The link works in one browser. Opening it in a second one revokes it for both, since either could belong
-to an attacker. The link is shown only once.`,
+The link works in one browser, and survives closing it. A second device needs its own link. Opening a
+used link offers to revoke it. The link is shown only once.
+
+It leads to the name of skep ui serve, where an admin has only an operator's rights. If the daemon has
+--ui-addr, the link leads there for an admin, without such a name, or if --manager names another host.`,
 		Example: `  skep ui link add alice --role viewer --for 8h
 
   # A user who deploys the stack shop, for a month
@@ -60,9 +64,9 @@ to an attacker. The link is shown only once.`,
 				return err
 			}
 			code := users.LinkText(given[0], rand.Text())
-			answer, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{
-				Name: given[0], Role: role, Stacks: stacks, Teams: inTeams,
-				Certificate: &skepv1.CertificateRequest{Link: users.LinkDigest(code), Life: durationpb.New(life), Host: name, Port: uint32(port)},
+			want := &skepv1.CertificateRequest{Link: users.LinkDigest(code), Life: durationpb.New(life), Host: name, Port: uint32(port)}
+			answer, err := issue(c.Context(), a, want, cmdutil.With((*skepclient.Client).AddUser, &skepv1.AddUserRequest{
+				Name: given[0], Role: role, Stacks: stacks, Teams: inTeams, Certificate: want,
 			}))
 			if err != nil {
 				return err
@@ -71,15 +75,19 @@ to an attacker. The link is shown only once.`,
 				_, _ = fmt.Fprintln(a.Err, "WARNING: "+w) // a write error cannot be reported
 			}
 			user, ends, link := answer.GetUser(), answer.GetInfo().GetEnds().AsTime(), answer.GetPage()+"#"+code
+			others := atHosts(link, answer.GetInfo().GetOtherHosts())
 			if a.JSON {
 				return a.PrintJSON(map[string]any{
 					"user": user.GetName(), "role": user.GetRole(), "stacks": append([]string{}, user.GetStacks()...), "link": link,
 					"teams": append([]string{}, user.GetTeams()...), "ends": ends.Format(time.RFC3339),
-					"warnings": append([]string{}, answer.GetWarnings()...),
+					"warnings": append([]string{}, answer.GetWarnings()...), "links": append([]string{link}, others...),
 				})
 			}
 			a.Infof("User %s is %s, until %s.\nGive this link to %s alone. It opens in one browser:\n\n    %s\n",
 				user.GetName(), describeAccess(user), ends.Local().Format("2006-01-02 15:04"), user.GetName(), link)
+			for _, other := range others {
+				a.Infof("If the browser cannot reach that host, the same link works as:\n\n    %s\n", other)
+			}
 			if inNode := a.DevExec(); inNode != "" {
 				a.Infof("This host has no route to a dev swarm, so the link opens only inside the node: %sBROWSER\n"+
 					"To see the web UI on this host, run skep ui.", inNode)
@@ -91,8 +99,21 @@ to an attacker. The link is shown only once.`,
 	scopeFlags(c, &inTeams, &stacks)
 	c.Flags().DurationVar(&life, "for", 8*time.Hour, "time until the link expires, at most 2160h")
 	c.Flags().StringVar(&host, "manager", "",
-		"name or address, with the port if it differs, at which the browser reaches managers (default a name in the certificate)")
+		"name or address, with the port if it differs, at which the browser reaches managers")
 	return c
+}
+
+// atHosts returns a link with each of the hosts in place of its own.
+func atHosts(link string, hosts []string) (links []string) {
+	u, err := url.Parse(link)
+	if err != nil {
+		return nil
+	}
+	for _, host := range hosts {
+		u.Host = net.JoinHostPort(host, u.Port())
+		links = append(links, u.String())
+	}
+	return links
 }
 
 // hostAndPort reads HOST or HOST:PORT.

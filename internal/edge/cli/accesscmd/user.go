@@ -107,8 +107,9 @@ func userAddCommand(a *cmdutil.App) *cobra.Command {
 and docker imports it as a context. Roles:
 ` + rolesHelp + `
 
-For failover, repeat --manager, also when you renew the file: skep uses the first manager that works.
-docker uses only the first name, but tries all addresses that it resolves to.
+The file lists the name or address through which you are connected, and then the manager's own address.
+--manager replaces both. For failover, repeat it, also when you renew the file: skep uses the first
+manager that works. docker uses only the first name, but tries all addresses that it resolves to.
 
 With --sso, the user has no permanent key. The file is then a login file without secrets, and everyone
 whose token has all the claims can sign in with skep login. See skep sso --help.`,

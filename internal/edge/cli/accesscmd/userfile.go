@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/pki"
+	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/edge/cli/loginfile"
@@ -36,7 +36,7 @@ func (f *userFile) flags(c *cobra.Command) {
 	c.Flags().StringVarP(&f.out, "output", "o", "",
 		"file to write, which must not exist; - is standard output (default NAME.dockercontext, or NAME.login)")
 	c.Flags().StringSliceVar(&f.managers, "manager", nil,
-		"name or address at which the user reaches a manager (repeatable; default the address of the connected manager)")
+		"name or address at which the user reaches a manager (repeatable; default as you connect, then its own address)")
 	c.Flags().Uint16Var(&f.port, "port", 0, "port at which managers serve the user (default that of the other users, or 2376)")
 	c.Flags().IntVar(&f.days, "days", 90, "days until the user's file expires")
 }
@@ -50,9 +50,9 @@ func (f *userFile) address() *skepv1.CertificateRequest {
 	return request
 }
 
-// addresses returns the recorded manager and the others, as HOST:PORT.
+// addresses returns the recorded hosts and the others, as HOST:PORT.
 func (f *userFile) addresses(recorded *skepv1.UserCertificate) (list []string) {
-	for _, host := range append([]string{recorded.GetHost()}, f.managers...) {
+	for _, host := range slices.Concat([]string{recorded.GetHost()}, recorded.GetOtherHosts(), f.managers) {
 		if address := net.JoinHostPort(host, strconv.Itoa(int(recorded.GetPort()))); !slices.Contains(list, address) {
 			list = append(list, address)
 		}
@@ -68,12 +68,10 @@ func tcpHosts(addresses []string) (hosts []string) {
 	return hosts
 }
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$`)
-
 // path returns the file's destination. It rejects an existing one, and invalid managers, before anything is changed.
 func (f *userFile) path(a *cmdutil.App, name, extension string) (string, error) {
 	for i, host := range f.managers { // the swarm checks the first
-		if i > 0 && net.ParseIP(host) == nil && !hostName.MatchString(host) {
+		if i > 0 && !users.IsHost(host) {
 			return "", fmt.Errorf("user %s: %q is not a valid manager host name or address: give it without port", name, host)
 		}
 	}
@@ -115,7 +113,7 @@ type certify func(*skepv1.CertificateRequest) cmdutil.Request[*skepv1.UserCertif
 
 // write generates a key, has the swarm certify it for a user, and writes both to the user's file. The key is stored
 // nowhere else.
-func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue certify) error {
+func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, sign certify) error {
 	out, err := f.path(a, name, ".dockercontext")
 	if err != nil {
 		return err
@@ -126,11 +124,12 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 	}
 	request := f.address()
 	request.Csr, request.Life = csr, &durationpb.Duration{Seconds: int64(f.days) * 24 * 60 * 60}
-	answer, err := cmdutil.Call(ctx, a, issue(request))
+	answer, err := issue(ctx, a, request, sign(request))
 	if err != nil {
 		return err
 	}
-	user, hosts := answer.GetUser(), tcpHosts(f.addresses(answer.GetInfo()))
+	user, addresses := answer.GetUser(), f.addresses(answer.GetInfo())
+	hosts := tcpHosts(addresses)
 	meta := cmdutil.NewDockerMeta(fmt.Sprintf("Skep swarm, as user %s (%s)", user.GetName(), describeAccess(user)), hosts)
 	file := &cmdutil.ContextFile{CA: answer.GetAuthority(), Cert: answer.GetCertificate(), Key: keyPEM, Meta: meta}
 	data, err := file.Encode(time.Now())
@@ -142,6 +141,7 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 		if _, err := cmdutil.Raw(a.Out).Write(data); err != nil {
 			return fmt.Errorf("write the file of user %s: %w: `skep user renew %s` makes another", name, err, name)
 		}
+		noteAddresses(a, name, addresses)
 		return nil
 	}
 	if _, err := localfile.Write(out, 0o600, true, bytes.NewReader(data)); err != nil {
@@ -159,5 +159,9 @@ func (f *userFile) write(ctx context.Context, a *cmdutil.App, name string, issue
 		"    %[6]sskep --host %[4]s ls\n\nor, for the docker client:\n\n"+
 		"    docker context import swarm %[4]s\n    %[6]sdocker --context swarm service ls\n",
 		user.GetName(), describeAccess(user), ends.Local().Format(time.DateOnly), out, user.GetName(), a.DevExec())
+	a.Infof("%s", describeAddresses(user.GetName(), addresses))
+	if len(addresses) > 1 {
+		a.Infof("The docker client uses only the first address.")
+	}
 	return nil
 }

@@ -79,9 +79,30 @@ var networkFailure = regexp.MustCompile(`ssh: connect to host |timed out during 
 // IsUnreachable reports whether ssh could not reach the server, or has lost it.
 func (e *LoginError) IsUnreachable() bool { return networkFailure.MatchString(e.Printed) }
 
+// config returns the user's configuration for the server, as `ssh -G` prints it.
+func (s *Server) config(ctx context.Context) []byte {
+	config, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, s.spec.Args()...)...).Output() // the login reports errors
+	return config
+}
+
+// DirectHost returns the name or address to which ssh connects. It is empty if a jump host or a proxy command reaches the
+// server, since the name may mean nothing elsewhere.
+func (s *Server) DirectHost(ctx context.Context) string {
+	host := s.spec.Host
+	for line := range strings.Lines(string(s.config(ctx))) {
+		switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); {
+		case key == "hostname":
+			host = value
+		case (key == "proxyjump" || key == "proxycommand") && value != "none":
+			return ""
+		}
+	}
+	return host
+}
+
 // options returns the flags that make ssh give up on a dead server, except those that the user has configured.
 func (s *Server) options(ctx context.Context) []string {
-	config, _ := exec.CommandContext(ctx, "ssh", append([]string{"-G"}, s.spec.Args()...)...).Output() // the login reports errors
+	config := s.config(ctx)
 	isSet := func(keys string) bool {
 		return regexp.MustCompile(`(?m)^(` + keys + `) ([^0n]|n[^o])`).Match(config) // neither 0 nor none
 	}

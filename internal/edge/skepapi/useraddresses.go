@@ -1,0 +1,58 @@
+package skepapi
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+)
+
+// fillAddresses sets the addresses of this manager in a request for a file or a link. The one that a remote client has
+// used should work for other users too.
+func (a *API) fillAddresses(s *store.Snapshot, r *http.Request, req *skepv1.CertificateRequest) {
+	req.Manager = a.Membership.Status().NodeAddr
+	isFile := req.GetLink() == ""
+	if host, _, err := net.SplitHostPort(r.Host); err == nil && r.TLS != nil {
+		req.Connected = host
+		if listsBoth := users.IsRemoteHost(host) && s.Allows(feature.LevelSafeguards); isFile && !listsBoth {
+			req.Manager = host
+		}
+	} else if isFile && a.Users != nil && !a.Users.Covers(req.GetConnected()) {
+		req.Connected = ""
+	}
+	if !users.IsRemoteHost(req.GetConnected()) {
+		req.Connected = ""
+	}
+}
+
+// defaultHost returns the first host of a file if that is the one through which an admin was connected, or "".
+func defaultHost(info *skepv1.UserCertificate) string {
+	if len(info.GetOtherHosts()) == 0 {
+		return ""
+	}
+	return info.GetHost()
+}
+
+// obstacles returns warnings about what keeps users from connecting to this manager, which listens for them at a port of
+// the address listen. That is empty for all. The host is the one that they use by default, or empty.
+func (a *API) obstacles(host, listen string, port uint32) (warnings []string) {
+	ip, err := netip.ParseAddr(listen)
+	listensOnAll := listen == "" || err == nil && ip.IsUnspecified()
+	if !listensOnAll && !slices.Contains([]string{listen, ""}, host) {
+		warnings = append(warnings, fmt.Sprintf("this manager listens for the user only at %s: "+
+			"unless %s leads there, choose another address with --manager", listen, host))
+	}
+	if a.Firewall == nil || ip.IsLoopback() {
+		return warnings
+	}
+	if closed := a.Firewall.ClosedPort(uint16(port)); closed != "" {
+		warnings = append(warnings, closed)
+	}
+	return warnings
+}
