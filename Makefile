@@ -203,7 +203,7 @@ full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys,
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
 	SKEP_FULL=1 $(E2ETEST) ./e2e/compat
 
-full-https: deps-full-https e2e-programs ## the HTTPS router under load and failures, and each method of obtaining a certificate (root)
+full-https: deps-full-https e2e-programs $(BIN)/oauth2proxy ## the HTTPS router under load and failures, and each method of obtaining a certificate (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/https
 
 full-workloads: deps-e2e e2e-programs ## the tests of the workload labels that wait for minutes (root)
@@ -394,6 +394,10 @@ $(BIN)/actionlint: tools/actionlint/go.mod
 $(BIN)/pebble: tools/pebble/go.mod
 	@mkdir -p $(BIN)
 	cd tools/pebble && $(GOBUILD) -o ../../$(BIN)/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
+
+$(BIN)/oauth2proxy: tools/oauth2-proxy/go.mod
+	@mkdir -p $(BIN)
+	cd tools/oauth2-proxy && $(GOBUILD) -o ../../$(BIN)/oauth2proxy github.com/oauth2-proxy/oauth2-proxy/v7
 
 $(BIN)/gotestsum: tools/gotestsum/go.mod
 	@mkdir -p $(BIN)

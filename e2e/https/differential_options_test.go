@@ -43,7 +43,7 @@ func installed(t *testing.T, path string) string {
 	t.Helper()
 	program, _ := filepath.Abs("../../bin/" + path)
 	if _, err := os.Stat(program); err != nil {
-		t.Skipf("needs %s: make deps-full-https", filepath.Base(path))
+		t.Skipf("needs %s: make full-https", filepath.Base(path))
 	}
 	return program
 }

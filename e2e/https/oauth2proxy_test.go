@@ -18,11 +18,11 @@ import (
 // TestOAuth2Proxy deploys the example of docs/use/https-auth.md, and signs in to Mailpit in a browser.
 func TestOAuth2Proxy(t *testing.T) {
 	harness.SkipUnlessFull(t)
-	proxy, mailpit := installed(t, "oauth2-proxy/bin/oauth2-proxy"), installed(t, "mailpit/bin/mailpit")
+	proxy, mailpit := installed(t, "oauth2proxy"), installed(t, "mailpit/bin/mailpit")
 	s := harness.NewSwarm(t, 1, 0)
 	lan := s.NewExternalHost(t)
 	stack := documentedStack(t, "https-auth.md", "https://id.example.com", startProvider(t, lan),
-		"quay.io/oauth2-proxy/oauth2-proxy:v7.15.1", importProgram(t, s, proxy),
+		"quay.io/oauth2-proxy/oauth2-proxy:v7.15.6", importProgram(t, s, proxy),
 		"axllent/mailpit", importProgram(t, s, mailpit)+"\n    command: [--database=/mail.db, --disable-version-check]")
 	w := wiki{Project: s.NewProject(t, "tools", stack), lan: lan, roots: s.EnableHTTPS(t, "m1")}
 	w.Write(t, "login.cfg", fmt.Sprintf("client_secret = %q\ncookie_secret = %q\n", "secret", strings.Repeat("c", 32)))

@@ -40,6 +40,10 @@ func startProvider(t *testing.T, lan *harness.ExternalHost) string {
 		fmt.Fprintf(w, `{"keys": [{"kty": "RSA", "e": "AQAB", "n": %q}]}`, encode(key.N.Bytes()))
 	})
 	mux.HandleFunc("/authorize", func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("code_challenge_method") != "S256" { // as Gitea does
+			http.Error(w, "PKCE is required", http.StatusBadRequest)
+			return
+		}
 		fmt.Fprintf(w, `<h1>Choose an account</h1><form action="%s"><input type="hidden" name="state" value="%s">
 			<button id="employee" name="code" value="anna@example.test">Anna</button>
 			<button id="outsider" name="code" value="otto@other.test">Otto</button></form>`,
