@@ -2,6 +2,8 @@ package security
 
 import (
 	"fmt"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/skep-dev/skep/e2e/harness"
@@ -35,4 +37,12 @@ SKEP_HOST=unix://%s exec sh -c "$command"`, public, m1.Socket))
 	onManager("nft 'table inet own { chain in { type filter hook input priority 0; tcp dport 2376 drop; }; }'")
 	s.admin("skep user add carl", "blocks port 2376/tcp", "chain in of table inet own")
 	s.admin("! skep ui link add dora", "skep ui serve NAME")
+
+	s.admin("skep https enable; skep ui serve admin.test")
+	if out := s.admin("skep ui link add dora", "https://admin.test/#dora."); strings.Contains(out, "WARNING") {
+		t.Error("a link to the web UI's name has a warning")
+	}
+	s.admin("skep ui link add erik --role admin", "https://admin.test/#erik.", "only the rights of an operator")
+	p := s.host.NewProvider(t, filepath.Join(s.dir, "cert.pem"))
+	s.admin("skep sso add corp --client-id skep --ca-file cert.pem --issuer "+p.Issuer, "https://admin.test/callback/"+s.host.Addr.String())
 }
