@@ -225,7 +225,8 @@ full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, 
 	SKEP_FULL=1 $(E2ETEST) ./e2e/git
 
 full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on and the web UI's name, with real providers and Chromium, through failures (root)
-	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security ./e2e/ui
+	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security
+	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/ui
 
 full-failover: deps-full-failover e2e-programs ## examples/postgres-ha and examples/keepalived while nodes fail (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/failover

@@ -154,7 +154,7 @@ func TestTeamLink(t *testing.T) {
 	wantCommands(0)
 	cookies.SetCookies(site, session)
 	harness.Eventually(t, 10*time.Second, "a copy of the cookie is refused", func() error {
-		if status, text := ask("GET", pages+"wrong", nil); status != http.StatusForbidden || !strings.Contains(text, "You have no access") {
+		if status, text := ask("GET", pages+"wrong", nil); status != http.StatusForbidden || !strings.Contains(text, "Your session has expired, or was revoked") {
 			return harness.Unexpected(text, nil)
 		}
 		return nil

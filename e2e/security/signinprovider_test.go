@@ -1,13 +1,8 @@
 package security
 
 import (
-	"crypto/x509"
-	"encoding/pem"
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/skep-dev/skep/e2e/harness"
@@ -18,7 +13,7 @@ func TestSignInWithProvider(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	s := newSignInShell(t, 3)
 	s.manager, s.issuer = "m2", "https://"+s.host.Addr.String()+":8443"
-	s.writeCertificate()
+	s.host.WriteCertificate(t, s.dir)
 	stopProvider := s.startProvider()
 	s.signInPeople()
 
@@ -94,7 +89,7 @@ func TestSignInWithClientSecret(t *testing.T) {
 	const secret = "not+for/users"
 	s := newSignInShell(t, 1)
 	s.issuer = "https://" + s.host.Addr.String() + ":8443"
-	s.writeCertificate()
+	s.host.WriteCertificate(t, s.dir)
 	s.write("conform", "")
 	s.startProvider()
 	s.write("account", "alice")
@@ -149,32 +144,5 @@ overview=$(curl -fsS -c cookies -d "code=${link#*#}" http://127.0.0.1:7000/)
 curl -fsS -b cookies "http://127.0.0.1:7000${overview%overview}stack?name=shop" | grep -o 'user devs [^<]*'`, alice)
 }
 
-func (s *signInShell) writeCertificate() {
-	pair := s.host.Certificate(s.t).Certificates[0]
-	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.write("cert.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]})))
-	s.write("key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
-}
-
 // startProvider starts oidc-provider with a new signing key.
-func (s *signInShell) startProvider() (stop func()) {
-	server := filepath.Join(filepath.Dir(harness.SkepBinary(s.t)), ".oidc-provider", "server.mjs")
-	var out strings.Builder
-	cmd := exec.Command("nsenter", "--net="+s.host.NetNS, "node", server, s.issuer, s.dir)
-	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	stop = sync.OnceFunc(func() {
-		_ = cmd.Process.Kill() // it may have failed to start
-		if err := cmd.Wait(); s.t.Failed() {
-			s.t.Logf("the provider: %v\n%s", err, &out)
-		}
-	})
-	s.t.Cleanup(stop)
-	s.eventually("curl -fsS --cacert cert.pem " + s.issuer + "/jwks")
-	return stop
-}
+func (s *signInShell) startProvider() (stop func()) { return s.host.StartOIDCProvider(s.t, s.issuer, s.dir) }

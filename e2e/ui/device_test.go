@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/miekg/dns"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -36,21 +38,46 @@ func newNamedSwarm(t *testing.T, managers int) *namedSwarm {
 	s := &namedSwarm{Example: &harness.Example{Swarm: swarm, Dir: t.TempDir()}, host: swarm.NewExternalHost(t)}
 	s.LoadImages(t)
 	dir := t.TempDir()
-	hosts := fmt.Sprintf("127.0.0.1 localhost\n%s %s\n", s.host.Addr, siblingHost)
-	for _, n := range s.Nodes {
-		hosts += n.Addr + " " + uiHost + "\n"
-	}
+	s.serveDNS(t)
 	s.launcher = filepath.Join(dir, "chromium")
 	script := fmt.Sprintf(`#!/bin/sh
 exec nsenter --net=%s unshare --mount sh -c \
-	'mount --bind %s/hosts /etc/hosts && exec chromium --no-proxy-server --ignore-certificate-errors "$@"' - "$@"
+	'mount --bind %s/resolv.conf /etc/resolv.conf && exec chromium --no-proxy-server --ignore-certificate-errors "$@"' - "$@"
 `, s.host.NetNS, dir)
-	for name, text := range map[string]string{"hosts": hosts, "chromium": script} {
+	for name, text := range map[string]string{"resolv.conf": "nameserver " + s.host.Addr.String() + "\n", "chromium": script} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return s
+}
+
+// serveDNS answers queries on the host. Chromium would take only one address of a name from /etc/hosts.
+func (s *namedSwarm) serveDNS(t *testing.T) {
+	t.Helper()
+	addresses := map[string][]string{siblingHost + ".": {s.host.Addr.String()}}
+	for _, n := range s.Nodes {
+		addresses[uiHost+"."] = append(addresses[uiHost+"."], n.Addr)
+	}
+	server := &dns.Server{Handler: dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		reply, q := new(dns.Msg).SetReply(query), query.Question[0]
+		for _, addr := range addresses[strings.ToLower(q.Name)] {
+			if q.Qtype == dns.TypeA {
+				header := dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 300}
+				reply.Answer = append(reply.Answer, &dns.A{Hdr: header, A: net.ParseIP(addr)})
+			}
+		}
+		_ = w.WriteMsg(reply) // the browser asks again
+	})}
+	harness.Run(t, "nsenter", "--net="+s.host.NetNS, "ip", "link", "set", "lo", "up")
+	if err := harness.InNetNS(s.host.NetNS, func() (err error) {
+		server.PacketConn, err = new(net.ListenConfig).ListenPacket(t.Context(), "udp", s.host.Addr.String()+":53")
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = server.ActivateAndServe() }() // it ends with its socket
+	t.Cleanup(func() { _ = server.PacketConn.Close() })
 }
 
 // openBrowser starts a browser of its own with the profile in a directory. quit closes it as a user would.
@@ -80,8 +107,8 @@ func (p *tab) open(t *testing.T, url string, texts ...string) {
 	p.shows(t, time.Minute, texts...)
 }
 
-// press clicks the link or button whose text begins with label, and waits for some texts.
-func (p *tab) press(t *testing.T, label string, texts ...string) {
+// choose clicks the link or button whose text begins with label, and waits for some texts.
+func (p *tab) choose(t *testing.T, label string, texts ...string) {
 	t.Helper()
 	p.shows(t, time.Minute, label)
 	js[bool](t, p, fmt.Sprintf(

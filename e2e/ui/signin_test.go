@@ -63,7 +63,7 @@ func TestSignInAtName(t *testing.T) {
 	t.Log("A second device signs in, and both outlive the manager that they are connected to.")
 	phone, _ := s.openBrowser(t, t.TempDir())
 	phone.open(t, uiOrigin, "Sign in with forge")
-	phone.press(t, "Sign in with forge")
+	phone.choose(t, "Sign in with forge")
 	phone.enterPassword(t, "alice")
 	phone.shows(t, time.Minute, "Role: operator", "Live")
 	laptop.open(t, uiPages+"overview", "Live")
@@ -77,9 +77,9 @@ func TestSignInAtName(t *testing.T) {
 		device.shows(t, 3*time.Minute, "Live")
 	}
 	t.Logf("both pages are live again %s after the loss", time.Since(lost).Round(time.Second))
-	phone.press(t, "Sign out", "You have signed out")
+	phone.choose(t, "Sign out", "You have signed out")
 	phone.inspect(t, "signed-out", smallAndLarge...)
-	phone.press(t, "Sign in with forge", "Role: operator", "Live")
+	phone.choose(t, "Sign in with forge", "Role: operator", "Live")
 
 	t.Log("A revocation ends the open pages.")
 	if out, err := s.Skep(t, "m2", "user", "renew", "devs", "--revoke"); err != nil {
@@ -100,9 +100,9 @@ func (p *tab) enterPassword(t *testing.T, account string) {
 // signInAtGitea signs an account in for its first time, and waits for some texts.
 func (p *tab) signInAtGitea(t *testing.T, account string, texts ...string) {
 	t.Helper()
-	p.press(t, "Sign in with forge")
+	p.choose(t, "Sign in with forge")
 	p.enterPassword(t, account)
-	p.press(t, "Authorize Application", texts...)
+	p.choose(t, "Authorize Application", texts...)
 }
 
 // browseLinks closes the browser of a link, and opens the link on a second device.
@@ -119,7 +119,7 @@ func browseLinks(t *testing.T, s *namedSwarm, manual string) {
 	second.open(t, link, "This link is in use")
 	second.inspect(t, "link-in-use", smallAndLarge...)
 	first.open(t, uiPages+"services", "shop_web", "Live")
-	second.press(t, "Revoke the link", "The link is revoked")
+	second.choose(t, "Revoke the link", "The link is revoked")
 	second.inspect(t, "link-revoked", smallAndLarge...)
 	first.shows(t, 10*time.Second, "Your session ended")
 	second.open(t, link, "This link does not work")
@@ -127,7 +127,7 @@ func browseLinks(t *testing.T, s *namedSwarm, manual string) {
 	second.open(t, s.addLink(t, "carol"), "carol", "Live") // which only changes the fragment
 	second.open(t, s.addLink(t, "dave"), "This browser is signed in as carol")
 	second.inspect(t, "link-replaces", smallAndLarge...)
-	second.press(t, "Open the link", "dave", "Live")
+	second.choose(t, "Open the link", "dave", "Live")
 }
 
 // browseAsAdmin signs in at oidc-provider, which sends groups only from UserInfo, and chooses the user that is an admin.
@@ -144,9 +144,9 @@ func browseAsAdmin(t *testing.T, s *namedSwarm) {
 		skep user add staff --role viewer --stack shop --sso corp --claim groups=staff`, issuer, dir))
 	b, _ := s.openBrowser(t, t.TempDir())
 	b.open(t, uiPages+"nodes", "Sign in with corp")
-	b.press(t, "Sign in with corp", "Choose a user", "viewer of shop")
+	b.choose(t, "Sign in with corp", "Choose a user", "viewer of shop")
 	b.inspect(t, "choose-user", smallAndLarge...)
-	b.press(t, "admins", "Role: operator", "Admin actions need skep ui or the CLI", "m3")
+	b.choose(t, "admins", "Role: operator", "Admin actions need skep ui or the CLI", "m3")
 	b.inspect(t, "capped-admin", smallAndLarge...)
 	for action, fields := range map[string]string{
 		"drain":  "node=m2",
@@ -221,7 +221,7 @@ func browseSibling(t *testing.T, s *namedSwarm, signedIn *tab) {
 			t.Errorf("%s: %s", attempt, got)
 		}
 	}
-	b.press(t, "Post", "This request came from another site")
+	b.choose(t, "Post", "This request came from another site")
 	b.mu.Lock()
 	if !strings.Contains(strings.Join(b.faults, "\n"), "frame-ancestors") {
 		t.Errorf("the browser has not refused the frame: %q", b.faults)

@@ -84,14 +84,11 @@ func matchingUsers(s *store.Snapshot, p *skepv1.IdentityProvider, t Token) ([]*s
 		return nil, denyf("you match more than %d users: ask an admin to combine them in a team", maxChoices)
 	case len(matching) > 0:
 		return matching, nil
-	case t.LacksUserInfo:
-		return nil, denyf("no user matches the claims of your token, and provider %s has not sent the others from its UserInfo endpoint: "+
-			"try again, or send this message to an admin. The token has: %s", p.GetName(), t.Claims.describe())
 	case isAuditor:
 		return nil, denyf("auditors cannot use the web UI, because it shows logs and configs: use `skep login` instead")
 	}
-	return nil, denyf("no user of this swarm matches your account. Send this message to an admin, who compares it with `skep user ls`. "+
-		"The provider has sent: %s", t.Claims.describe())
+	return nil, t.explain(denyf("no user of this swarm matches your account. Send this message to an admin, who compares it with `skep user ls`. "+
+		"The provider has sent: %s", t.Claims.describe()))
 }
 
 // describe lists the claims that rules usually require, for the person they belong to.

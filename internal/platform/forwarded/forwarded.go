@@ -1,4 +1,5 @@
-// Package forwarded finds the client of a request that has passed through proxies. It has no state.
+// Package forwarded finds the client of a request that has passed through proxies. It has no state, and leaves it to its
+// callers which proxies to trust.
 package forwarded
 
 import (
