@@ -68,13 +68,12 @@ func TestSignInAtName(t *testing.T) {
 	phone.shows(t, time.Minute, "Role: operator", "Live")
 	laptop.open(t, uiPages+"overview", "Live")
 	s.Sh(t, "skep audit ls --all | grep 'sign in' | grep alice@example.com")
-	s.Dev(t, "cut", "m1")
+	// As on the Internet, packets vanish. After `skep dev cut`, Chromium would notice that a link has gone down.
+	s.Dev(t, "exec", "m1", "--", "nft", "table inet lost { chain in { type filter hook prerouting priority -400; policy drop; }; "+
+		"chain out { type filter hook postrouting priority -400; policy drop; }; }")
 	lost := time.Now()
 	for _, device := range []*tab{laptop, phone} {
-		device.shows(t, 3*time.Minute, "Disconnected")
-	}
-	for _, device := range []*tab{laptop, phone} {
-		device.shows(t, 3*time.Minute, "Live")
+		device.shows(t, 5*time.Minute, "2 of 3 managers reachable", "Live")
 	}
 	t.Logf("both pages are live again %s after the loss", time.Since(lost).Round(time.Second))
 	phone.choose(t, "Sign out", "You have signed out")
