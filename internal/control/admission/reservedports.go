@@ -8,11 +8,13 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 // checkReservedPorts refuses a service that begins to publish one of the swarm's own ports. A service that was stored
 // with such a port can still be changed. old is nil for a new service.
-func checkReservedPorts(_ context.Context, s *store.Snapshot, old, service *api.Service) error {
+func checkReservedPorts(ctx context.Context, s *store.Snapshot, old, service *api.Service) error {
 	before := ports.Published(old)
 	added := slices.DeleteFunc(ports.Published(service), func(p ports.Port) bool { return slices.Contains(before, p) })
 	if len(added) == 0 {
@@ -22,6 +24,21 @@ func checkReservedPorts(_ context.Context, s *store.Snapshot, old, service *api.
 		if slices.Contains(added, c.Port) {
 			return model.Invalidf("service %s: %s", service.GetSpec().GetAnnotations().GetName(), c)
 		}
+	}
+	return checkUIPorts(ctx, s, service, added)
+}
+
+// checkUIPorts lets only admins add a port at which a service could answer for the name of the web UI.
+func checkUIPorts(ctx context.Context, s *store.Snapshot, service *api.Service, added []ports.Port) error {
+	for _, port := range ports.OfUI(s) {
+		if !slices.Contains(added, port) {
+			continue
+		}
+		if access, err := users.AccessOf(s, wire.PrincipalOf(ctx)); err != nil || access.Role >= users.Admin {
+			return err
+		}
+		return model.Errorf(model.Denied, "service %s: only an admin may publish port %s while the web UI has a name: "+
+			"use the label skep.https, or publish another port", model.NameOf(service), port)
 	}
 	return nil
 }

@@ -1,14 +1,20 @@
 package admission_test
 
 import (
+	"context"
+	"crypto/rand"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -59,4 +65,32 @@ func TestStoredReservedPortBlocksNoChange(t *testing.T) {
 		"service web: port 2376/tcp is reserved …")
 	fixture.WantStatus(t, update(), codes.OK, "")
 	fixture.WantStatus(t, update(fixture.WithPorts(taken)), codes.InvalidArgument, "service web: port 2377/tcp is reserved …")
+}
+
+func TestOnlyAdminsPublishPortsOfWebUI(t *testing.T) {
+	operator, o, state := fixture.Teams(t)
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
+	publish := func(ctx context.Context, port, replicas uint32) error {
+		_, err := o.UpdateService(ctx, &api.UpdateServiceRequest{
+			ServiceId: "s1", ServiceVersion: fixture.Version(t, state, model.Services, "s1"),
+			Spec: fixture.Spec("shop_web", fixture.WithPorts(fixture.Port(api.PortConfig_HOST, port, 80)),
+				func(s *api.ServiceSpec) { s.GetReplicated().Replicas = uint64(replicas) }),
+		})
+		return err
+	}
+	fixture.WantStatus(t, publish(operator, 80, 1), codes.OK, "")
+	fixture.WantStatus(t, publish(operator, 9081, 1), codes.OK, "")
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{
+			Enabled: true, HttpPort: 8080, HttpsPort: 8443, PublicPort: 4443, Ui: &skepv1.UISettings{Host: "admin.test"},
+		})
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for _, port := range []uint32{80, 443, 4443} {
+		fixture.WantStatus(t, publish(operator, port, 1), codes.PermissionDenied, "service shop_web: only an admin may publish port …")
+		fixture.WantStatus(t, publish(t.Context(), port, 1), codes.OK, "")
+		fixture.WantStatus(t, publish(operator, port, 2), codes.OK, "")
+	}
+	fixture.WantStatus(t, publish(operator, 9082, 1), codes.OK, "")
 }

@@ -106,6 +106,20 @@ func reserved(s *store.Snapshot, withNetworks bool) Set {
 	return r
 }
 
+// OfUI returns the ports that only admins may publish while the web UI has a name. A server at one of them can obtain
+// a certificate for the name, or receives the connections of browsers, whose cookies go to every port.
+func OfUI(s *store.Snapshot) []Port {
+	https := routes.Settings().Get(s.Whole())
+	if https.GetUi() == nil {
+		return nil
+	}
+	list := []Port{TCP(80), TCP(443)}
+	if public := TCP(https.GetPublicPort()); public.Number != 0 && !slices.Contains(list, public) {
+		list = append(list, public)
+	}
+	return list
+}
+
 // Conflict is a reserved port that a service publishes.
 type Conflict struct {
 	Port    Port
