@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,8 @@ const (
 	maxAnonymous = 512
 	// maxAnonymousKiB likewise bounds what they have sent together. Parsed headers can take twenty times their size.
 	maxAnonymousKiB = 2 << 10
+	// addressShares is the number of addresses that it takes to reach either limit at the name of the web UI.
+	addressShares = 8
 	// maxAnonymousBytes bounds what a connection may send. It leaves room for the largest request of a sign-in.
 	maxAnonymousBytes = 64 << 10
 	// maxAnonymousRequests bounds the parallel requests of a multiplexed connection, which ends after its first responses.
@@ -38,16 +41,34 @@ const (
 
 var errAnonymousTooLarge = errors.New("the client has sent too much without being identified")
 
-// anonymousListener wraps accepted connections in anonymousConn.
-type anonymousListener struct {
-	net.Listener
-
+// anonymousPools bound a set of connections.
+type anonymousPools struct {
 	// open has each anonymous connection once, and received has it once for each KiB that it has sent.
 	open, received *connlimit.Pool
 }
 
+// newAnonymousPools returns pools for one of several equal shares of the limits.
+func newAnonymousPools(shares int) *anonymousPools {
+	return &anonymousPools{open: connlimit.NewPool(maxAnonymous / shares), received: connlimit.NewPool(maxAnonymousKiB / shares)}
+}
+
+// anonymousListener wraps accepted connections in anonymousConn.
+type anonymousListener struct {
+	net.Listener
+
+	all *anonymousPools
+	// addresses is nil unless each address has limits of its own.
+	addresses *addressPools
+}
+
 func limitAnonymous(l net.Listener) net.Listener {
-	return &anonymousListener{Listener: l, open: connlimit.NewPool(maxAnonymous), received: connlimit.NewPool(maxAnonymousKiB)}
+	return &anonymousListener{Listener: l, all: newAnonymousPools(1)}
+}
+
+// limitAnonymousByAddress is limitAnonymous with lower limits for each address that is not a proxy's.
+func limitAnonymousByAddress(l net.Listener, isProxy func(netip.Addr) bool) net.Listener {
+	addresses := &addressPools{isProxy: isProxy, shares: map[netip.Prefix]*addressShare{}}
+	return &anonymousListener{Listener: l, all: newAnonymousPools(1), addresses: addresses}
 }
 
 // Accept waits for the next connection.
@@ -56,7 +77,11 @@ func (l *anonymousListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &anonymousConn{Conn: conn, listener: l, released: make(chan struct{})}
+	c := &anonymousConn{Conn: conn, released: make(chan struct{})}
+	if l.addresses != nil {
+		c.pools, c.leave = l.addresses.join(conn.RemoteAddr())
+	}
+	c.pools = append(c.pools, l.all)
 	c.restart(anonymousTimeout)
 	return c, nil
 }
@@ -65,7 +90,10 @@ func (l *anonymousListener) Accept() (net.Conn, error) {
 type anonymousConn struct {
 	net.Conn
 
-	listener *anonymousListener
+	// pools has those of the client's address first, so that it evicts its own connections before those of others.
+	pools []*anonymousPools
+	// leave, if not nil, is called once the connection is released.
+	leave func()
 	// isIdentified, if not nil, reports whether the handshake has identified the client. It waits for that handshake.
 	isIdentified func() bool
 	// released is closed once the client is identified, or the connection is closed.
@@ -99,7 +127,9 @@ func (c *anonymousConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p[:min(int64(len(p)), left)])
 	total := c.received.Add(int64(n))
 	for range total>>10 - (total-int64(n))>>10 {
-		c.addCleanup(c.listener.received.Add(c))
+		for _, p := range c.pools {
+			c.addCleanup(p.received.Add(c))
+		}
 	}
 	return n, err
 }
@@ -125,6 +155,9 @@ func (c *anonymousConn) release() {
 	c.mu.Lock()
 	if !c.isReleased() {
 		close(c.released)
+		if c.leave != nil {
+			c.leave()
+		}
 	}
 	c.mu.Unlock()
 	c.cleanUp()
@@ -136,7 +169,9 @@ func (c *anonymousConn) restart(timeout time.Duration) {
 	c.received.Store(0)
 	timer := time.AfterFunc(timeout, func() { _ = c.Close() }) // its server gets the error of its next read
 	c.addCleanup(func() { timer.Stop() })
-	c.addCleanup(c.listener.open.Add(c))
+	for _, p := range c.pools {
+		c.addCleanup(p.open.Add(c))
+	}
 }
 
 func (c *anonymousConn) addCleanup(cleanup func()) {

@@ -146,7 +146,7 @@ func TestCompressedHeadersAreLimited(t *testing.T) {
 		listener, group := bufconn.Listen(maxAnonymousBytes), new(errgroup.Group)
 		certificate := selfSigned(t)
 		secure := tls.NewListener(limitAnonymous(listener), &tls.Config{Certificates: []tls.Certificate{certificate}, NextProtos: []string{"h2"}})
-		serveListener(t.Context(), group, secure, withHeaderLimit{http.NotFoundHandler(), maxBrowserHeaderBytes})
+		serveListener(t.Context(), group, secure, withLimits{http.NotFoundHandler(), maxBrowserHeaderBytes, idleTimeout})
 		t.Cleanup(func() { _ = group.Wait() })
 		for repeats, wantServed := range map[int]bool{2: true, 250: false} {
 			transport := &http.Transport{

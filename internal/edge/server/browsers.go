@@ -44,7 +44,7 @@ func (b *browsers) serve(ctx context.Context, group *errgroup.Group, handler htt
 	}
 	protect := func(l net.Listener) net.Listener { return tls.NewListener(limitAnonymous(l), config) }
 	handler = (&browserAuth{browsers: b}).gate(handler)
-	return serveTCP(ctx, group, cfg, cfg.UIAddr, protect, withHeaderLimit{handler, maxBrowserHeaderBytes})
+	return serveTCP(ctx, group, cfg, cfg.UIAddr, protect, withLimits{handler, maxBrowserHeaderBytes, idleTimeout})
 }
 
 // read loads the configured certificate.

@@ -152,8 +152,9 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 			return withConn(ctx, c)
 		},
 	}
-	if limited, ok := handler.(withHeaderLimit); ok {
+	if limited, ok := handler.(withLimits); ok {
 		server.MaxHeaderBytes, server.HTTP2 = limited.bytes, &http.HTTP2Config{MaxReadFrameSize: limited.bytes}
+		server.IdleTimeout = limited.idle
 		server.ErrorLog = log.New(panicsOnly{log.Writer()}, "", log.LstdFlags)
 	}
 	acceptSessions(ctx, server)
@@ -176,11 +177,13 @@ func serveListener(ctx context.Context, group *errgroup.Group, listen net.Listen
 	})
 }
 
-// withHeaderLimit is a handler whose server accepts smaller headers and HTTP/2 frames than the default of 1 MiB.
-type withHeaderLimit struct {
+// withLimits is a handler whose server has its own limits.
+type withLimits struct {
 	http.Handler
 
+	// bytes replaces the default of 1 MiB for headers and HTTP/2 frames.
 	bytes int
+	idle  time.Duration
 }
 
 // panicsOnly drops the messages of net/http about failed handshakes and protocol errors, with which any client of the

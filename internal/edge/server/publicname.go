@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +32,8 @@ const (
 	challengePath = "/.well-known/acme-challenge/"
 	// challengeWait is how long a challenge may take to reach this manager's copy of the state.
 	challengeWait = 2 * time.Second
+	// publicIdleTimeout exceeds the time for which load balancers keep a connection, like the router's for trusted proxies.
+	publicIdleTimeout = 20 * time.Minute
 )
 
 // publicName terminates TLS for the name of the web UI, on the connections that the node's router hands over.
@@ -48,6 +51,10 @@ type knownName struct {
 	host string
 	// certificate is nil while there is none. It is self-signed during the first order.
 	certificate *tls.Certificate
+	// issued is set if certificate is from an authority. Until then, only challenges are served.
+	issued bool
+	// proxies are the address ranges of the trusted proxies.
+	proxies []netip.Prefix
 	// ordering is set during an order, and challenges has the response to its HTTP-01 challenge by HOST/TOKEN.
 	ordering   bool
 	challenges map[string]string
@@ -78,15 +85,16 @@ func (p *publicName) concerns(e model.Event) bool {
 
 // read returns nil if the web UI is not served.
 func (p *publicName) read(s *store.Snapshot) *knownName {
-	c, served := routes.ServedUI(routes.Settings().Get(s))
+	settings := routes.Settings().Get(s)
+	c, served := routes.ServedUI(settings)
 	if !served {
 		return nil
 	}
 	record := certs.Read(s, c).Record
-	k := &knownName{host: c.Host, ordering: record.GetOrder() != nil}
+	k := &knownName{host: c.Host, ordering: record.GetOrder() != nil, proxies: prefixes(settings.GetTrustedProxies())}
 	k.challenges, _ = certs.HTTPResponses(s, []routes.ServedHost{c})
 	chain, key := record.GetCurrent().GetChain(), record.GetCurrent().GetKey()
-	if len(chain) == 0 {
+	if k.issued = len(chain) > 0; !k.issued {
 		if !k.ordering {
 			return k
 		}
@@ -132,8 +140,13 @@ func (p *publicName) serve(ctx context.Context, group *errgroup.Group, handler h
 		},
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return p.certificate(hello), nil },
 	}
-	listen := tls.NewListener(limitAnonymous(&publicListener{name: p, closed: make(chan struct{})}), config)
-	serveListener(ctx, group, listen, withHeaderLimit{p.answeringChallenges(handler), maxBrowserHeaderBytes})
+	listen := tls.NewListener(limitAnonymousByAddress(&publicListener{name: p, closed: make(chan struct{})}, p.isProxy), config)
+	serveListener(ctx, group, listen, withLimits{p.answeringChallenges(handler), maxBrowserHeaderBytes, publicIdleTimeout})
+}
+
+func (p *publicName) isProxy(addr netip.Addr) bool {
+	k := p.known.Load()
+	return k != nil && containsAddress(k.proxies, addr)
 }
 
 // certificate returns nil unless a client asks for the name, and that has a certificate.
@@ -144,15 +157,28 @@ func (p *publicName) certificate(hello *tls.ClientHelloInfo) *tls.Certificate {
 	return nil
 }
 
-// answeringChallenges answers the HTTP-01 challenges that a proxy has redirected to HTTPS, for any client.
+// answeringChallenges answers the HTTP-01 challenges that a proxy has redirected to HTTPS, for any client. It serves nothing
+// else with the self-signed certificate, so that users do not learn to sign in past a warning.
 func (p *publicName) answeringChallenges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !strings.HasPrefix(r.URL.Path, challengePath) {
+		switch k := p.known.Load(); {
+		case strings.HasPrefix(r.URL.Path, challengePath):
+			anonymously(p.answerChallenge).ServeHTTP(w, r)
+		case k != nil && !k.issued:
+			anonymously(refuseWithoutCertificate).ServeHTTP(w, r)
+		default:
 			next.ServeHTTP(w, r)
-			return
 		}
-		identifying(func(*http.Request) bool { return false }, http.HandlerFunc(p.answerChallenge)).ServeHTTP(w, r)
 	})
+}
+
+func anonymously(handler http.HandlerFunc) http.Handler {
+	return identifying(func(*http.Request) bool { return false }, handler)
+}
+
+func refuseWithoutCertificate(w http.ResponseWriter, _ *http.Request) {
+	http.Error(w, "The web UI has no certificate yet. Try again in a minute, or ask an administrator, to whom `skep ui serve` shows why.",
+		http.StatusServiceUnavailable)
 }
 
 func (p *publicName) answerChallenge(w http.ResponseWriter, r *http.Request) {
