@@ -102,6 +102,9 @@ func (v *view) routesCard(all *skepv1.ListRoutesResponse) section {
 	}
 	for _, r := range list {
 		target, ready := cell{v.serviceLink(r.GetService())}, text(ratio(r.GetReady(), r.GetDesired()))
+		if r.GetService() == "" {
+			target = cell{text("Web UI")}
+		}
 		if r.GetFailing() {
 			ready.Text += " (failing)"
 		}

@@ -27,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -368,5 +369,16 @@ func TestOverviewShowsNotes(t *testing.T) {
 	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (1)") || !strings.Contains(page, "<code>skep volume protect on</code>") {
 		t.Errorf("with an unprotected volume:\n%s", page)
+	}
+}
+
+func TestRouteOfWebUI(t *testing.T) {
+	b := newBench(t)
+	b.change(t, func(tx *store.Tx) error {
+		settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: "admin.test"}}
+		return errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelNewest, ""), routes.Settings().Put(tx, rand.Reader, settings))
+	})
+	if page := b.page(t, "routes"); !strings.Contains(page, ">Web UI<") {
+		t.Errorf("the name of the web UI has no target:\n%s", page)
 	}
 }
