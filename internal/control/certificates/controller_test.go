@@ -83,8 +83,8 @@ func TestRetentionAndDisable(t *testing.T) {
 		w.valid(shop)
 
 		w.remove("web")
-		if w.pass(31 * day); certs.Records().Get(w.state.View(), shop) != nil {
-			w.t.Error("the unused certificate is kept for more than 30 days")
+		if w.pass(93 * day); certs.Records().Get(w.state.View(), shop) != nil {
+			w.t.Error("the unused certificate is kept after it has expired")
 		}
 	})
 }

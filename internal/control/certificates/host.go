@@ -184,7 +184,7 @@ func (h *host) retire(ctx context.Context) {
 		return
 	}
 	h.removeJobs(ctx)
-	for h.view().Retained() {
+	for h.view().Retained(h.now()) {
 		if backoff.Sleep(ctx, 24*time.Hour) != nil {
 			return
 		}

@@ -41,9 +41,15 @@ func TestUIKeyIsNeverShared(t *testing.T) {
 		w.route("web", shop)
 		wantNewKey("the route")
 		w.remove("web")
-		if got := strings.Join(w.serveUI(shop).GetWarnings(), "\n"); !strings.Contains(got, "routing nodes have had the key") {
-			w.t.Errorf("the warnings are %q", got)
+		for _, days := range []time.Duration{0, 60} {
+			w.pass(days * 24 * time.Hour)
+			_, err := w.admin.ServeUI(w.t.Context(), &skepv1.ServeUIRequest{Ui: &skepv1.UISettings{Host: shop}})
+			if err == nil || !strings.Contains(err.Error(), "routing nodes have had the key") {
+				w.t.Fatalf("after %d days, the name of a former route gives %v", days, err)
+			}
 		}
+		w.pass(32 * 24 * time.Hour)
+		w.serveUI(shop)
 		wantNewKey("the web UI")
 		w.renew("")
 		wantNewKey("the renewal")

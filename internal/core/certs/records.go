@@ -30,7 +30,7 @@ const (
 	Secret = "secret"
 )
 
-// retentionDays is how long the record of a host without a route is kept.
+// retentionDays is how long the record of a host without a route is kept at least.
 const retentionDays = 30
 
 const (
@@ -123,8 +123,11 @@ func Edit(tx *store.Tx, random io.Reader, c routes.ServedHost, change func(View)
 }
 
 // Retained reports whether the record of a host without a route is still worth keeping: it saves an order, or counts
-// against a limit, if the route returns.
-func (v View) Retained() bool {
+// against a limit, if the route returns. While its certificate is valid, it also keeps the web UI from taking the name.
+func (v View) Retained(now time.Time) bool {
+	if v.Record.GetCurrent().GetNotAfter().AsTime().After(now) {
+		return true
+	}
 	return (v.Record.GetCurrent() != nil || v.Record.GetOrdered()) && v.Record.GetUnusedDays() < retentionDays
 }
 

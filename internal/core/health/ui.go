@@ -32,15 +32,10 @@ func UIFaults(s *store.Snapshot) []string { return append(uiOffline(s), uiAtWork
 
 func uiOffline(s *store.Snapshot) []string {
 	settings := routes.Settings().Get(s)
-	prefix := "the web UI at " + settings.GetUi().GetHost() + " is offline: "
-	switch {
-	case settings.GetUi() == nil:
-	case !settings.GetEnabled():
-		return []string{prefix + "HTTPS is disabled. Run `skep https enable`, or `skep ui serve --off`"}
-	case len(routes.RoutingManagers(s)) == 0:
-		return []string{prefix + NoRoutingManager(settings)}
+	if settings.GetUi() == nil || len(routes.RoutingManagers(s)) > 0 {
+		return nil
 	}
-	return nil
+	return []string{"the web UI at " + settings.GetUi().GetHost() + " is offline: " + NoRoutingManager(settings)}
 }
 
 // NoRoutingManager returns the cause and the remedy for a swarm in which no manager runs a router.

@@ -25,7 +25,7 @@ func UIOrigin(settings *skepv1.HTTPSSettings) string {
 	return fmt.Sprintf("https://%s:%d", host, port)
 }
 
-// UIHost returns the name that is reserved for the web UI, also while HTTPS is disabled, or "".
+// UIHost returns the name that is reserved for the web UI, or "".
 func UIHost(s *store.Snapshot) string { return Settings().Get(s).GetUi().GetHost() }
 
 // ServedUI returns the web UI's name as a host that needs a certificate. ok is false if it is not served.

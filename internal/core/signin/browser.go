@@ -15,8 +15,12 @@ import (
 	"github.com/skep-dev/skep/internal/core/users"
 )
 
-// maxChoices bounds the users that one sign-in writes a session for.
-const maxChoices = 25
+const (
+	// maxChoices bounds the users that one sign-in writes a session for.
+	maxChoices = 25
+	// maxEnded bounds the sessions that one transaction rewrites, so that it fits in a Raft entry.
+	maxEnded = 500
+)
 
 // StartBrowserSession records a session with a cookie's digest for each user whose rule a person's token satisfies, so
 // that the person can choose one. The token must be one of provider p. Refusals are Denied errors.
@@ -113,10 +117,40 @@ func EndBrowserSession(tx *store.Tx, random io.Reader, cookieDigest, exceptUser 
 		if u.GetName() == exceptUser || !session.GetBrowser() || !session.GetEnds().AsTime().After(tx.Now()) {
 			continue
 		}
-		session.Ends = timestamppb.New(tx.Now().Add(-clockSkew)) // also on a manager whose clock is behind
-		if err := users.Sessions().Put(tx, random, users.SessionKey(session.GetEpoch(), cookieDigest), session); err != nil {
+		if err := expire(tx, random, session); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// EndBrowserSessions ends all browser sessions, and returns their number. Beyond maxEnded, it revokes all sessions of
+// the remaining users instead, including those of `skep login`, and returns the names of these users.
+func EndBrowserSessions(tx *store.Tx, random io.Reader) (ended int, revoked []string, _ error) {
+	room := maxEnded
+	for _, u := range users.Users(tx.Snapshot()) {
+		// A session that has just expired is still valid on a manager whose clock is behind.
+		sessions := slices.DeleteFunc(Active(tx.Snapshot(), u, tx.Now().Add(-clockSkew)),
+			func(s *skepv1.SignInSession) bool { return !s.GetBrowser() })
+		ended += len(sessions)
+		if len(sessions) > room {
+			revoked = append(revoked, u.GetName())
+			if err := cmp.Or(Revoke(u, random), users.Put(tx, random, u)); err != nil {
+				return 0, nil, err
+			}
+			continue
+		}
+		room -= len(sessions)
+		for _, session := range sessions {
+			if err := expire(tx, random, session); err != nil {
+				return 0, nil, err
+			}
+		}
+	}
+	return ended, revoked, nil
+}
+
+func expire(tx *store.Tx, random io.Reader, session *skepv1.SignInSession) error {
+	session.Ends = timestamppb.New(tx.Now().Add(-clockSkew)) // also on a manager whose clock is behind
+	return users.Sessions().Put(tx, random, users.SessionKey(session.GetEpoch(), session.GetDigest()), session)
 }

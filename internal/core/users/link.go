@@ -45,3 +45,22 @@ func FindLink(s *store.Snapshot, text string, now time.Time) (*skepv1.User, *ske
 	}
 	return nil, nil
 }
+
+// RevokeLinksAt removes the users whose links were opened at host, the name of the web UI, or may yet be, and returns
+// their names. A link records its host only if that was chosen, so unopened links without one are included.
+func RevokeLinksAt(tx *store.Tx, host string) (names []string, _ error) {
+	for _, u := range Users(tx.Snapshot()) {
+		link := LinkOf(u)
+		if link == nil {
+			continue
+		}
+		mayPointAtHost := link.GetHost() == "" || strings.EqualFold(link.GetHost(), host)
+		if link.GetPublic() || link.GetDigest() == "" && mayPointAtHost {
+			if err := Remove(tx, u.GetName()); err != nil {
+				return nil, err
+			}
+			names = append(names, u.GetName())
+		}
+	}
+	return names, nil
+}

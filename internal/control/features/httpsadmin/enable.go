@@ -156,13 +156,7 @@ func check(s *store.Snapshot, before, settings *skepv1.HTTPSSettings) error {
 		default:
 			return model.Invalidf("port %s is reserved for %s: choose another with --http-port or --https-port", port, purpose)
 		}
-		var names []string
-		for service := range s.Services() {
-			if slices.Contains(ports.Published(service), port) {
-				names = append(names, model.NameOf(service))
-			}
-		}
-		if len(names) > 0 {
+		if names := publishers(s, port); len(names) > 0 {
 			return model.Errorf(model.Precondition,
 				"port %s is published by %s: remove the port there, or choose another with --http-port or --https-port", port, services(names))
 		}
@@ -176,6 +170,16 @@ func check(s *store.Snapshot, before, settings *skepv1.HTTPSSettings) error {
 		return model.Errorf(model.NotFound, "--dns-job: service %.80s does not exist: create it first, with 0 replicas", job)
 	}
 	return nil
+}
+
+// publishers returns the names of the services that publish a port.
+func publishers(s *store.Snapshot, port ports.Port) (names []string) {
+	for service := range s.Services() {
+		if slices.Contains(ports.Published(service), port) {
+			names = append(names, model.NameOf(service))
+		}
+	}
+	return names
 }
 
 func services(names []string) string {
@@ -211,7 +215,7 @@ func describe(s *store.Snapshot) *skepv1.EnableHTTPSResponse {
 	return resp
 }
 
-// DisableHTTPS stops the routers and releases their ports.
+// DisableHTTPS stops the routers and releases their ports and the name of the web UI.
 func (h *Server) DisableHTTPS(ctx context.Context, req *skepv1.DisableHTTPSRequest) (*skepv1.DisableHTTPSResponse, error) {
 	resp := new(skepv1.DisableHTTPSResponse)
 	err := h.state.Update(ctx, func(tx *store.Tx) error {
@@ -230,9 +234,12 @@ func (h *Server) DisableHTTPS(ctx context.Context, req *skepv1.DisableHTTPSReque
 		}
 		if host := settings.GetUi().GetHost(); host != "" && !req.GetForce() {
 			return model.Errorf(model.Precondition,
-				"the router serves the web UI at %s: run `skep ui serve --off` first, or use --force to take it offline", host)
+				"the router serves the web UI at %s: run `skep ui serve --off` first, or use --force to remove the name", host)
 		}
-		settings.Enabled = false
+		if _, err := h.putUI(tx, nil); err != nil { // any service can now take the ports, and answer for the name
+			return err
+		}
+		settings.Enabled, settings.Ui = false, nil
 		return routes.Settings().Put(tx, h.random, settings)
 	})
 	if err != nil {

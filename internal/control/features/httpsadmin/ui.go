@@ -15,7 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/platform/backoff"
@@ -47,9 +49,9 @@ func (h *Server) serveUI(ctx context.Context, req *skepv1.ServeUIRequest) (*skep
 		featurelevel.Await(ctx, h.state.Unscoped(), feature.LevelSafeguards)
 	}
 	var warnings []string
-	s, err := h.state.Commit(ctx, func(tx *store.Tx) error {
-		warnings = formerCertificates(tx.Snapshot(), ui.GetHost())
-		return h.putUI(tx, ui)
+	s, err := h.state.Commit(ctx, func(tx *store.Tx) (err error) {
+		warnings, err = h.putUI(tx, ui)
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -82,18 +84,19 @@ func parseUI(given *skepv1.UISettings) (*skepv1.UISettings, error) {
 	return ui, nil
 }
 
-func (h *Server) putUI(tx *store.Tx, ui *skepv1.UISettings) error {
+// putUI stores the settings of the web UI, or removes them for nil. Its warnings describe the sessions that have ended.
+func (h *Server) putUI(tx *store.Tx, ui *skepv1.UISettings) (warnings []string, err error) {
 	settings := routes.Settings().Get(tx.Snapshot())
 	if ui != nil {
-		if err := checkUI(tx.Snapshot(), ui.GetHost()); err != nil {
-			return err
+		if err := checkUI(tx.Snapshot(), ui.GetHost(), tx.Now()); err != nil {
+			return nil, err
 		}
 		if _, err := users.NeedAuthority(tx, h.random, time.Now()); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if proto.Equal(settings.GetUi(), ui) {
-		return nil
+		return nil, nil
 	}
 	former := settings.GetUi().GetHost()
 	for _, host := range []string{former, ui.GetHost()} {
@@ -101,15 +104,43 @@ func (h *Server) putUI(tx *store.Tx, ui *skepv1.UISettings) error {
 			continue
 		}
 		if err := certs.DropKeys(tx, h.random, host); err != nil {
-			return err
+			return nil, err
+		}
+	}
+	if former != "" && former != ui.GetHost() {
+		if warnings, err = h.endSessions(tx, former); err != nil {
+			return nil, err
 		}
 	}
 	settings.Ui = ui
-	return routes.Settings().Put(tx, h.random, settings)
+	return warnings, routes.Settings().Put(tx, h.random, settings)
+}
+
+// endSessions invalidates all that browsers may send to a former name of the web UI, because a service can now route it.
+func (h *Server) endSessions(tx *store.Tx, host string) (warnings []string, _ error) {
+	ended, revoked, err := signin.EndBrowserSessions(tx, h.random)
+	if err != nil {
+		return nil, err
+	}
+	links, err := users.RevokeLinksAt(tx, host)
+	if err != nil {
+		return nil, err
+	}
+	if ended > 0 {
+		warnings = append(warnings, fmt.Sprintf("the sessions at %s have ended (%d): their users must sign in again", host, ended))
+	}
+	if len(revoked) > 0 {
+		warnings = append(warnings, "there were so many that the certificates of these users were revoked too: "+health.FewOf(revoked))
+	}
+	if len(links) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the links for %s were revoked (%d): %s; create others with `skep ui link add`",
+			host, len(links), health.FewOf(links)))
+	}
+	return warnings, nil
 }
 
 // checkUI returns why the managers cannot serve the web UI at a name, or nil.
-func checkUI(s *store.Snapshot, host string) error {
+func checkUI(s *store.Snapshot, host string, now time.Time) error {
 	if err := featurelevel.Require(s, feature.LevelSafeguards, "serving the web UI at a name"); err != nil {
 		return err
 	}
@@ -135,18 +166,21 @@ func checkUI(s *store.Snapshot, host string) error {
 			return model.Errorf(model.Exists, "the certificate in secret %s of service %s %s", model.NameOf(secret), site.Name(), advice)
 		}
 	}
+	for _, name := range []string{host, routes.WildcardFor(host)} { // of removed routes
+		if expiry := certs.Records().Get(s, name).GetCurrent().GetNotAfter().AsTime(); expiry.After(now) {
+			return model.Errorf(model.Precondition, "routing nodes have had the key of a certificate for %s, which is valid until %s: "+
+				"choose another name, such as %s", name, expiry.Format(time.DateOnly), routes.DeeperName(host))
+		}
+	}
 	return nil
 }
 
-// formerCertificates warns of certificates of removed routes that are still valid for a new name of the web UI.
-func formerCertificates(s *store.Snapshot, host string) (warnings []string) {
-	if host == "" || host == routes.UIHost(s) {
-		return nil
-	}
-	for _, name := range []string{host, routes.WildcardFor(host)} {
-		if expiry := certs.Records().Get(s, name).GetCurrent().GetNotAfter().AsTime(); expiry.After(time.Now()) {
-			warnings = append(warnings, fmt.Sprintf("routing nodes have had the key of a certificate for %s, which is valid until %s: "+
-				"if you do not trust them all, choose another name", name, expiry.Format(time.DateOnly)))
+// portWarnings names the services that can answer for the name of the web UI.
+func portWarnings(s *store.Snapshot) (warnings []string) {
+	for _, port := range ports.OfUI(s) {
+		if names := publishers(s, port); len(names) > 0 {
+			warnings = append(warnings, fmt.Sprintf("port %s is published by %s, which can obtain a certificate for %s and receive its sessions: "+
+				"remove the port there, unless it is a proxy that only admins can change", port, services(names), routes.UIHost(s)))
 		}
 	}
 	return warnings
@@ -176,6 +210,7 @@ func describeUI(s *store.Snapshot) *skepv1.ServeUIResponse {
 	if !served {
 		return resp
 	}
+	resp.Warnings = append(resp.Warnings, portWarnings(s)...)
 	for _, n := range routes.RoutingManagers(s) {
 		if addr := n.GetStatus().GetAddr(); addr != "" {
 			resp.Addresses = append(resp.Addresses, addr)

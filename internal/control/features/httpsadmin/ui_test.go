@@ -4,12 +4,15 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -18,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -76,7 +80,9 @@ func TestServeUI(t *testing.T) {
 	if _, err := h.DisableHTTPS(t.Context(), &skepv1.DisableHTTPSRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	wantProblem("the web UI at admin.test is offline: HTTPS is disabled")
+	if host := routes.UIHost(state.View()); host != "" {
+		t.Errorf("without HTTPS, the web UI has the name %s", host)
+	}
 	if resp, err := h.ServeUI(t.Context(), new(skepv1.ServeUIRequest)); err != nil || resp.GetUi() != nil {
 		t.Errorf("turning it off gives %v, %v", resp, err)
 	}
@@ -131,5 +137,100 @@ func TestUINameIsReserved(t *testing.T) {
 			must(serve(t, h, deeper))
 			wantRefusal(serve(t, h, name))
 		})
+	}
+}
+
+func TestFormerWildcardIsRefused(t *testing.T) {
+	h, _, state := newServer(t, routingManager())
+	enable(t, h, new(request))
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		issued := &skepv1.HostCertificate_Issued{NotAfter: timestamppb.New(tx.Now().Add(time.Hour))}
+		return certs.Records().Put(tx, rand.Reader, "*.corp.test", &skepv1.HostCertificate{Current: issued})
+	}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := serve(t, h, "admin.corp.test")
+	wantError(t, err, codes.FailedPrecondition, "such as admin.skep.corp.test")
+	if _, err := serve(t, h, "admin.skep.corp.test"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestServeUIWarnsOfPublishedPorts(t *testing.T) {
+	h, _, _ := newServer(t, routingManager(), fixture.Service("p", "proxy", fixture.WithPorts(fixture.Port(api.PortConfig_HOST, 443, 443))))
+	enable(t, h, &request{HttpsPort: new(uint32(8443))})
+	resp, err := serve(t, h, "admin.test")
+	if w := resp.GetWarnings(); len(w) != 1 || !strings.Contains(w[0], "port 443/tcp is published by service proxy") {
+		t.Errorf("got %q, %v", w, err)
+	}
+}
+
+func TestSessionsEndWithTheName(t *testing.T) {
+	for what, c := range map[string]struct {
+		groups int // each has 200 sessions
+		change func(*Server) (*skepv1.ServeUIResponse, error)
+	}{
+		"rename": {1, func(h *Server) (*skepv1.ServeUIResponse, error) { return serve(t, h, "other.test") }},
+		"off": {25, func(h *Server) (*skepv1.ServeUIResponse, error) {
+			return h.ServeUI(t.Context(), new(skepv1.ServeUIRequest))
+		}},
+		"disable": {1, func(h *Server) (*skepv1.ServeUIResponse, error) {
+			_, err := h.DisableHTTPS(t.Context(), &skepv1.DisableHTTPSRequest{Force: true})
+			return nil, err
+		}},
+	} {
+		h, _, state := newServer(t, routingManager())
+		enable(t, h, new(request))
+		ends := timestamppb.New(time.Now().Add(time.Hour))
+		put := func(u *skepv1.User, sessions int) {
+			if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+				err := users.Put(tx, rand.Reader, u)
+				for i := range sessions {
+					d := users.LinkDigest(fmt.Sprint(i))
+					err = errors.Join(err, users.Sessions().Put(tx, rand.Reader, users.SessionKey(u.GetSessionEpoch(), d), &skepv1.SignInSession{
+						Epoch: u.GetSessionEpoch(), Digest: d, SubjectDigest: d, TokenDigest: d, Identity: d, Ends: ends, Browser: i > 0,
+					}))
+				}
+				return err
+			}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range c.groups {
+			put(&skepv1.User{Name: fmt.Sprint("group", i), Sso: new(skepv1.SignInRule), SessionEpoch: fmt.Sprint("epoch", i)}, 201)
+		}
+		for name, link := range map[string]*skepv1.UserCertificate{
+			"opened": {Digest: "d", Public: true}, "unopened": {}, "named": {Host: "Admin.test"},
+			"kept-opened": {Digest: "d"}, "kept-unopened": {Host: "m1.test"},
+		} {
+			link.Link, link.Ends = "code", ends
+			put(&skepv1.User{Name: name, Certificates: []*skepv1.UserCertificate{link}}, 0)
+		}
+		for _, allow := range []string{"10.0.0.0/8", "192.0.2.0/24"} {
+			if resp, err := serve(t, h, "admin.test", allow); err != nil || len(resp.GetWarnings()) > 0 {
+				t.Fatalf("without a former name, got %v, %v", resp, err)
+			}
+		}
+
+		resp, err := c.change(h)
+		got := strings.Join(resp.GetWarnings(), "\n")
+		hasCounts := strings.Contains(got, fmt.Sprintf("have ended (%d)", 200*c.groups)) && strings.Contains(got, "were revoked (3)")
+		if err != nil || resp != nil && !hasCounts {
+			t.Errorf("%s: got %q, %v", what, got, err)
+		}
+		s := state.View()
+		var links []string
+		for _, u := range users.Users(s) {
+			if users.LinkOf(u) != nil {
+				links = append(links, u.GetName())
+			}
+			active := signin.Active(s, u, time.Now())
+			if slices.ContainsFunc(active, (*skepv1.SignInSession).GetBrowser) || u.GetName() == "group0" && len(active) != 1 {
+				t.Errorf("%s: %s has %d sessions", what, u.GetName(), len(active))
+			}
+		}
+		if slices.Sort(links); !slices.Equal(links, []string{"kept-opened", "kept-unopened"}) {
+			t.Errorf("%s: the links are %v", what, links)
+		}
 	}
 }

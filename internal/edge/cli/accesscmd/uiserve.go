@@ -64,14 +64,13 @@ Settings that you omit keep their values. Without a name or a flag, the command 
 		},
 	}
 	c.Flags().StringSliceVar(&allow, "allow", nil, "admit only clients in this address `range`; repeatable; \"\" admits all")
-	c.Flags().BoolVar(&off, "off", false, "stop serving the web UI, and discard its certificate")
+	c.Flags().BoolVar(&off, "off", false, "stop serving the web UI, end its sessions and discard its certificate")
 	return c
 }
 
 func printServedUI(ctx context.Context, a *cmdutil.App, r *skepv1.ServeUIResponse) error {
 	if r.GetUi() == nil {
 		a.Infof("The web UI is not served at a name. To serve it, run: skep ui serve NAME")
-		return nil
 	}
 	if r.GetUrl() != "" {
 		certificate := r.GetCertificate()

@@ -189,21 +189,22 @@ func disableCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "disable",
 		Short: "Stop the HTTPS router and release its ports",
 		Long: `Stop the HTTPS router on all nodes and release its ports. The command is refused while services have
-routes or the web UI has a name, unless you force it. Settings and certificates are kept for the next
-skep https enable, but certificates are not renewed meanwhile.`,
+routes or the web UI has a name, unless you force it, which removes that name. Other settings and
+certificates are kept for the next skep https enable, but certificates are not renewed meanwhile.`,
 		Example: `  skep https disable`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
+			var ui *skepv1.ServeUIResponse
+			if req.GetForce() {
+				ui, _ = cmdutil.Call(c.Context(), a, (*skepclient.Client).ServedUI) // older managers fail
+			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).DisableHTTPS, req), func(r *skepv1.DisableHTTPSResponse) error {
 				a.Infof("HTTPS is disabled.")
 				if len(r.GetServices()) > 0 {
 					a.Infof("The routes of these services are offline: %s", cmdutil.ListSome(r.GetServices()))
 				}
-				if !req.GetForce() {
-					return nil
-				}
-				if ui, _ := cmdutil.Call(c.Context(), a, (*skepclient.Client).ServedUI); ui.GetUi() != nil { // older managers fail
-					a.Infof("The web UI at %s is offline.", ui.GetUi().GetHost())
+				if host := ui.GetUi().GetHost(); host != "" {
+					a.Infof("The web UI no longer has the name %s. Its sessions have ended, and its links are revoked.", host)
 				}
 				return nil
 			})
