@@ -51,12 +51,14 @@ func agreesWith(origin string, req *skepv1.CertificateRequest) bool {
 // ownPage returns the page at the daemon's --ui-addr.
 func (b *browsers) ownPage(req *skepv1.CertificateRequest) (page skepapi.LinkPage, err error) {
 	host, usual := req.GetHost(), cmp.Or(b.users.cfg.LinkHost, req.GetManager())
+	listen, port, _ := net.SplitHostPort(b.users.cfg.UIAddr) // the configuration was checked
+	isOtherHost := req.GetConnected() != "" && req.GetConnected() != usual
 	switch given := b.given.Load(); {
 	case given != nil:
 		if host, err = certifiedHost(given.Leaf, req); err != nil {
 			return page, err
 		}
-	case host == "" && req.GetConnected() != "" && req.GetConnected() != usual:
+	case host == "" && isOtherHost && skepapi.MayLeadTo(req.GetConnected(), listen):
 		host, page.OtherHosts = req.GetConnected(), []string{usual}
 		fallthrough
 	default:
@@ -65,7 +67,6 @@ func (b *browsers) ownPage(req *skepv1.CertificateRequest) (page skepapi.LinkPag
 				"get one that they trust with `skep ui serve NAME`, or give the managers one with --tlscert and --tlskey",
 		}
 	}
-	listen, port, _ := net.SplitHostPort(b.users.cfg.UIAddr) // the configuration was checked
 	if wanted := strconv.Itoa(int(req.GetPort())); req.GetPort() != 0 && wanted != port {
 		port = wanted // of a proxy
 	} else {

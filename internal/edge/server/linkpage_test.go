@@ -28,6 +28,7 @@ func TestPageOfLink(t *testing.T) {
 		{named, "", "viewer", "", "m2", 0, "only at https://admin.example: remove --manager"},
 		{hooks, "", "viewer", "", "", 0, "first run `skep ui serve NAME`"},
 		{nil, ":8443", "viewer", "m1", "", 0, "https://m1:8443/ [10.0.0.1] 8443"},
+		{nil, "10.0.0.1:8443", "viewer", "m1", "", 0, "https://10.0.0.1:8443/ [] 8443"},
 		{nil, ":8443", "viewer", "10.0.0.1", "", 0, "https://10.0.0.1:8443/ [] 8443"},
 		{nil, ":8443", "viewer", "", "proxy", 443, "https://proxy:443/ [] 0"},
 	} {

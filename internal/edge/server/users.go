@@ -34,6 +34,8 @@ type userServer struct {
 	cfg *Config
 	// known is the user data from this manager's copy of the state; nil while there is none.
 	known atomic.Pointer[knownUsers]
+	// listen is like that of known, but is also set before the swarm has users.
+	listen atomic.Pointer[string]
 	// changed is signaled when the ports in known may have changed.
 	changed chan struct{}
 	// server is the TLS certificate that this manager presents to users.
@@ -68,6 +70,10 @@ func newUserServer(cfg *Config) *userServer {
 
 // follow keeps up with the users in a manager's state until ctx ends.
 func (u *userServer) follow(ctx context.Context, state replica.State, advertiseHost, listenHost string) {
+	if ip, err := netip.ParseAddr(listenHost); err == nil && ip.IsUnspecified() {
+		listenHost = "" // all addresses, of IPv4 and IPv6
+	}
+	u.listen.Store(&listenHost)
 	defer u.setKnown(nil)
 	at := state.Follow()
 	for relevant := true; ; {
@@ -101,9 +107,6 @@ func knowUsers(s *store.Snapshot, advertiseHost, listenHost string) (*knownUsers
 		return nil, err
 	}
 	k := &knownUsers{root: root, hosts: []string{advertiseHost}, listen: listenHost}
-	if ip, err := netip.ParseAddr(k.listen); err == nil && ip.IsUnspecified() {
-		k.listen = "" // all addresses, of IPv4 and IPv6
-	}
 	for _, u := range users.Users(s) {
 		for _, c := range u.GetCertificates() {
 			if c.GetHost() != "" { // a link may have none
@@ -196,11 +199,11 @@ func (u *userServer) Serving(ctx context.Context, port uint32) (trust []byte, er
 
 // Listen implements Users.
 func (u *userServer) Listen(port uint32) string {
-	k := u.known.Load()
-	if k == nil || u.hasHost(k.address(port)) {
+	listen := u.listen.Load()
+	if listen == nil || u.hasHost(net.JoinHostPort(*listen, strconv.Itoa(int(port)))) {
 		return ""
 	}
-	return k.listen
+	return *listen
 }
 
 // check reports a port that users need and that this manager cannot bind.

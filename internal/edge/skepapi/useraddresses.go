@@ -23,12 +23,31 @@ func (a *API) fillAddresses(s *store.Snapshot, r *http.Request, req *skepv1.Cert
 		if listsBoth := users.IsRemoteHost(host) && s.Allows(feature.LevelSafeguards); isFile && !listsBoth {
 			req.Manager = host
 		}
-	} else if isFile && a.Users != nil && !a.Users.Covers(req.GetConnected()) {
+	} else if isFile && a.Users != nil && !a.servesAt(req.GetConnected(), req.GetPort()) {
 		req.Connected = ""
 	}
 	if !users.IsRemoteHost(req.GetConnected()) {
 		req.Connected = ""
 	}
+}
+
+// servesAt reports whether users can expect this manager at a host.
+func (a *API) servesAt(host string, port uint32) bool {
+	return MayLeadTo(host, a.Users.Listen(port)) && a.Users.Covers(host)
+}
+
+// MayLeadTo reports whether a host of this node is a usable default for a listener at the address listen, which is empty
+// for all. Another address of its interfaces is not, nor is a name, which may stand for one. NAT may forward the rest.
+func MayLeadTo(host, listen string) bool {
+	if listen == "" || listen == host || net.ParseIP(listen).IsUnspecified() {
+		return true
+	}
+	ip := net.ParseIP(host)
+	own, err := net.InterfaceAddrs()
+	return ip != nil && err == nil && !slices.ContainsFunc(own, func(addr net.Addr) bool {
+		prefix, ok := addr.(*net.IPNet)
+		return ok && prefix.IP.Equal(ip)
+	})
 }
 
 // defaultHost returns the first host of a file if that is the one through which an admin was connected, or "".

@@ -30,10 +30,12 @@ func newAddress(tx *store.Tx, req *skepv1.CertificateRequest) *skepv1.UserCertif
 // keepAddress fills in what a request for another file leaves open from the record of the previous one.
 func keepAddress(want *skepv1.CertificateRequest, was *skepv1.UserCertificate) {
 	want.Port = cmp.Or(want.GetPort(), was.GetPort())
+	// With other hosts, the first is the one through which an admin was connected. It leads only to that manager.
+	isOfSameManager := len(was.GetOtherHosts()) > 0 && was.GetOtherHosts()[0] == want.GetManager()
 	switch {
 	case was.GetChosen():
 		want.Host = cmp.Or(want.GetHost(), was.GetHost())
-	case len(was.GetOtherHosts()) > 0: // its host is the one through which an admin was connected
+	case isOfSameManager:
 		want.Connected = cmp.Or(want.GetConnected(), was.GetHost())
 	}
 }

@@ -49,6 +49,9 @@ func TestAddressesOfFiles(t *testing.T) {
 	for _, user := range []string{"keyed", "devs"} {
 		want("m1 10.0.0.1")(renew(user, "", "")) // on a manager's socket
 		want("m2 10.0.0.1")(renew(user, "", "m2"))
+		elsewhere := request(user, "", "")
+		elsewhere.Manager = "10.0.0.2"
+		want("10.0.0.2")(s.RenewUser(ctx, &skepv1.RenewUserRequest{Name: user, Certificate: elsewhere}))
 		want("chosen")(renew(user, "chosen", "m2"))
 		want("chosen")(renew(user, "", "m2"))
 	}
