@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -125,7 +126,8 @@ func (c Claims) checkJob(u *skepv1.User) error {
 		return nil
 	case system.isImitatedBy(c):
 		if !requiresAny(u.GetSso(), "sub") {
-			return denyf("the token has no ID of its repository: have an admin give user %s the claim sub=%s", u.GetName(), escape(c.text("sub")))
+			return denyf("the token has no ID of its repository: have an admin give user %s the claim %s",
+				u.GetName(), quoteArgument("sub="+c.text("sub")))
 		}
 		return nil
 	}
@@ -133,6 +135,18 @@ func (c Claims) checkJob(u *skepv1.User) error {
 		return denyf("%v", err)
 	}
 	return nil
+}
+
+// quoteArgument quotes text for an admin to copy into a shell, which must not expand the name of a branch. Only
+// characters that are not printable are lost.
+func quoteArgument(text string) string {
+	printable := strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return unicode.ReplacementChar
+	}, text)
+	return "'" + strings.ReplaceAll(printable, "'", `'\''`) + "'"
 }
 
 func denyf(format string, args ...any) error { return model.Errorf(model.Denied, format, args...) }

@@ -1,6 +1,7 @@
 package signin
 
 import (
+	"bytes"
 	"io"
 	"regexp"
 
@@ -32,6 +33,17 @@ func CheckSecret(p *skepv1.IdentityProvider, secret string) error {
 		return model.Invalidf("provider %s: a client secret is one line of at most 1000 ASCII characters: give only the secret", p.GetName())
 	case secret[0] == '{' && secret[len(secret)-1] == '}':
 		return model.Invalidf("provider %s: the client secret is a JSON document: give only the value of its client_secret", p.GetName())
+	}
+	return nil
+}
+
+// CheckKeptSecret rejects a provider that would keep the secret of its predecessor, which may be nil, with another CA.
+// The owner of that CA could pose as the provider, and receive the secret.
+func CheckKeptSecret(old, p *skepv1.IdentityProvider) error {
+	keepsSecret := old.GetHasSecret() && p.GetHasSecret() && SameClient(old, p)
+	if keepsSecret && !bytes.Equal(old.GetCa(), p.GetCa()) {
+		return model.Invalidf("provider %s cannot keep its client secret, because its CA changes: "+
+			"give the secret again with --client-secret-file, or pass the previous --ca-file, if any", p.GetName())
 	}
 	return nil
 }

@@ -3,10 +3,11 @@ package signin
 import "maps"
 
 // WithUserInfo returns the token with the claims that only the provider's UserInfo response has. It never replaces a
-// claim, and adds none that describes the token itself. A response about another subject is Denied.
-func (t Token) WithUserInfo(info Claims) (Token, error) {
+// claim, and adds none that describes the token itself. A response about another subject is discarded.
+func (t Token) WithUserInfo(info Claims) Token {
 	if subject := t.Claims.text("sub"); subject == "" || info.text("sub") != subject {
-		return Token{}, denyf("the provider's UserInfo describes another person than the ID token: sign in again")
+		t.LacksUserInfo = true
+		return t
 	}
 	// An address from one source must not count as verified because of the other.
 	agrees := func(name string) bool { return t.Claims[name] == nil || t.Claims.text(name) == info.text(name) }
@@ -18,7 +19,7 @@ func (t Token) WithUserInfo(info Claims) (Token, error) {
 			t.Claims[name] = value
 		}
 	}
-	return t, nil
+	return t
 }
 
 // explain adds to the refusal of a token's claims that some may be missing. It returns nil for nil.

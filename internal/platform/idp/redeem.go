@@ -74,7 +74,7 @@ func (v *Verifier) Redeem(ctx context.Context, p *skepv1.IdentityProvider, secre
 		return signin.Token{}, model.Errorf(model.Denied,
 			"provider %s returned no ID token: have an admin allow its client the scope openid", p.GetName())
 	}
-	return v.VerifyWithUserInfo(ctx, p, raw, tokens.AccessToken, now)
+	return v.verifyTokens(ctx, p, tokenPair{id: raw, access: tokens.AccessToken, isRedeemed: true}, now)
 }
 
 // authStyle returns how the client identifies itself. Trying both ways, as oauth2 would, can use up the code.
@@ -109,32 +109,50 @@ func explainRedemption(p *skepv1.IdentityProvider, err error) error {
 	return model.Errorf(model.Denied, "provider %s refused the code (%s): %s", p.GetName(), reason, advice)
 }
 
-// VerifyWithUserInfo is like Verify, and adds the claims that the provider's UserInfo endpoint returns for the access token
-// that was issued with the ID token. If that endpoint fails, the token has only its own claims, and says so.
+// VerifyWithUserInfo is like Verify, and adds the claims that the provider's UserInfo endpoint returns for an access token
+// that matches the ID token's at_hash. Otherwise, or if that endpoint fails, the token has only its own claims, and says so.
 func (v *Verifier) VerifyWithUserInfo(ctx context.Context, p *skepv1.IdentityProvider, raw, accessToken string,
 	now time.Time,
 ) (signin.Token, error) {
+	return v.verifyTokens(ctx, p, tokenPair{id: raw, access: accessToken}, now)
+}
+
+// tokenPair is an ID token and an optional access token.
+type tokenPair struct {
+	id, access string
+	// isRedeemed is true if both come from one response of the provider, and not from a caller.
+	isRedeemed bool
+}
+
+// belongTogether reports whether the access token was issued with the verified ID token. That of another client could
+// yield the claims that its owner has configured.
+func (t tokenPair) belongTogether(signed *oidc.IDToken) bool {
+	if signed.AccessTokenHash == "" {
+		return t.isRedeemed
+	}
+	return signed.VerifyAccessToken(t.access) == nil
+}
+
+func (v *Verifier) verifyTokens(ctx context.Context, p *skepv1.IdentityProvider, tokens tokenPair, now time.Time) (signin.Token, error) {
 	r := v.remote(p)
 	provider, err := r.discover(ctx, now)
 	if err != nil {
 		return signin.Token{}, unreachable(p)
 	}
-	token, signed, err := verify(ctx, provider, p, raw, now)
-	if err != nil || accessToken == "" || !signin.ForPeople(p) || provider.UserInfoEndpoint() == "" {
+	token, signed, err := verify(ctx, provider, p, tokens.id, now)
+	if err != nil || tokens.access == "" || !signin.ForPeople(p) || provider.UserInfoEndpoint() == "" {
 		return token, err
 	}
-	// The access token of another client could yield the claims that its owner has configured.
-	isOfOtherSignIn := signed.AccessTokenHash != "" && signed.VerifyAccessToken(accessToken) != nil
-	if isOfOtherSignIn || len(accessToken) > maxCodeBytes {
+	if !tokens.belongTogether(signed) || len(tokens.access) > maxCodeBytes {
 		token.LacksUserInfo = true
 		return token, nil
 	}
-	info, ok := r.readUserInfo(ctx, provider, accessToken)
+	info, ok := r.readUserInfo(ctx, provider, tokens.access)
 	if !ok {
 		token.LacksUserInfo = true
 		return token, nil
 	}
-	return token.WithUserInfo(info)
+	return token.WithUserInfo(info), nil
 }
 
 func (r *remote) readUserInfo(ctx context.Context, provider *oidc.Provider, accessToken string) (_ signin.Claims, ok bool) {

@@ -94,8 +94,11 @@ func checkAddition(s *store.Snapshot, req *skepv1.AddProviderRequest) error {
 	if name := req.GetProvider().GetName(); !req.GetReplace() && signin.Providers().Get(s, name) != nil {
 		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it", name)
 	}
-	if err := signin.CheckProvider(req.GetProvider()); err != nil || req.GetClientSecret() == "" {
+	if err := signin.CheckProvider(req.GetProvider()); err != nil {
 		return err
+	}
+	if req.GetClientSecret() == "" {
+		return signin.CheckKeptSecret(signin.Providers().Get(s, req.GetProvider().GetName()), req.GetProvider())
 	}
 	return signin.CheckSecret(req.GetProvider(), req.GetClientSecret())
 }

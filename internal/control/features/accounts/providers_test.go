@@ -2,10 +2,13 @@ package accounts_test
 
 import (
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -70,7 +73,11 @@ func TestLifeOfClientSecret(t *testing.T) {
 	s.must(s.replace(withPort, true, ""))
 	s.refused("has no secret for this issuer")(s.replace(other.Spec("people", "skep"), true, ""))
 	s.refused("has no secret for this issuer")(s.replace(s.idp.Spec("people", "wiki"), true, ""))
+	otherCA := s.idp.Spec("people", "skep")
+	otherCA.Ca = slices.Concat(s.idp.CA, other.CA)
+	s.refused("because its CA changes")(s.replace(otherCA, true, ""))
 	wantStored(true)
+	s.must(s.replace(otherCA, false, clientSecret))
 	s.must(s.replace(people, false, ""))
 	wantStored(false)
 	s.must(s.replace(people, false, clientSecret))
@@ -140,6 +147,8 @@ func TestClaimsOfUserInfo(t *testing.T) {
 		}
 	})
 	verified, shop := claims{"email": "alice@example.com", "email_verified": true}, claims{"groups": []string{"shop"}}
+	digest := sha256.Sum256([]byte("access"))
+	bound := claims{"at_hash": base64.RawURLEncoding.EncodeToString(digest[:16])}
 	for _, c := range []struct {
 		user        string
 		token, info claims
@@ -150,7 +159,10 @@ func TestClaimsOfUserInfo(t *testing.T) {
 		{"devs", claims{"groups": nil}, nil, "could not read the provider's UserInfo"},
 		{"devs", claims{"groups": nil, "at_hash": "of-another-token"}, shop, "could not read the provider's UserInfo"},
 		{"devs", claims{"groups": "staff"}, shop, `groups is "staff"`},
-		{"devs", claims{"groups": nil}, shop.With(claims{"sub": "bob"}), "another person"},
+		{"devs", claims{"groups": nil}, shop.With(claims{"sub": "bob"}), "could not read the provider's UserInfo"},
+		{"devs", claims{"groups": nil, "at_hash": nil}, shop, "could not read the provider's UserInfo"},
+		{"devs", nil, claims{"sub": "bob"}, "<nil>"},
+		{"devs", nil, claims{"sub": nil}, "<nil>"},
 		{"devs", claims{"aud": nil}, claims{"aud": "skep"}, "another client"},
 		{"alice", claims{"email": nil, "email_verified": nil}, verified, "<nil>"},
 		{"alice", claims{"email_verified": nil}, verified, "<nil>"},
@@ -160,10 +172,19 @@ func TestClaimsOfUserInfo(t *testing.T) {
 		{"alice", claims{"email_verified": nil, "oid": "4-7", "tid": "1"}, claims{}, "`skep user set alice --claim oid=4-7`"},
 	} {
 		req, person := s.personFor(c.user)
-		req.Token, req.AccessToken = s.idp.Sign(person.With(c.token)), "access"
+		req.Token, req.AccessToken = s.idp.Sign(person.With(bound).With(c.token)), "access"
 		info.Store(c.info)
 		s.refused(c.want)(s.SignIn(t.Context(), req))
 	}
+	// The leader needs no at_hash for the tokens that it gets itself.
+	byCode, member := s.personFor("devs")
+	s.idp.Mux.HandleFunc("POST /token", func(w http.ResponseWriter, _ *http.Request) {
+		s.idp.Respond(w, claims{"access_token": "access", "id_token": s.idp.Sign(member.With(claims{"groups": nil}))})
+	})
+	info.Store(shop)
+	byCode.Code = &skepv1.AuthorizationCode{Code: "c", Verifier: "v", RedirectUri: "http://127.0.0.1:5556/callback/127.0.0.1"}
+	s.must(s.SignIn(t.Context(), byCode))
+
 	s.must(s.ChangeUser(t.Context(), &skepv1.ChangeUserRequest{Name: "alice", Sso: &skepv1.SignInRule{Claims: []string{"oid=4-7"}}}))
 	req, person := s.personFor("alice")
 	req.Token = s.idp.Sign(person.With(claims{"email_verified": nil, "oid": "4-7", "tid": "1"}))
@@ -186,7 +207,8 @@ func TestJobsOfForgejo(t *testing.T) {
 		{"by-subject", forgejo.With(claims{"sub": "repo:other/shop"}), "claim sub is"},
 		{"by-subject", forgejo.With(claims{"event_name": "pull_request_target"}), "forks start them"},
 		{"by-subject", forgejo.With(claims{"event_name": "issue_comment"}), "outsiders can cause"},
-		{"by-run", forgejo, "the claim sub=" + subject},
+		{"by-run", forgejo, "the claim 'sub=" + subject + "'"},
+		{"by-run", forgejo.With(claims{"sub": subject + subject + "/ü $x's\n"}), "'sub=" + subject + subject + "/ü $x'\\''s\ufffd'"},
 		{"by-subject", gitHub, "require the claim repository_id"},
 		{"by-subject", gitHub.With(claims{"repository_id": nil}), "require the claim repository_id"},
 		{"by-subject", fakeidp.GitLab(s.audience).With(claims{"sub": subject, "project_id": nil, "namespace_id": nil}), "claim project_id"},

@@ -14,8 +14,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/idtoken"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
 	"github.com/skep-dev/skep/internal/edge/cli/loginfile"
 )
@@ -101,14 +103,9 @@ func (o *loginOptions) run(ctx context.Context, a *cmdutil.App, path string) err
 	if err != nil {
 		return err
 	}
-	req, err := o.source.request(ctx, a, file, csr)
+	answer, err := o.signIn(ctx, a, file, csr)
 	if err != nil {
 		return err
-	}
-	req.User, req.Csr = file.User, csr
-	answer, err := exchangeToken(ctx, a, file, req, o.timeout)
-	if err != nil {
-		return fmt.Errorf("sign in as user %s: %w", file.User, err)
 	}
 	meta := cmdutil.NewDockerMeta(cmdutil.LoginDescription, tcpHosts(file.Managers()))
 	err = write(&cmdutil.ContextFile{CA: file.AuthorityPEM(), Cert: answer.GetCertificate(), Key: key, Meta: meta})
@@ -116,6 +113,31 @@ func (o *loginOptions) run(ctx context.Context, a *cmdutil.App, path string) err
 		return err
 	}
 	return o.print(a, host, answer)
+}
+
+// signIn gets the token of a job or the code of a person, and exchanges it for a certificate.
+func (o *loginOptions) signIn(
+	ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte,
+) (answer *skepv1.SignInResponse, err error) {
+	req := &skepv1.SignInRequest{User: file.User, Csr: csr}
+	var grant *idtoken.Grant
+	if signin.ForPeople(file.Provider) {
+		if grant, err = o.source.ofPerson(ctx, a, file, csr); err != nil {
+			return nil, err
+		}
+		req.Code = grant.Code
+	} else if req.Token, err = o.source.ofJob(ctx, a, file); err != nil {
+		return nil, err
+	}
+	if grant != nil && !file.Provider.GetHasSecret() {
+		answer, err = exchangePublicCode(ctx, a, file, req, grant.Redeem, o.timeout)
+	} else {
+		answer, err = exchangeToken(ctx, a, file, req, o.timeout)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("sign in as user %s: %w", file.User, err)
+	}
+	return answer, nil
 }
 
 func readLoginFile(path string) (*loginfile.File, error) {

@@ -19,6 +19,37 @@ import (
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
+// codeTimeout limits the swarm's attempt to redeem the code of a public client, which may expire after a minute.
+const codeTimeout = 20 * time.Second
+
+// exchangePublicCode offers the code of a public client to the swarm, which then can read UserInfo even if ID tokens have
+// no at_hash. Older managers take no code, and a leader may not reach the token endpoint. After a failure, it therefore
+// sends the tokens that redeem returns.
+func exchangePublicCode(
+	ctx context.Context, a *cmdutil.App, file *loginfile.File, req *skepv1.SignInRequest,
+	redeem func(context.Context) (*skepv1.SignInRequest, error), timeout time.Duration,
+) (*skepv1.SignInResponse, error) {
+	attempt, cancel := context.WithTimeout(ctx, min(timeout, codeTimeout))
+	defer cancel()
+	answer, failure := anonymousClient(a, file).SignIn(attempt, req)
+	if failure == nil {
+		return answer, nil
+	}
+	tokens, err := redeem(ctx)
+	if err == nil {
+		tokens.User, tokens.Csr = req.GetUser(), req.GetCsr()
+		return exchangeToken(ctx, a, file, tokens, timeout)
+	}
+	if rejectsField(failure, "code") {
+		return nil, fmt.Errorf("provider %s: %w", file.Provider.GetName(), err)
+	}
+	isTemporary, failure := explainSignIn(file, failure)
+	if isTemporary {
+		return nil, fmt.Errorf("%w; provider %s: %w", failure, file.Provider.GetName(), err)
+	}
+	return nil, failure // the swarm may have used up the code
+}
+
 // exchangeToken sends a token or a code to the swarm of a login file. It retries until a timeout, which is safe because a
 // repeated token gets the same certificate, and a provider refuses a code that it has redeemed.
 func exchangeToken(

@@ -2,6 +2,8 @@ package accesscmd
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -47,6 +49,44 @@ func TestSignInAtOlderManager(t *testing.T) {
 	answer, err := exchangeToken(t.Context(), new(cmdutil.App), file, &skepv1.SignInRequest{Token: "t", AccessToken: "a"}, time.Minute)
 	if answer.GetUser() != "ann" {
 		t.Errorf("%v, %v", answer, err)
+	}
+}
+
+func TestCodeOfPublicClient(t *testing.T) {
+	const unknown = `unknown field "code"`
+	for _, c := range []struct {
+		status        int
+		message, want string
+		redeemErr     error
+	}{
+		{http.StatusOK, "", "by code", nil},
+		{http.StatusBadRequest, unknown, "by token", nil},
+		{http.StatusServiceUnavailable, "cannot redeem", "by token", nil},
+		{http.StatusForbidden, "an older leader sees no token", "by token", nil},
+		{http.StatusForbidden, "lacks the claim", "lacks the claim", errors.New("used")},
+		{http.StatusBadRequest, unknown, "needs a secret", errors.New("needs a secret")},
+	} {
+		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch body, _ := io.ReadAll(r.Body); {
+			case bytes.Contains(body, []byte(`"token"`)) && bytes.Contains(body, []byte(`"devs"`)):
+				io.WriteString(w, `{"user": "by token"}`)
+			case c.status == http.StatusOK:
+				io.WriteString(w, `{"user": "by code"}`)
+			default:
+				w.WriteHeader(c.status)
+				fmt.Fprintf(w, `{"message": %q}`, c.message)
+			}
+		}))
+		file := &loginfile.File{Manager: server.Listener.Addr().String(), Authority: server.Certificate()}
+		req := &skepv1.SignInRequest{User: "devs", Code: &skepv1.AuthorizationCode{Code: "c"}}
+		redeem := func(context.Context) (*skepv1.SignInRequest, error) {
+			return &skepv1.SignInRequest{Token: "t"}, c.redeemErr
+		}
+		answer, err := exchangePublicCode(t.Context(), new(cmdutil.App), file, req, redeem, time.Minute)
+		if !strings.Contains(fmt.Sprint(answer.GetUser(), err), c.want) {
+			t.Errorf("%+v: got %v, %v", c, answer, err)
+		}
+		server.Close()
 	}
 }
 

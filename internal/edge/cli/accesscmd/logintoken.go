@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/idtoken"
@@ -30,16 +29,7 @@ type tokenSource struct {
 	noOpen  bool
 }
 
-// request returns a request to sign in, without its user and certificate request.
-func (s tokenSource) request(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (*skepv1.SignInRequest, error) {
-	if signin.ForPeople(file.Provider) {
-		return s.ofPerson(ctx, a, file, csr)
-	}
-	token, err := s.ofJob(ctx, a, file)
-	return &skepv1.SignInRequest{Token: token}, err
-}
-
-func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (*skepv1.SignInRequest, error) {
+func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfile.File, csr []byte) (*idtoken.Grant, error) {
 	if s.file != "" || a.Getenv(tokenVariable) != "" {
 		return nil, fmt.Errorf("user %s is for people, who sign in with a browser: remove --token-file and %s, or use the login file of a job",
 			file.User, tokenVariable)
@@ -57,7 +47,7 @@ func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfi
 		return nil, cmdutil.Hint(err, advice)
 	}
 	defer loopback.Close() //nolint:errcheck // its server may have closed it
-	req, err := idtoken.FromBrowser(ctx, file.Provider, nonce, loopback, func(link string) {
+	grant, err := idtoken.FromBrowser(ctx, file.Provider, nonce, loopback, func(link string) {
 		// Standard output may be JSON. A write error cannot be reported.
 		_, _ = fmt.Fprintf(a.Err, "To sign in to the swarm at %s, open this link:\n\n    %s\n\n", file.Manager, link)
 		if !s.noOpen {
@@ -67,7 +57,7 @@ func (s tokenSource) ofPerson(ctx context.Context, a *cmdutil.App, file *loginfi
 	if err != nil {
 		return nil, fmt.Errorf("sign in at provider %s: %w", file.Provider.GetName(), err)
 	}
-	return req, nil
+	return grant, nil
 }
 
 func (s tokenSource) ofJob(ctx context.Context, a *cmdutil.App, file *loginfile.File) (string, error) {

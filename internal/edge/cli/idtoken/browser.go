@@ -24,12 +24,20 @@ import (
 // browserTimeout is how long a person has to sign in.
 const browserTimeout = 10 * time.Minute
 
+// Grant is the result of a sign-in in a browser. Its code works once, for the swarm or for Redeem.
+type Grant struct {
+	Code *skepv1.AuthorizationCode
+
+	config      oauth2.Config
+	client      *http.Client
+	hasUserInfo bool
+}
+
 // FromBrowser has a person sign in at a provider, by the authorization code flow with PKCE. It passes the link to open,
-// and receives the redirect on loopback, which the caller closes. The result has the tokens, or the code if only the swarm
-// can redeem it.
+// and receives the redirect on loopback, which the caller closes.
 func FromBrowser(
 	ctx context.Context, p *skepv1.IdentityProvider, nonce string, loopback net.Listener, open func(string),
-) (*skepv1.SignInRequest, error) {
+) (*Grant, error) {
 	client := idp.NewClient(p)
 	provider, err := idp.Discover(ctx, client, p.GetIssuer())
 	if err != nil {
@@ -55,20 +63,22 @@ func FromBrowser(
 		return nil, err
 	}
 	code := &skepv1.AuthorizationCode{Code: query.Get("code"), Verifier: verifier, RedirectUri: config.RedirectURL}
-	if p.GetHasSecret() {
-		return &skepv1.SignInRequest{Code: code}, nil
-	}
-	tokens, err := config.Exchange(oidc.ClientContext(ctx, client), code.GetCode(), oauth2.VerifierOption(verifier))
+	return &Grant{Code: code, config: config, client: client, hasUserInfo: provider.UserInfoEndpoint() != ""}, nil
+}
+
+// Redeem exchanges the code of a public client, and returns a request with the tokens.
+func (g *Grant) Redeem(ctx context.Context) (*skepv1.SignInRequest, error) {
+	tokens, err := g.config.Exchange(oidc.ClientContext(ctx, g.client), g.Code.GetCode(), oauth2.VerifierOption(g.Code.GetVerifier()))
 	if err != nil {
 		return nil, fmt.Errorf("request the token: %#.300q: unless %s is a public client, have an admin add its secret with "+
-			"`skep sso add --replace --client-secret-file`, and write a new login file", err.Error(), p.GetClientId())
+			"`skep sso add --replace --client-secret-file`, and write a new login file", err.Error(), g.config.ClientID)
 	}
 	text, _ := tokens.Extra("id_token").(string)
 	req := new(skepv1.SignInRequest)
 	if req.Token, err = Read(strings.NewReader(text)); err != nil {
 		return nil, fmt.Errorf("read its ID token: %w", err)
 	}
-	if provider.UserInfoEndpoint() != "" && len(req.GetToken())+len(tokens.AccessToken) <= maxBytes {
+	if g.hasUserInfo && len(req.GetToken())+len(tokens.AccessToken) <= maxBytes {
 		req.AccessToken = tokens.AccessToken
 	}
 	return req, nil

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/oauth2"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/sim/fakeidp"
 )
 
@@ -46,7 +47,7 @@ func TestFromBrowser(t *testing.T) {
 			defer loopback.Close()
 			var browser sync.WaitGroup
 			defer browser.Wait()
-			req, err := FromBrowser(t.Context(), p.Spec("p", "skep"), "binding", loopback, func(link string) {
+			grant, err := FromBrowser(t.Context(), p.Spec("p", "skep"), "binding", loopback, func(link string) {
 				_, text, _ := strings.Cut(link, "?")
 				query, _ := url.ParseQuery(text)
 				p.Mux.HandleFunc("POST /token", func(w http.ResponseWriter, r *http.Request) {
@@ -62,6 +63,10 @@ func TestFromBrowser(t *testing.T) {
 					wantPage(t, query.Get("redirect_uri")+"?"+redirect+"&state="+query.Get("state"), http.StatusOK)
 				})
 			})
+			var req *skepv1.SignInRequest
+			if err == nil {
+				req, err = grant.Redeem(t.Context())
+			}
 			if !strings.Contains(fmt.Sprint(req.GetToken(), err), want) {
 				t.Errorf("got %q, %v, want %s", req, err, want)
 			}
