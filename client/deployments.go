@@ -26,6 +26,8 @@ type DeploymentRequest struct {
 	// ProtectJobs starts nothing while a job or migration of the stack is running; the response then names that service.
 	// Managers before Skep 1.1.0 ignore it.
 	ProtectJobs bool `json:",omitempty"`
+	// SummaryID is the ID under which the caller has called [Client.ReportDeployment], if any.
+	SummaryID string `json:",omitempty"`
 }
 
 // DeploymentService is a service of a deployment. Its networks, secrets and configs must exist.
@@ -75,4 +77,24 @@ func (c *Client) Deployment(ctx context.Context, req *skepv1.GetDeploymentReques
 func (c *Client) WatchDeployment(ctx context.Context, stack, id string) iter.Seq2[*skepv1.GetDeploymentResponse, error] {
 	path := "/stacks/" + url.PathEscape(stack) + "/deployments/" + url.PathEscape(id) + "/watch"
 	return stream[skepv1.GetDeploymentResponse](ctx, c, get(path, nil), "watch the deployment")
+}
+
+// ListDeployments returns the summaries of a stack's last deployments. For "", it returns the newest one of each stack.
+func (c *Client) ListDeployments(ctx context.Context, stack string) (*skepv1.ListDeploymentsResponse, error) {
+	return call[skepv1.ListDeploymentsResponse](ctx, c, get("/deployments", params(map[string]any{"stack": stack})))
+}
+
+// ReportDeployment creates or updates the summary of a deployment that the caller makes, and appends to its log.
+func (c *Client) ReportDeployment(ctx context.Context, req *skepv1.ReportDeploymentRequest) (*skepv1.ReportDeploymentResponse, error) {
+	return call[skepv1.ReportDeploymentResponse](ctx, c, post(summaryPath(req.GetStack(), req.GetId()), nil, req))
+}
+
+// DeploymentLog returns the summary and the log of a deployment.
+func (c *Client) DeploymentLog(ctx context.Context, req *skepv1.GetDeploymentLogRequest) (*skepv1.GetDeploymentLogResponse, error) {
+	query := params(map[string]any{"attempt": req.GetAttempt(), "offset": req.GetOffset()})
+	return call[skepv1.GetDeploymentLogResponse](ctx, c, get(summaryPath(req.GetStack(), req.GetId())+"/log", query))
+}
+
+func summaryPath(stack, id string) string {
+	return "/stacks/" + url.PathEscape(stack) + "/summaries/" + url.PathEscape(id)
 }

@@ -17,6 +17,11 @@ func (c *Client) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 	return call[skepv1.AddTargetResponse](ctx, c, post("/notifications", nil, req))
 }
 
+// UpdateTarget changes whether a target receives the verdicts of deployments.
+func (c *Client) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetRequest) (*skepv1.UpdateTargetResponse, error) {
+	return call[skepv1.UpdateTargetResponse](ctx, c, post("/notifications/"+url.PathEscape(req.GetName()), nil, req))
+}
+
 // RemoveTarget removes a target of notifications.
 func (c *Client) RemoveTarget(ctx context.Context, name string) (*skepv1.RemoveTargetResponse, error) {
 	return call[skepv1.RemoveTargetResponse](ctx, c, del("/notifications/"+url.PathEscape(name), nil))

@@ -98,7 +98,9 @@ type Deployment struct {
 	Digest  string             `protobuf:"bytes,10,opt,name=digest,proto3" json:"digest,omitempty"`
 	Options *DeploymentOptions `protobuf:"bytes,11,opt,name=options,proto3" json:"options,omitempty"`
 	// What it has reported so far.
-	Messages      []*DeploymentMessage `protobuf:"bytes,12,rep,name=messages,proto3" json:"messages,omitempty"`
+	Messages []*DeploymentMessage `protobuf:"bytes,12,rep,name=messages,proto3" json:"messages,omitempty"`
+	// If it has ended before it succeeded: CANCELED, REPLACED or TIMED_OUT, or unset for a failure. Requires feature level 21.
+	Stopped       DeploymentSummary_State `protobuf:"varint,13,opt,name=stopped,proto3,enum=skep.v1.DeploymentSummary_State" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +217,13 @@ func (x *Deployment) GetMessages() []*DeploymentMessage {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *Deployment) GetStopped() DeploymentSummary_State {
+	if x != nil {
+		return x.Stopped
+	}
+	return DeploymentSummary_STATE_UNSPECIFIED
 }
 
 // EndedDeployments is the payload of a resource of kind skep.ended-deployments, named skep.ended-deployments/STACK.
@@ -416,10 +425,12 @@ type DeploymentService struct {
 	Images []string `protobuf:"bytes,9,rep,name=images,proto3" json:"images,omitempty"`
 	// The local volumes and host directories of its first task, and its constraints. They guide the placement of the
 	// services before it.
-	Volumes       []string `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
-	Constraints   []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Volumes     []string `protobuf:"bytes,10,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	Constraints []string `protobuf:"bytes,11,rep,name=constraints,proto3" json:"constraints,omitempty"`
+	// True if its file sets update_config.failure_action. Requires feature level 21.
+	HasFailureAction bool `protobuf:"varint,12,opt,name=has_failure_action,json=hasFailureAction,proto3" json:"has_failure_action,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DeploymentService) Reset() {
@@ -529,6 +540,13 @@ func (x *DeploymentService) GetConstraints() []string {
 	return nil
 }
 
+func (x *DeploymentService) GetHasFailureAction() bool {
+	if x != nil {
+		return x.HasFailureAction
+	}
+	return false
+}
+
 type StartDeploymentRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -540,7 +558,9 @@ type StartDeploymentRequest struct {
 	Digest  string             `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	Options *DeploymentOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	// Start nothing while a job or migration of the stack is running. A leader before 1.1.0 ignores it.
-	ProtectJobs   bool `protobuf:"varint,6,opt,name=protect_jobs,json=protectJobs,proto3" json:"protect_jobs,omitempty"`
+	ProtectJobs bool `protobuf:"varint,6,opt,name=protect_jobs,json=protectJobs,proto3" json:"protect_jobs,omitempty"`
+	// The summary that the client reports to; empty if it has none.
+	SummaryId     string `protobuf:"bytes,7,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -617,6 +637,13 @@ func (x *StartDeploymentRequest) GetProtectJobs() bool {
 	return false
 }
 
+func (x *StartDeploymentRequest) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
+	}
+	return ""
+}
+
 type StartDeploymentResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the raft log at which the deployment was stored.
@@ -628,7 +655,9 @@ type StartDeploymentResponse struct {
 	// Warnings about its images.
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// If set, nothing was started, because of protect_jobs and this service.
-	RunningJob    string `protobuf:"bytes,5,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
+	RunningJob string `protobuf:"bytes,5,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
+	// The ID of its summary; empty if the swarm keeps none.
+	SummaryId     string `protobuf:"bytes,6,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +723,13 @@ func (x *StartDeploymentResponse) GetWarnings() []string {
 func (x *StartDeploymentResponse) GetRunningJob() string {
 	if x != nil {
 		return x.RunningJob
+	}
+	return ""
+}
+
+func (x *StartDeploymentResponse) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
 	}
 	return ""
 }
@@ -905,7 +941,7 @@ var File_skep_v1_deployments_proto protoreflect.FileDescriptor
 
 const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/people.proto\"\xc5\x03\n" +
+	"\x19skep/v1/deployments.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x14skep/v1/people.proto\"\x81\x04\n" +
 	"\n" +
 	"Deployment\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -920,7 +956,8 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x06digest\x18\n" +
 	" \x01(\tR\x06digest\x124\n" +
 	"\aoptions\x18\v \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x126\n" +
-	"\bmessages\x18\f \x03(\v2\x1a.skep.v1.DeploymentMessageR\bmessages\"I\n" +
+	"\bmessages\x18\f \x03(\v2\x1a.skep.v1.DeploymentMessageR\bmessages\x12:\n" +
+	"\astopped\x18\r \x01(\x0e2 .skep.v1.DeploymentSummary.StateR\astopped\"I\n" +
 	"\x10EndedDeployments\x125\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x13.skep.v1.DeploymentR\vdeployments\"\xaa\x01\n" +
 	"\x11DeploymentOptions\x12\x14\n" +
@@ -936,7 +973,7 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CHANGE\x10\x01\x12\x10\n" +
 	"\fKIND_WARNING\x10\x02\x12\x11\n" +
-	"\rKIND_PROGRESS\x10\x03\"\xdb\x02\n" +
+	"\rKIND_PROGRESS\x10\x03\"\x89\x03\n" +
 	"\x11DeploymentService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\n" +
@@ -953,14 +990,17 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x06images\x18\t \x03(\tR\x06images\x12\x18\n" +
 	"\avolumes\x18\n" +
 	" \x03(\tR\avolumes\x12 \n" +
-	"\vconstraints\x18\v \x03(\tR\vconstraints\"\xeb\x01\n" +
+	"\vconstraints\x18\v \x03(\tR\vconstraints\x12,\n" +
+	"\x12has_failure_action\x18\f \x01(\bR\x10hasFailureAction\"\x8a\x02\n" +
 	"\x16StartDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x126\n" +
 	"\bservices\x18\x02 \x03(\v2\x1a.skep.v1.DeploymentServiceR\bservices\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\tR\x06digest\x124\n" +
 	"\aoptions\x18\x05 \x01(\v2\x1a.skep.v1.DeploymentOptionsR\aoptions\x12!\n" +
-	"\fprotect_jobs\x18\x06 \x01(\bR\vprotectJobs\"\x9d\x01\n" +
+	"\fprotect_jobs\x18\x06 \x01(\bR\vprotectJobs\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\a \x01(\tR\tsummaryId\"\xbc\x01\n" +
 	"\x17StartDeploymentResponse\x12\x1d\n" +
 	"\n" +
 	"raft_index\x18\x01 \x01(\x04R\traftIndex\x12\x0e\n" +
@@ -968,7 +1008,9 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x06joined\x18\x03 \x01(\bR\x06joined\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12\x1f\n" +
 	"\vrunning_job\x18\x05 \x01(\tR\n" +
-	"runningJob\"V\n" +
+	"runningJob\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\x06 \x01(\tR\tsummaryId\"V\n" +
 	"\x14GetDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x18\n" +
@@ -981,13 +1023,19 @@ const file_skep_v1_deployments_proto_rawDesc = "" +
 	"\x17CancelDeploymentRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x1a\n" +
-	"\x18CancelDeploymentResponse2\xdd\x02\n" +
+	"\x18CancelDeploymentResponse2\xb6\x05\n" +
 	"\vDeployments\x12o\n" +
 	"\x0fStartDeployment\x12\x1f.skep.v1.StartDeploymentRequest\x1a .skep.v1.StartDeploymentResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12i\n" +
 	"\rGetDeployment\x12\x1d.skep.v1.GetDeploymentRequest\x1a\x1e.skep.v1.GetDeploymentResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12r\n" +
 	"\x10CancelDeployment\x12 .skep.v1.CancelDeploymentRequest\x1a!.skep.v1.CancelDeploymentResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12r\n" +
+	"\x10ReportDeployment\x12 .skep.v1.ReportDeploymentRequest\x1a!.skep.v1.ReportDeploymentResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x02 \x01\x12o\n" +
+	"\x0fListDeployments\x12\x1f.skep.v1.ListDeploymentsRequest\x1a .skep.v1.ListDeploymentsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12r\n" +
+	"\x10GetDeploymentLog\x12 .skep.v1.GetDeploymentLogRequest\x1a!.skep.v1.GetDeploymentLogResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
@@ -1019,7 +1067,14 @@ var file_skep_v1_deployments_proto_goTypes = []any{
 	(*CancelDeploymentResponse)(nil), // 11: skep.v1.CancelDeploymentResponse
 	(*Person)(nil),                   // 12: skep.v1.Person
 	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 14: google.protobuf.Duration
+	(DeploymentSummary_State)(0),     // 14: skep.v1.DeploymentSummary.State
+	(*durationpb.Duration)(nil),      // 15: google.protobuf.Duration
+	(*ReportDeploymentRequest)(nil),  // 16: skep.v1.ReportDeploymentRequest
+	(*ListDeploymentsRequest)(nil),   // 17: skep.v1.ListDeploymentsRequest
+	(*GetDeploymentLogRequest)(nil),  // 18: skep.v1.GetDeploymentLogRequest
+	(*ReportDeploymentResponse)(nil), // 19: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsResponse)(nil),  // 20: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogResponse)(nil), // 21: skep.v1.GetDeploymentLogResponse
 }
 var file_skep_v1_deployments_proto_depIdxs = []int32{
 	12, // 0: skep.v1.Deployment.person:type_name -> skep.v1.Person
@@ -1028,23 +1083,30 @@ var file_skep_v1_deployments_proto_depIdxs = []int32{
 	13, // 3: skep.v1.Deployment.ended:type_name -> google.protobuf.Timestamp
 	3,  // 4: skep.v1.Deployment.options:type_name -> skep.v1.DeploymentOptions
 	4,  // 5: skep.v1.Deployment.messages:type_name -> skep.v1.DeploymentMessage
-	1,  // 6: skep.v1.EndedDeployments.deployments:type_name -> skep.v1.Deployment
-	14, // 7: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
-	0,  // 8: skep.v1.DeploymentMessage.kind:type_name -> skep.v1.DeploymentMessage.Kind
-	5,  // 9: skep.v1.StartDeploymentRequest.services:type_name -> skep.v1.DeploymentService
-	3,  // 10: skep.v1.StartDeploymentRequest.options:type_name -> skep.v1.DeploymentOptions
-	1,  // 11: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
-	6,  // 12: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
-	8,  // 13: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
-	10, // 14: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
-	7,  // 15: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
-	9,  // 16: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
-	11, // 17: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
-	15, // [15:18] is the sub-list for method output_type
-	12, // [12:15] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	14, // 6: skep.v1.Deployment.stopped:type_name -> skep.v1.DeploymentSummary.State
+	1,  // 7: skep.v1.EndedDeployments.deployments:type_name -> skep.v1.Deployment
+	15, // 8: skep.v1.DeploymentOptions.timeout:type_name -> google.protobuf.Duration
+	0,  // 9: skep.v1.DeploymentMessage.kind:type_name -> skep.v1.DeploymentMessage.Kind
+	5,  // 10: skep.v1.StartDeploymentRequest.services:type_name -> skep.v1.DeploymentService
+	3,  // 11: skep.v1.StartDeploymentRequest.options:type_name -> skep.v1.DeploymentOptions
+	1,  // 12: skep.v1.GetDeploymentResponse.deployment:type_name -> skep.v1.Deployment
+	6,  // 13: skep.v1.Deployments.StartDeployment:input_type -> skep.v1.StartDeploymentRequest
+	8,  // 14: skep.v1.Deployments.GetDeployment:input_type -> skep.v1.GetDeploymentRequest
+	10, // 15: skep.v1.Deployments.CancelDeployment:input_type -> skep.v1.CancelDeploymentRequest
+	16, // 16: skep.v1.Deployments.ReportDeployment:input_type -> skep.v1.ReportDeploymentRequest
+	17, // 17: skep.v1.Deployments.ListDeployments:input_type -> skep.v1.ListDeploymentsRequest
+	18, // 18: skep.v1.Deployments.GetDeploymentLog:input_type -> skep.v1.GetDeploymentLogRequest
+	7,  // 19: skep.v1.Deployments.StartDeployment:output_type -> skep.v1.StartDeploymentResponse
+	9,  // 20: skep.v1.Deployments.GetDeployment:output_type -> skep.v1.GetDeploymentResponse
+	11, // 21: skep.v1.Deployments.CancelDeployment:output_type -> skep.v1.CancelDeploymentResponse
+	19, // 22: skep.v1.Deployments.ReportDeployment:output_type -> skep.v1.ReportDeploymentResponse
+	20, // 23: skep.v1.Deployments.ListDeployments:output_type -> skep.v1.ListDeploymentsResponse
+	21, // 24: skep.v1.Deployments.GetDeploymentLog:output_type -> skep.v1.GetDeploymentLogResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deployments_proto_init() }
@@ -1053,6 +1115,7 @@ func file_skep_v1_deployments_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_deploymentrecords_proto_init()
 	file_skep_v1_people_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

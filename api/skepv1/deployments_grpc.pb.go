@@ -24,6 +24,9 @@ const (
 	Deployments_StartDeployment_FullMethodName  = "/skep.v1.Deployments/StartDeployment"
 	Deployments_GetDeployment_FullMethodName    = "/skep.v1.Deployments/GetDeployment"
 	Deployments_CancelDeployment_FullMethodName = "/skep.v1.Deployments/CancelDeployment"
+	Deployments_ReportDeployment_FullMethodName = "/skep.v1.Deployments/ReportDeployment"
+	Deployments_ListDeployments_FullMethodName  = "/skep.v1.Deployments/ListDeployments"
+	Deployments_GetDeploymentLog_FullMethodName = "/skep.v1.Deployments/GetDeploymentLog"
 )
 
 // DeploymentsClient is the client API for Deployments service.
@@ -37,6 +40,12 @@ type DeploymentsClient interface {
 	GetDeployment(ctx context.Context, in *GetDeploymentRequest, opts ...grpc.CallOption) (*GetDeploymentResponse, error)
 	// CancelDeployment removes the running or failed deployment of a stack, if it has one.
 	CancelDeployment(ctx context.Context, in *CancelDeploymentRequest, opts ...grpc.CallOption) (*CancelDeploymentResponse, error)
+	// ReportDeployment creates or updates the summary of a deployment that the caller makes, and appends to its log.
+	ReportDeployment(ctx context.Context, in *ReportDeploymentRequest, opts ...grpc.CallOption) (*ReportDeploymentResponse, error)
+	// ListDeployments returns the summaries of the last deployments.
+	ListDeployments(ctx context.Context, in *ListDeploymentsRequest, opts ...grpc.CallOption) (*ListDeploymentsResponse, error)
+	// GetDeploymentLog returns the log of a deployment, from whichever manager has it.
+	GetDeploymentLog(ctx context.Context, in *GetDeploymentLogRequest, opts ...grpc.CallOption) (*GetDeploymentLogResponse, error)
 }
 
 type deploymentsClient struct {
@@ -77,6 +86,36 @@ func (c *deploymentsClient) CancelDeployment(ctx context.Context, in *CancelDepl
 	return out, nil
 }
 
+func (c *deploymentsClient) ReportDeployment(ctx context.Context, in *ReportDeploymentRequest, opts ...grpc.CallOption) (*ReportDeploymentResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportDeploymentResponse)
+	err := c.cc.Invoke(ctx, Deployments_ReportDeployment_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *deploymentsClient) ListDeployments(ctx context.Context, in *ListDeploymentsRequest, opts ...grpc.CallOption) (*ListDeploymentsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDeploymentsResponse)
+	err := c.cc.Invoke(ctx, Deployments_ListDeployments_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *deploymentsClient) GetDeploymentLog(ctx context.Context, in *GetDeploymentLogRequest, opts ...grpc.CallOption) (*GetDeploymentLogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetDeploymentLogResponse)
+	err := c.cc.Invoke(ctx, Deployments_GetDeploymentLog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DeploymentsServer is the server API for Deployments service.
 // All implementations must embed UnimplementedDeploymentsServer
 // for forward compatibility.
@@ -88,6 +127,12 @@ type DeploymentsServer interface {
 	GetDeployment(context.Context, *GetDeploymentRequest) (*GetDeploymentResponse, error)
 	// CancelDeployment removes the running or failed deployment of a stack, if it has one.
 	CancelDeployment(context.Context, *CancelDeploymentRequest) (*CancelDeploymentResponse, error)
+	// ReportDeployment creates or updates the summary of a deployment that the caller makes, and appends to its log.
+	ReportDeployment(context.Context, *ReportDeploymentRequest) (*ReportDeploymentResponse, error)
+	// ListDeployments returns the summaries of the last deployments.
+	ListDeployments(context.Context, *ListDeploymentsRequest) (*ListDeploymentsResponse, error)
+	// GetDeploymentLog returns the log of a deployment, from whichever manager has it.
+	GetDeploymentLog(context.Context, *GetDeploymentLogRequest) (*GetDeploymentLogResponse, error)
 	mustEmbedUnimplementedDeploymentsServer()
 }
 
@@ -106,6 +151,15 @@ func (UnimplementedDeploymentsServer) GetDeployment(context.Context, *GetDeploym
 }
 func (UnimplementedDeploymentsServer) CancelDeployment(context.Context, *CancelDeploymentRequest) (*CancelDeploymentResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelDeployment not implemented")
+}
+func (UnimplementedDeploymentsServer) ReportDeployment(context.Context, *ReportDeploymentRequest) (*ReportDeploymentResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportDeployment not implemented")
+}
+func (UnimplementedDeploymentsServer) ListDeployments(context.Context, *ListDeploymentsRequest) (*ListDeploymentsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListDeployments not implemented")
+}
+func (UnimplementedDeploymentsServer) GetDeploymentLog(context.Context, *GetDeploymentLogRequest) (*GetDeploymentLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDeploymentLog not implemented")
 }
 func (UnimplementedDeploymentsServer) mustEmbedUnimplementedDeploymentsServer() {}
 func (UnimplementedDeploymentsServer) testEmbeddedByValue()                     {}
@@ -182,6 +236,60 @@ func _Deployments_CancelDeployment_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Deployments_ReportDeployment_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReportDeploymentRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DeploymentsServer).ReportDeployment(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Deployments_ReportDeployment_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DeploymentsServer).ReportDeployment(ctx, req.(*ReportDeploymentRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Deployments_ListDeployments_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDeploymentsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DeploymentsServer).ListDeployments(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Deployments_ListDeployments_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DeploymentsServer).ListDeployments(ctx, req.(*ListDeploymentsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Deployments_GetDeploymentLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetDeploymentLogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DeploymentsServer).GetDeploymentLog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Deployments_GetDeploymentLog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DeploymentsServer).GetDeploymentLog(ctx, req.(*GetDeploymentLogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Deployments_ServiceDesc is the grpc.ServiceDesc for Deployments service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +308,18 @@ var Deployments_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelDeployment",
 			Handler:    _Deployments_CancelDeployment_Handler,
+		},
+		{
+			MethodName: "ReportDeployment",
+			Handler:    _Deployments_ReportDeployment_Handler,
+		},
+		{
+			MethodName: "ListDeployments",
+			Handler:    _Deployments_ListDeployments_Handler,
+		},
+		{
+			MethodName: "GetDeploymentLog",
+			Handler:    _Deployments_GetDeploymentLog_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -143,7 +143,7 @@ func (x ControlGitRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Action.Descriptor instead.
 func (ControlGitRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12, 0}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type ControlGitRequest_Hold int32
@@ -192,7 +192,7 @@ func (x ControlGitRequest_Hold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Hold.Descriptor instead.
 func (ControlGitRequest_Hold) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12, 1}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17, 1}
 }
 
 // GitSource says what a stack is deployed from.
@@ -370,7 +370,18 @@ type GitRecord struct {
 	// Identifies the held content that an operator has accepted, until it is deployed.
 	Accepted string `protobuf:"bytes,11,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	// Counts the requests for a plan.
-	PlanRequest   uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
+	PlanRequest uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
+	// The SHA-256 of the webhook's secret, in hexadecimal; empty without a webhook.
+	HookDigest string `protobuf:"bytes,13,opt,name=hook_digest,json=hookDigest,proto3" json:"hook_digest,omitempty"`
+	// Counts the checks that the webhook has requested. Unlike sync, they retry nothing.
+	Wakes uint64 `protobuf:"varint,14,opt,name=wakes,proto3" json:"wakes,omitempty"`
+	// Roll back the stateless services of a failed commit.
+	RollsBack bool `protobuf:"varint,15,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
+	// Deployments by hand ask first.
+	Protect bool `protobuf:"varint,16,opt,name=protect,proto3" json:"protect,omitempty"`
+	// The last request in sync that applies the variables to a commit that has been deployed, and that commit.
+	ApplySync     uint64     `protobuf:"varint,17,opt,name=apply_sync,json=applySync,proto3" json:"apply_sync,omitempty"`
+	ApplyCommit   *GitCommit `protobuf:"bytes,18,opt,name=apply_commit,json=applyCommit,proto3" json:"apply_commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -489,6 +500,48 @@ func (x *GitRecord) GetPlanRequest() uint64 {
 	return 0
 }
 
+func (x *GitRecord) GetHookDigest() string {
+	if x != nil {
+		return x.HookDigest
+	}
+	return ""
+}
+
+func (x *GitRecord) GetWakes() uint64 {
+	if x != nil {
+		return x.Wakes
+	}
+	return 0
+}
+
+func (x *GitRecord) GetRollsBack() bool {
+	if x != nil {
+		return x.RollsBack
+	}
+	return false
+}
+
+func (x *GitRecord) GetProtect() bool {
+	if x != nil {
+		return x.Protect
+	}
+	return false
+}
+
+func (x *GitRecord) GetApplySync() uint64 {
+	if x != nil {
+		return x.ApplySync
+	}
+	return 0
+}
+
+func (x *GitRecord) GetApplyCommit() *GitCommit {
+	if x != nil {
+		return x.ApplyCommit
+	}
+	return nil
+}
+
 // GitCommit describes a commit.
 type GitCommit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -586,7 +639,11 @@ type GitStatus struct {
 	// The running job or migration for whose end head waits.
 	BlockedBy string `protobuf:"bytes,18,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
 	// The last plan that was requested.
-	Plan          *GitPlan `protobuf:"bytes,19,opt,name=plan,proto3" json:"plan,omitempty"`
+	Plan *GitPlan `protobuf:"bytes,19,opt,name=plan,proto3" json:"plan,omitempty"`
+	// The ID of the DeploymentSummary of attempted.
+	SummaryId string `protobuf:"bytes,20,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	// The outcome of the last request to apply the variables.
+	Apply         *GitApply `protobuf:"bytes,21,opt,name=apply,proto3" json:"apply,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -754,6 +811,92 @@ func (x *GitStatus) GetPlan() *GitPlan {
 	return nil
 }
 
+func (x *GitStatus) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
+	}
+	return ""
+}
+
+func (x *GitStatus) GetApply() *GitApply {
+	if x != nil {
+		return x.Apply
+	}
+	return nil
+}
+
+// GitApply describes the deployment of an earlier commit with the current variables.
+type GitApply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The GitRecord.apply_sync that it answers.
+	Request uint64 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
+	// The ID of its DeploymentSummary.
+	SummaryId string `protobuf:"bytes,2,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	// False while it runs.
+	Ended         bool   `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`
+	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GitApply) Reset() {
+	*x = GitApply{}
+	mi := &file_skep_v1_git_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GitApply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GitApply) ProtoMessage() {}
+
+func (x *GitApply) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GitApply.ProtoReflect.Descriptor instead.
+func (*GitApply) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GitApply) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+func (x *GitApply) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
+	}
+	return ""
+}
+
+func (x *GitApply) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *GitApply) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // GitPlan says what the deployment of a commit would do.
 type GitPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -774,7 +917,7 @@ type GitPlan struct {
 
 func (x *GitPlan) Reset() {
 	*x = GitPlan{}
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +929,7 @@ func (x *GitPlan) String() string {
 func (*GitPlan) ProtoMessage() {}
 
 func (x *GitPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[4]
+	mi := &file_skep_v1_git_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +942,7 @@ func (x *GitPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitPlan.ProtoReflect.Descriptor instead.
 func (*GitPlan) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GitPlan) GetRequest() uint64 {
@@ -864,7 +1007,7 @@ type GitOrder struct {
 
 func (x *GitOrder) Reset() {
 	*x = GitOrder{}
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +1019,7 @@ func (x *GitOrder) String() string {
 func (*GitOrder) ProtoMessage() {}
 
 func (x *GitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[5]
+	mi := &file_skep_v1_git_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +1032,7 @@ func (x *GitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitOrder.ProtoReflect.Descriptor instead.
 func (*GitOrder) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GitOrder) GetRecord() *GitRecord {
@@ -955,14 +1098,18 @@ type GitInfo struct {
 	// True if commits that would hide data are held.
 	Hold bool `protobuf:"varint,11,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The last request for a plan. It is complete once status.plan.request has reached it.
-	PlanRequest   uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
+	PlanRequest uint64 `protobuf:"varint,12,opt,name=plan_request,json=planRequest,proto3" json:"plan_request,omitempty"`
+	HasHook     bool   `protobuf:"varint,13,opt,name=has_hook,json=hasHook,proto3" json:"has_hook,omitempty"`
+	// As in GitRecord.
+	RollsBack     bool `protobuf:"varint,14,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
+	Protect       bool `protobuf:"varint,15,opt,name=protect,proto3" json:"protect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitInfo) Reset() {
 	*x = GitInfo{}
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1121,7 @@ func (x *GitInfo) String() string {
 func (*GitInfo) ProtoMessage() {}
 
 func (x *GitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[6]
+	mi := &file_skep_v1_git_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1134,7 @@ func (x *GitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitInfo.ProtoReflect.Descriptor instead.
 func (*GitInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GitInfo) GetSource() *GitSource {
@@ -1074,6 +1221,27 @@ func (x *GitInfo) GetPlanRequest() uint64 {
 	return 0
 }
 
+func (x *GitInfo) GetHasHook() bool {
+	if x != nil {
+		return x.HasHook
+	}
+	return false
+}
+
+func (x *GitInfo) GetRollsBack() bool {
+	if x != nil {
+		return x.RollsBack
+	}
+	return false
+}
+
+func (x *GitInfo) GetProtect() bool {
+	if x != nil {
+		return x.Protect
+	}
+	return false
+}
+
 type ListGitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for all stacks.
@@ -1084,7 +1252,7 @@ type ListGitRequest struct {
 
 func (x *ListGitRequest) Reset() {
 	*x = ListGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1264,7 @@ func (x *ListGitRequest) String() string {
 func (*ListGitRequest) ProtoMessage() {}
 
 func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[7]
+	mi := &file_skep_v1_git_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1277,7 @@ func (x *ListGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitRequest.ProtoReflect.Descriptor instead.
 func (*ListGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListGitRequest) GetStack() string {
@@ -1128,7 +1296,7 @@ type ListGitResponse struct {
 
 func (x *ListGitResponse) Reset() {
 	*x = ListGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1308,7 @@ func (x *ListGitResponse) String() string {
 func (*ListGitResponse) ProtoMessage() {}
 
 func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[8]
+	mi := &file_skep_v1_git_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1321,7 @@ func (x *ListGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGitResponse.ProtoReflect.Descriptor instead.
 func (*ListGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListGitResponse) GetStacks() []*GitInfo {
@@ -1169,14 +1337,17 @@ type PutGitRequest struct {
 	// Empty keeps the stored token, if the URL is the same.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// Pause the stack, so that the plan can be reviewed first. It has no effect if the job is too old to plan.
-	Pause         bool `protobuf:"varint,3,opt,name=pause,proto3" json:"pause,omitempty"`
+	Pause bool `protobuf:"varint,3,opt,name=pause,proto3" json:"pause,omitempty"`
+	// As in GitRecord. If unset, an existing connection keeps its setting, and a new one gets it.
+	RollsBack     *bool `protobuf:"varint,4,opt,name=rolls_back,json=rollsBack,proto3,oneof" json:"rolls_back,omitempty"`
+	Protect       *bool `protobuf:"varint,5,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutGitRequest) Reset() {
 	*x = PutGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1359,7 @@ func (x *PutGitRequest) String() string {
 func (*PutGitRequest) ProtoMessage() {}
 
 func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[9]
+	mi := &file_skep_v1_git_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1372,7 @@ func (x *PutGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutGitRequest.ProtoReflect.Descriptor instead.
 func (*PutGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PutGitRequest) GetSource() *GitSource {
@@ -1225,6 +1396,215 @@ func (x *PutGitRequest) GetPause() bool {
 	return false
 }
 
+func (x *PutGitRequest) GetRollsBack() bool {
+	if x != nil && x.RollsBack != nil {
+		return *x.RollsBack
+	}
+	return false
+}
+
+func (x *PutGitRequest) GetProtect() bool {
+	if x != nil && x.Protect != nil {
+		return *x.Protect
+	}
+	return false
+}
+
+type SetGitHookRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// As in GitRecord.hook_digest. The secret itself stays with the caller.
+	Digest        string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGitHookRequest) Reset() {
+	*x = SetGitHookRequest{}
+	mi := &file_skep_v1_git_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGitHookRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGitHookRequest) ProtoMessage() {}
+
+func (x *SetGitHookRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGitHookRequest.ProtoReflect.Descriptor instead.
+func (*SetGitHookRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SetGitHookRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *SetGitHookRequest) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+type SetGitHookResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL of the webhook, without its secret.
+	Url           string   `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGitHookResponse) Reset() {
+	*x = SetGitHookResponse{}
+	mi := &file_skep_v1_git_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGitHookResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGitHookResponse) ProtoMessage() {}
+
+func (x *SetGitHookResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGitHookResponse.ProtoReflect.Descriptor instead.
+func (*SetGitHookResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SetGitHookResponse) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *SetGitHookResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+type WakeGitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// As in GitRecord.hook_digest.
+	Digest        string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WakeGitRequest) Reset() {
+	*x = WakeGitRequest{}
+	mi := &file_skep_v1_git_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WakeGitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WakeGitRequest) ProtoMessage() {}
+
+func (x *WakeGitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WakeGitRequest.ProtoReflect.Descriptor instead.
+func (*WakeGitRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WakeGitRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *WakeGitRequest) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
+type WakeGitResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WakeGitResponse) Reset() {
+	*x = WakeGitResponse{}
+	mi := &file_skep_v1_git_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WakeGitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WakeGitResponse) ProtoMessage() {}
+
+func (x *WakeGitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WakeGitResponse.ProtoReflect.Descriptor instead.
+func (*WakeGitResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
+}
+
 type RemoveGitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1234,7 +1614,7 @@ type RemoveGitRequest struct {
 
 func (x *RemoveGitRequest) Reset() {
 	*x = RemoveGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1626,7 @@ func (x *RemoveGitRequest) String() string {
 func (*RemoveGitRequest) ProtoMessage() {}
 
 func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[10]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1639,7 @@ func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveGitRequest) GetStack() string {
@@ -1277,7 +1657,7 @@ type RemoveGitResponse struct {
 
 func (x *RemoveGitResponse) Reset() {
 	*x = RemoveGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1289,7 +1669,7 @@ func (x *RemoveGitResponse) String() string {
 func (*RemoveGitResponse) ProtoMessage() {}
 
 func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1302,7 +1682,7 @@ func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
 }
 
 type ControlGitRequest struct {
@@ -1314,14 +1694,21 @@ type ControlGitRequest struct {
 	// Request a plan, in place of the action.
 	Plan bool `protobuf:"varint,4,opt,name=plan,proto3" json:"plan,omitempty"`
 	// Change whether commits that would hide data are held, in place of the action.
-	Hold          ControlGitRequest_Hold `protobuf:"varint,5,opt,name=hold,proto3,enum=skep.v1.ControlGitRequest_Hold" json:"hold,omitempty"`
+	Hold ControlGitRequest_Hold `protobuf:"varint,5,opt,name=hold,proto3,enum=skep.v1.ControlGitRequest_Hold" json:"hold,omitempty"`
+	// Deploy the commit that runs with the current variables, in place of the action.
+	ApplyVariables bool `protobuf:"varint,6,opt,name=apply_variables,json=applyVariables,proto3" json:"apply_variables,omitempty"`
+	// Change these settings of GitRecord, in place of the action.
+	RollsBack *bool `protobuf:"varint,7,opt,name=rolls_back,json=rollsBack,proto3,oneof" json:"rolls_back,omitempty"`
+	Protect   *bool `protobuf:"varint,8,opt,name=protect,proto3,oneof" json:"protect,omitempty"`
+	// With accept, the ID of the commit whose warning the user has seen. The request fails if another one is held.
+	HeldCommit    string `protobuf:"bytes,9,opt,name=held_commit,json=heldCommit,proto3" json:"held_commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ControlGitRequest) Reset() {
 	*x = ControlGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1720,7 @@ func (x *ControlGitRequest) String() string {
 func (*ControlGitRequest) ProtoMessage() {}
 
 func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1733,7 @@ func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlGitRequest.ProtoReflect.Descriptor instead.
 func (*ControlGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ControlGitRequest) GetStack() string {
@@ -1384,6 +1771,34 @@ func (x *ControlGitRequest) GetHold() ControlGitRequest_Hold {
 	return ControlGitRequest_HOLD_UNCHANGED
 }
 
+func (x *ControlGitRequest) GetApplyVariables() bool {
+	if x != nil {
+		return x.ApplyVariables
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetRollsBack() bool {
+	if x != nil && x.RollsBack != nil {
+		return *x.RollsBack
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetProtect() bool {
+	if x != nil && x.Protect != nil {
+		return *x.Protect
+	}
+	return false
+}
+
+func (x *ControlGitRequest) GetHeldCommit() string {
+	if x != nil {
+		return x.HeldCommit
+	}
+	return ""
+}
+
 type ReportGitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1394,7 +1809,7 @@ type ReportGitRequest struct {
 
 func (x *ReportGitRequest) Reset() {
 	*x = ReportGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1821,7 @@ func (x *ReportGitRequest) String() string {
 func (*ReportGitRequest) ProtoMessage() {}
 
 func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1834,7 @@ func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitRequest.ProtoReflect.Descriptor instead.
 func (*ReportGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReportGitRequest) GetStack() string {
@@ -1444,7 +1859,7 @@ type ReportGitResponse struct {
 
 func (x *ReportGitResponse) Reset() {
 	*x = ReportGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1871,7 @@ func (x *ReportGitResponse) String() string {
 func (*ReportGitResponse) ProtoMessage() {}
 
 func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1884,7 @@ func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitResponse.ProtoReflect.Descriptor instead.
 func (*ReportGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
 }
 
 // StackVariables is the payload of a resource of kind skep.variables, named skep.variables/STACK.
@@ -1486,7 +1901,7 @@ type StackVariables struct {
 
 func (x *StackVariables) Reset() {
 	*x = StackVariables{}
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1913,7 @@ func (x *StackVariables) String() string {
 func (*StackVariables) ProtoMessage() {}
 
 func (x *StackVariables) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1926,7 @@ func (x *StackVariables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackVariables.ProtoReflect.Descriptor instead.
 func (*StackVariables) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StackVariables) GetStack() string {
@@ -1549,7 +1964,7 @@ type VariableAuthor struct {
 
 func (x *VariableAuthor) Reset() {
 	*x = VariableAuthor{}
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1561,7 +1976,7 @@ func (x *VariableAuthor) String() string {
 func (*VariableAuthor) ProtoMessage() {}
 
 func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1574,7 +1989,7 @@ func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
 func (*VariableAuthor) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VariableAuthor) GetUser() string {
@@ -1610,7 +2025,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +2037,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +2050,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -1667,7 +2082,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +2094,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +2107,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -1738,7 +2153,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +2165,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +2178,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -1805,7 +2220,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2232,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2245,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -1866,7 +2281,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1878,7 +2293,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1891,7 +2306,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -1927,7 +2342,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
 	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
-	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xfd\x02\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xc3\x04\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -1945,11 +2360,20 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x04hold\x18\n" +
 	" \x01(\bR\x04hold\x12\x1a\n" +
 	"\baccepted\x18\v \x01(\tR\baccepted\x12!\n" +
-	"\fplan_request\x18\f \x01(\x04R\vplanRequest\"M\n" +
+	"\fplan_request\x18\f \x01(\x04R\vplanRequest\x12\x1f\n" +
+	"\vhook_digest\x18\r \x01(\tR\n" +
+	"hookDigest\x12\x14\n" +
+	"\x05wakes\x18\x0e \x01(\x04R\x05wakes\x12\x1d\n" +
+	"\n" +
+	"rolls_back\x18\x0f \x01(\bR\trollsBack\x12\x18\n" +
+	"\aprotect\x18\x10 \x01(\bR\aprotect\x12\x1d\n" +
+	"\n" +
+	"apply_sync\x18\x11 \x01(\x04R\tapplySync\x125\n" +
+	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\"M\n" +
 	"\tGitCommit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
-	"\x06author\x18\x03 \x01(\tR\x06author\"\xb4\x06\n" +
+	"\x06author\x18\x03 \x01(\tR\x06author\"\xfc\x06\n" +
 	"\tGitStatus\x12\x16\n" +
 	"\x06synced\x18\x01 \x01(\x04R\x06synced\x12&\n" +
 	"\x04head\x18\x02 \x01(\v2\x12.skep.v1.GitCommitR\x04head\x120\n" +
@@ -1975,7 +2399,10 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\breplaced\x18\x11 \x01(\v2\x12.skep.v1.GitCommitR\breplaced\x12\x1d\n" +
 	"\n" +
 	"blocked_by\x18\x12 \x01(\tR\tblockedBy\x12$\n" +
-	"\x04plan\x18\x13 \x01(\v2\x10.skep.v1.GitPlanR\x04plan\"_\n" +
+	"\x04plan\x18\x13 \x01(\v2\x10.skep.v1.GitPlanR\x04plan\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\x14 \x01(\tR\tsummaryId\x12'\n" +
+	"\x05apply\x18\x15 \x01(\v2\x11.skep.v1.GitApplyR\x05apply\"_\n" +
 	"\x05State\x12\b\n" +
 	"\x04NONE\x10\x00\x12\r\n" +
 	"\tDEPLOYING\x10\x01\x12\f\n" +
@@ -1984,7 +2411,13 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x06FAILED\x10\x03\x12\f\n" +
 	"\bRETRYING\x10\x04\x12\b\n" +
 	"\x04HELD\x10\x05\x12\v\n" +
-	"\aWAITING\x10\x06\"\xe3\x01\n" +
+	"\aWAITING\x10\x06\"o\n" +
+	"\bGitApply\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\x02 \x01(\tR\tsummaryId\x12\x14\n" +
+	"\x05ended\x18\x03 \x01(\bR\x05ended\x12\x14\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xe3\x01\n" +
 	"\aGitPlan\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12*\n" +
 	"\x06commit\x18\x02 \x01(\v2\x12.skep.v1.GitCommitR\x06commit\x12\x12\n" +
@@ -1999,7 +2432,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\fnode_version\x18\x04 \x01(\tR\vnodeVersion\x12\x14\n" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x1f\n" +
 	"\vrunning_job\x18\x06 \x01(\tR\n" +
-	"runningJob\"\xe3\x02\n" +
+	"runningJob\"\xb7\x03\n" +
 	"\aGitInfo\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x1d\n" +
 	"\n" +
@@ -2014,24 +2447,50 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\tjob_error\x18\n" +
 	" \x01(\tR\bjobError\x12\x12\n" +
 	"\x04hold\x18\v \x01(\bR\x04hold\x12!\n" +
-	"\fplan_request\x18\f \x01(\x04R\vplanRequest\"&\n" +
+	"\fplan_request\x18\f \x01(\x04R\vplanRequest\x12\x19\n" +
+	"\bhas_hook\x18\r \x01(\bR\ahasHook\x12\x1d\n" +
+	"\n" +
+	"rolls_back\x18\x0e \x01(\bR\trollsBack\x12\x18\n" +
+	"\aprotect\x18\x0f \x01(\bR\aprotect\"&\n" +
 	"\x0eListGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\";\n" +
 	"\x0fListGitResponse\x12(\n" +
-	"\x06stacks\x18\x01 \x03(\v2\x10.skep.v1.GitInfoR\x06stacks\"l\n" +
+	"\x06stacks\x18\x01 \x03(\v2\x10.skep.v1.GitInfoR\x06stacks\"\xca\x01\n" +
 	"\rPutGitRequest\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x14\n" +
-	"\x05pause\x18\x03 \x01(\bR\x05pause\"(\n" +
+	"\x05pause\x18\x03 \x01(\bR\x05pause\x12\"\n" +
+	"\n" +
+	"rolls_back\x18\x04 \x01(\bH\x00R\trollsBack\x88\x01\x01\x12\x1d\n" +
+	"\aprotect\x18\x05 \x01(\bH\x01R\aprotect\x88\x01\x01B\r\n" +
+	"\v_rolls_backB\n" +
+	"\n" +
+	"\b_protect\"A\n" +
+	"\x11SetGitHookRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"B\n" +
+	"\x12SetGitHookResponse\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\">\n" +
+	"\x0eWakeGitRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\tR\x06digest\"\x11\n" +
+	"\x0fWakeGitResponse\"(\n" +
 	"\x10RemoveGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x13\n" +
-	"\x11RemoveGitResponse\"\xb2\x02\n" +
+	"\x11RemoveGitResponse\"\xda\x03\n" +
 	"\x11ControlGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x129\n" +
 	"\x06action\x18\x02 \x01(\x0e2!.skep.v1.ControlGitRequest.ActionR\x06action\x12\x16\n" +
 	"\x06accept\x18\x03 \x01(\bR\x06accept\x12\x12\n" +
 	"\x04plan\x18\x04 \x01(\bR\x04plan\x123\n" +
-	"\x04hold\x18\x05 \x01(\x0e2\x1f.skep.v1.ControlGitRequest.HoldR\x04hold\"4\n" +
+	"\x04hold\x18\x05 \x01(\x0e2\x1f.skep.v1.ControlGitRequest.HoldR\x04hold\x12'\n" +
+	"\x0fapply_variables\x18\x06 \x01(\bR\x0eapplyVariables\x12\"\n" +
+	"\n" +
+	"rolls_back\x18\a \x01(\bH\x00R\trollsBack\x88\x01\x01\x12\x1d\n" +
+	"\aprotect\x18\b \x01(\bH\x01R\aprotect\x88\x01\x01\x12\x1f\n" +
+	"\vheld_commit\x18\t \x01(\tR\n" +
+	"heldCommit\"4\n" +
 	"\x06Action\x12\b\n" +
 	"\x04SYNC\x10\x00\x12\t\n" +
 	"\x05FORCE\x10\x01\x12\t\n" +
@@ -2041,7 +2500,10 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x04Hold\x12\x12\n" +
 	"\x0eHOLD_UNCHANGED\x10\x00\x12\v\n" +
 	"\aHOLD_ON\x10\x01\x12\f\n" +
-	"\bHOLD_OFF\x10\x02\"T\n" +
+	"\bHOLD_OFF\x10\x02B\r\n" +
+	"\v_rolls_backB\n" +
+	"\n" +
+	"\b_protect\"T\n" +
 	"\x10ReportGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12*\n" +
 	"\x06status\x18\x02 \x01(\v2\x12.skep.v1.GitStatusR\x06status\"\x13\n" +
@@ -2082,7 +2544,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\x14SetVariablesResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
-	"\aadopted\x18\x02 \x03(\tR\aadopted2\xbe\x03\n" +
+	"\aadopted\x18\x02 \x03(\tR\aadopted2\xf3\x04\n" +
 	"\x03Git\x12W\n" +
 	"\aListGit\x12\x17.skep.v1.ListGitRequest\x1a\x18.skep.v1.ListGitResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12K\n" +
@@ -2092,7 +2554,12 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\rswarm-manager\x18\x03\x12U\n" +
 	"\n" +
 	"ControlGit\x12\x1a.skep.v1.ControlGitRequest\x1a\x10.skep.v1.GitInfo\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x02 \x01\x12]\n" +
+	"\rswarm-manager\x18\x02 \x01\x12^\n" +
+	"\n" +
+	"SetGitHook\x12\x1a.skep.v1.SetGitHookRequest\x1a\x1b.skep.v1.SetGitHookResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12S\n" +
+	"\aWakeGit\x12\x17.skep.v1.WakeGitRequest\x1a\x18.skep.v1.WakeGitResponse\"\x15ʮ\xee\x98\x02\x0f\n" +
+	"\rswarm-manager\x12]\n" +
 	"\tReportGit\x12\x19.skep.v1.ReportGitRequest\x1a\x1a.skep.v1.ReportGitResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x012\xde\x01\n" +
 	"\tVariables\x12i\n" +
@@ -2114,7 +2581,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -2123,81 +2590,92 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*GitRecord)(nil),             // 4: skep.v1.GitRecord
 	(*GitCommit)(nil),             // 5: skep.v1.GitCommit
 	(*GitStatus)(nil),             // 6: skep.v1.GitStatus
-	(*GitPlan)(nil),               // 7: skep.v1.GitPlan
-	(*GitOrder)(nil),              // 8: skep.v1.GitOrder
-	(*GitInfo)(nil),               // 9: skep.v1.GitInfo
-	(*ListGitRequest)(nil),        // 10: skep.v1.ListGitRequest
-	(*ListGitResponse)(nil),       // 11: skep.v1.ListGitResponse
-	(*PutGitRequest)(nil),         // 12: skep.v1.PutGitRequest
-	(*RemoveGitRequest)(nil),      // 13: skep.v1.RemoveGitRequest
-	(*RemoveGitResponse)(nil),     // 14: skep.v1.RemoveGitResponse
-	(*ControlGitRequest)(nil),     // 15: skep.v1.ControlGitRequest
-	(*ReportGitRequest)(nil),      // 16: skep.v1.ReportGitRequest
-	(*ReportGitResponse)(nil),     // 17: skep.v1.ReportGitResponse
-	(*StackVariables)(nil),        // 18: skep.v1.StackVariables
-	(*VariableAuthor)(nil),        // 19: skep.v1.VariableAuthor
-	(*ListVariablesRequest)(nil),  // 20: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 21: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 22: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 23: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 24: skep.v1.SetVariablesResponse
-	nil,                           // 25: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 26: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 27: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 28: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
-	(*Warning)(nil),               // 30: skep.v1.Warning
-	(*StackGrant)(nil),            // 31: skep.v1.StackGrant
+	(*GitApply)(nil),              // 7: skep.v1.GitApply
+	(*GitPlan)(nil),               // 8: skep.v1.GitPlan
+	(*GitOrder)(nil),              // 9: skep.v1.GitOrder
+	(*GitInfo)(nil),               // 10: skep.v1.GitInfo
+	(*ListGitRequest)(nil),        // 11: skep.v1.ListGitRequest
+	(*ListGitResponse)(nil),       // 12: skep.v1.ListGitResponse
+	(*PutGitRequest)(nil),         // 13: skep.v1.PutGitRequest
+	(*SetGitHookRequest)(nil),     // 14: skep.v1.SetGitHookRequest
+	(*SetGitHookResponse)(nil),    // 15: skep.v1.SetGitHookResponse
+	(*WakeGitRequest)(nil),        // 16: skep.v1.WakeGitRequest
+	(*WakeGitResponse)(nil),       // 17: skep.v1.WakeGitResponse
+	(*RemoveGitRequest)(nil),      // 18: skep.v1.RemoveGitRequest
+	(*RemoveGitResponse)(nil),     // 19: skep.v1.RemoveGitResponse
+	(*ControlGitRequest)(nil),     // 20: skep.v1.ControlGitRequest
+	(*ReportGitRequest)(nil),      // 21: skep.v1.ReportGitRequest
+	(*ReportGitResponse)(nil),     // 22: skep.v1.ReportGitResponse
+	(*StackVariables)(nil),        // 23: skep.v1.StackVariables
+	(*VariableAuthor)(nil),        // 24: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 25: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 26: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 27: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 28: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 29: skep.v1.SetVariablesResponse
+	nil,                           // 30: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 31: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 32: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
+	(*Warning)(nil),               // 35: skep.v1.Warning
+	(*StackGrant)(nil),            // 36: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	28, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	28, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	33, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	33, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
-	5,  // 4: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
-	5,  // 5: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
-	5,  // 6: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
-	0,  // 7: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	29, // 8: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	30, // 9: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
-	5,  // 10: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
-	7,  // 11: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
-	5,  // 12: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	30, // 13: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	31, // 14: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
-	4,  // 15: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
-	3,  // 16: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
-	6,  // 17: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
-	9,  // 18: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
-	3,  // 19: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
-	1,  // 20: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
-	2,  // 21: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
-	6,  // 22: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	25, // 23: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	26, // 24: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	18, // 25: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	22, // 26: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	27, // 27: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	19, // 28: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	10, // 29: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	12, // 30: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	13, // 31: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	15, // 32: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	16, // 33: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	20, // 34: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	23, // 35: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	11, // 36: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	9,  // 37: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	14, // 38: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	9,  // 39: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	17, // 40: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	21, // 41: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	24, // 42: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	5,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
+	5,  // 5: skep.v1.GitStatus.head:type_name -> skep.v1.GitCommit
+	5,  // 6: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
+	5,  // 7: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
+	0,  // 8: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
+	34, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	35, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	5,  // 11: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
+	8,  // 12: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
+	7,  // 13: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
+	5,  // 14: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
+	35, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	36, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	4,  // 17: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
+	3,  // 18: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
+	6,  // 19: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
+	10, // 20: skep.v1.ListGitResponse.stacks:type_name -> skep.v1.GitInfo
+	3,  // 21: skep.v1.PutGitRequest.source:type_name -> skep.v1.GitSource
+	1,  // 22: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
+	2,  // 23: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
+	6,  // 24: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
+	30, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	31, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	23, // 27: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	27, // 28: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	32, // 29: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	24, // 30: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	11, // 31: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	13, // 32: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	18, // 33: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	20, // 34: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	14, // 35: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	16, // 36: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	21, // 37: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	25, // 38: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	28, // 39: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	12, // 40: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	10, // 41: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	19, // 42: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	10, // 43: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	15, // 44: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	17, // 45: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	22, // 46: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	26, // 47: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	29, // 48: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	40, // [40:49] is the sub-list for method output_type
+	31, // [31:40] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -2208,13 +2686,15 @@ func file_skep_v1_git_proto_init() {
 	file_skep_v1_access_proto_init()
 	file_skep_v1_consent_proto_init()
 	file_skep_v1_plan_proto_init()
+	file_skep_v1_git_proto_msgTypes[10].OneofWrappers = []any{}
+	file_skep_v1_git_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   25,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

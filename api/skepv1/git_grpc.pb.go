@@ -26,6 +26,8 @@ const (
 	Git_PutGit_FullMethodName     = "/skep.v1.Git/PutGit"
 	Git_RemoveGit_FullMethodName  = "/skep.v1.Git/RemoveGit"
 	Git_ControlGit_FullMethodName = "/skep.v1.Git/ControlGit"
+	Git_SetGitHook_FullMethodName = "/skep.v1.Git/SetGitHook"
+	Git_WakeGit_FullMethodName    = "/skep.v1.Git/WakeGit"
 	Git_ReportGit_FullMethodName  = "/skep.v1.Git/ReportGit"
 )
 
@@ -41,6 +43,10 @@ type GitClient interface {
 	RemoveGit(ctx context.Context, in *RemoveGitRequest, opts ...grpc.CallOption) (*RemoveGitResponse, error)
 	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
 	ControlGit(ctx context.Context, in *ControlGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
+	// SetGitHook replaces or removes the webhook of a stack.
+	SetGitHook(ctx context.Context, in *SetGitHookRequest, opts ...grpc.CallOption) (*SetGitHookResponse, error)
+	// WakeGit has the job of a stack check its branch soon. A manager calls it for a request to the stack's webhook.
+	WakeGit(ctx context.Context, in *WakeGitRequest, opts ...grpc.CallOption) (*WakeGitResponse, error)
 	// ReportGit stores a status. Only the task of the stack's job may call it.
 	ReportGit(ctx context.Context, in *ReportGitRequest, opts ...grpc.CallOption) (*ReportGitResponse, error)
 }
@@ -93,6 +99,26 @@ func (c *gitClient) ControlGit(ctx context.Context, in *ControlGitRequest, opts 
 	return out, nil
 }
 
+func (c *gitClient) SetGitHook(ctx context.Context, in *SetGitHookRequest, opts ...grpc.CallOption) (*SetGitHookResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetGitHookResponse)
+	err := c.cc.Invoke(ctx, Git_SetGitHook_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *gitClient) WakeGit(ctx context.Context, in *WakeGitRequest, opts ...grpc.CallOption) (*WakeGitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WakeGitResponse)
+	err := c.cc.Invoke(ctx, Git_WakeGit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *gitClient) ReportGit(ctx context.Context, in *ReportGitRequest, opts ...grpc.CallOption) (*ReportGitResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportGitResponse)
@@ -115,6 +141,10 @@ type GitServer interface {
 	RemoveGit(context.Context, *RemoveGitRequest) (*RemoveGitResponse, error)
 	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
 	ControlGit(context.Context, *ControlGitRequest) (*GitInfo, error)
+	// SetGitHook replaces or removes the webhook of a stack.
+	SetGitHook(context.Context, *SetGitHookRequest) (*SetGitHookResponse, error)
+	// WakeGit has the job of a stack check its branch soon. A manager calls it for a request to the stack's webhook.
+	WakeGit(context.Context, *WakeGitRequest) (*WakeGitResponse, error)
 	// ReportGit stores a status. Only the task of the stack's job may call it.
 	ReportGit(context.Context, *ReportGitRequest) (*ReportGitResponse, error)
 	mustEmbedUnimplementedGitServer()
@@ -138,6 +168,12 @@ func (UnimplementedGitServer) RemoveGit(context.Context, *RemoveGitRequest) (*Re
 }
 func (UnimplementedGitServer) ControlGit(context.Context, *ControlGitRequest) (*GitInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method ControlGit not implemented")
+}
+func (UnimplementedGitServer) SetGitHook(context.Context, *SetGitHookRequest) (*SetGitHookResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetGitHook not implemented")
+}
+func (UnimplementedGitServer) WakeGit(context.Context, *WakeGitRequest) (*WakeGitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method WakeGit not implemented")
 }
 func (UnimplementedGitServer) ReportGit(context.Context, *ReportGitRequest) (*ReportGitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportGit not implemented")
@@ -235,6 +271,42 @@ func _Git_ControlGit_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Git_SetGitHook_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetGitHookRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GitServer).SetGitHook(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Git_SetGitHook_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GitServer).SetGitHook(ctx, req.(*SetGitHookRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Git_WakeGit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(WakeGitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GitServer).WakeGit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Git_WakeGit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GitServer).WakeGit(ctx, req.(*WakeGitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Git_ReportGit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ReportGitRequest)
 	if err := dec(in); err != nil {
@@ -275,6 +347,14 @@ var Git_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ControlGit",
 			Handler:    _Git_ControlGit_Handler,
+		},
+		{
+			MethodName: "SetGitHook",
+			Handler:    _Git_SetGitHook_Handler,
+		},
+		{
+			MethodName: "WakeGit",
+			Handler:    _Git_WakeGit_Handler,
 		},
 		{
 			MethodName: "ReportGit",

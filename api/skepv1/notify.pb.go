@@ -38,7 +38,9 @@ type NotifyTarget struct {
 	// Signs the messages with HMAC-SHA256. The format json requires it.
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	// The leader requests this URL every minute.
-	HeartbeatUrl  string `protobuf:"bytes,6,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"`
+	HeartbeatUrl string `protobuf:"bytes,6,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"`
+	// Also announce the verdict of each deployment. If unset, a new target gets them once the swarm has feature level 21.
+	Deployments   *bool `protobuf:"varint,7,opt,name=deployments,proto3,oneof" json:"deployments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +115,13 @@ func (x *NotifyTarget) GetHeartbeatUrl() string {
 		return x.HeartbeatUrl
 	}
 	return ""
+}
+
+func (x *NotifyTarget) GetDeployments() bool {
+	if x != nil && x.Deployments != nil {
+		return *x.Deployments
+	}
+	return false
 }
 
 // NotifyRecord is the payload of a resource of kind skep.notify, named skep.notify/NAME. No API returns it.
@@ -367,7 +376,9 @@ type NotificationItem struct {
 	// A command that fixes or diagnoses it.
 	Command string `protobuf:"bytes,5,opt,name=command,proto3" json:"command,omitempty"`
 	// Stable identifiers, one for each affected object. A resolution has the keys of its problem.
-	Keys          []string `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []string `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
+	// The page of the web UI that has the details, if that has a name.
+	Url           string `protobuf:"bytes,7,opt,name=url,proto3" json:"url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,6 +453,13 @@ func (x *NotificationItem) GetKeys() []string {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *NotificationItem) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
 }
 
 type AddTargetRequest struct {
@@ -524,6 +542,95 @@ func (*AddTargetResponse) Descriptor() ([]byte, []int) {
 	return file_skep_v1_notify_proto_rawDescGZIP(), []int{6}
 }
 
+type UpdateTargetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// As in NotifyTarget.
+	Deployments   bool `protobuf:"varint,2,opt,name=deployments,proto3" json:"deployments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateTargetRequest) Reset() {
+	*x = UpdateTargetRequest{}
+	mi := &file_skep_v1_notify_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateTargetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateTargetRequest) ProtoMessage() {}
+
+func (x *UpdateTargetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateTargetRequest.ProtoReflect.Descriptor instead.
+func (*UpdateTargetRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *UpdateTargetRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpdateTargetRequest) GetDeployments() bool {
+	if x != nil {
+		return x.Deployments
+	}
+	return false
+}
+
+type UpdateTargetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateTargetResponse) Reset() {
+	*x = UpdateTargetResponse{}
+	mi := &file_skep_v1_notify_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateTargetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateTargetResponse) ProtoMessage() {}
+
+func (x *UpdateTargetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateTargetResponse.ProtoReflect.Descriptor instead.
+func (*UpdateTargetResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{8}
+}
+
 type ListTargetsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -532,7 +639,7 @@ type ListTargetsRequest struct {
 
 func (x *ListTargetsRequest) Reset() {
 	*x = ListTargetsRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[7]
+	mi := &file_skep_v1_notify_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +651,7 @@ func (x *ListTargetsRequest) String() string {
 func (*ListTargetsRequest) ProtoMessage() {}
 
 func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[7]
+	mi := &file_skep_v1_notify_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +664,7 @@ func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsRequest.ProtoReflect.Descriptor instead.
 func (*ListTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{9}
 }
 
 type ListTargetsResponse struct {
@@ -569,7 +676,7 @@ type ListTargetsResponse struct {
 
 func (x *ListTargetsResponse) Reset() {
 	*x = ListTargetsResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[8]
+	mi := &file_skep_v1_notify_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +688,7 @@ func (x *ListTargetsResponse) String() string {
 func (*ListTargetsResponse) ProtoMessage() {}
 
 func (x *ListTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[8]
+	mi := &file_skep_v1_notify_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +701,7 @@ func (x *ListTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsResponse.ProtoReflect.Descriptor instead.
 func (*ListTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListTargetsResponse) GetTargets() []*TargetInfo {
@@ -616,14 +723,16 @@ type TargetInfo struct {
 	Queued  uint32 `protobuf:"varint,5,opt,name=queued,proto3" json:"queued,omitempty"`
 	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// Why the last message or heartbeat was not accepted.
-	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// True if it receives the verdicts of deployments.
+	Deployments   bool `protobuf:"varint,8,opt,name=deployments,proto3" json:"deployments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TargetInfo) Reset() {
 	*x = TargetInfo{}
-	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	mi := &file_skep_v1_notify_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +744,7 @@ func (x *TargetInfo) String() string {
 func (*TargetInfo) ProtoMessage() {}
 
 func (x *TargetInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	mi := &file_skep_v1_notify_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +757,7 @@ func (x *TargetInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetInfo.ProtoReflect.Descriptor instead.
 func (*TargetInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TargetInfo) GetName() string {
@@ -700,6 +809,13 @@ func (x *TargetInfo) GetError() string {
 	return ""
 }
 
+func (x *TargetInfo) GetDeployments() bool {
+	if x != nil {
+		return x.Deployments
+	}
+	return false
+}
+
 type RemoveTargetRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -709,7 +825,7 @@ type RemoveTargetRequest struct {
 
 func (x *RemoveTargetRequest) Reset() {
 	*x = RemoveTargetRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	mi := &file_skep_v1_notify_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +837,7 @@ func (x *RemoveTargetRequest) String() string {
 func (*RemoveTargetRequest) ProtoMessage() {}
 
 func (x *RemoveTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	mi := &file_skep_v1_notify_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +850,7 @@ func (x *RemoveTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTargetRequest.ProtoReflect.Descriptor instead.
 func (*RemoveTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveTargetRequest) GetName() string {
@@ -752,7 +868,7 @@ type RemoveTargetResponse struct {
 
 func (x *RemoveTargetResponse) Reset() {
 	*x = RemoveTargetResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[11]
+	mi := &file_skep_v1_notify_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +880,7 @@ func (x *RemoveTargetResponse) String() string {
 func (*RemoveTargetResponse) ProtoMessage() {}
 
 func (x *RemoveTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[11]
+	mi := &file_skep_v1_notify_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +893,7 @@ func (x *RemoveTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTargetResponse.ProtoReflect.Descriptor instead.
 func (*RemoveTargetResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{13}
 }
 
 type TestTargetRequest struct {
@@ -789,7 +905,7 @@ type TestTargetRequest struct {
 
 func (x *TestTargetRequest) Reset() {
 	*x = TestTargetRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[12]
+	mi := &file_skep_v1_notify_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +917,7 @@ func (x *TestTargetRequest) String() string {
 func (*TestTargetRequest) ProtoMessage() {}
 
 func (x *TestTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[12]
+	mi := &file_skep_v1_notify_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +930,7 @@ func (x *TestTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestTargetRequest.ProtoReflect.Descriptor instead.
 func (*TestTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TestTargetRequest) GetName() string {
@@ -832,7 +948,7 @@ type TestTargetResponse struct {
 
 func (x *TestTargetResponse) Reset() {
 	*x = TestTargetResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[13]
+	mi := &file_skep_v1_notify_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +960,7 @@ func (x *TestTargetResponse) String() string {
 func (*TestTargetResponse) ProtoMessage() {}
 
 func (x *TestTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[13]
+	mi := &file_skep_v1_notify_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,21 +973,23 @@ func (x *TestTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestTargetResponse.ProtoReflect.Descriptor instead.
 func (*TestTargetResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{15}
 }
 
 var File_skep_v1_notify_proto protoreflect.FileDescriptor
 
 const file_skep_v1_notify_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/notify.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xaa\x01\n" +
+	"\x14skep/v1/notify.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe1\x01\n" +
 	"\fNotifyTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
 	"\x03url\x18\x02 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x16\n" +
 	"\x06format\x18\x03 \x01(\tR\x06format\x12\x16\n" +
 	"\x06stacks\x18\x04 \x03(\tR\x06stacks\x12\x15\n" +
 	"\x03key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x03key\x12(\n" +
-	"\rheartbeat_url\x18\x06 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\"\xa3\x03\n" +
+	"\rheartbeat_url\x18\x06 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\x12%\n" +
+	"\vdeployments\x18\a \x01(\bH\x00R\vdeployments\x88\x01\x01B\x0e\n" +
+	"\f_deployments\"\xa3\x03\n" +
 	"\fNotifyRecord\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.NotifyTargetR\x06target\x123\n" +
 	"\x04open\x18\x02 \x03(\v2\x1f.skep.v1.NotifyRecord.OpenEntryR\x04open\x12+\n" +
@@ -893,20 +1011,25 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\fNotification\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12/\n" +
-	"\x05items\x18\x03 \x03(\v2\x19.skep.v1.NotificationItemR\x05items\"\x9c\x01\n" +
+	"\x05items\x18\x03 \x03(\v2\x19.skep.v1.NotificationItemR\x05items\"\xae\x01\n" +
 	"\x10NotificationItem\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\tR\x06status\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x1a\n" +
 	"\bseverity\x18\x03 \x01(\tR\bseverity\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x18\n" +
 	"\acommand\x18\x05 \x01(\tR\acommand\x12\x12\n" +
-	"\x04keys\x18\x06 \x03(\tR\x04keys\"A\n" +
+	"\x04keys\x18\x06 \x03(\tR\x04keys\x12\x10\n" +
+	"\x03url\x18\a \x01(\tR\x03url\"A\n" +
 	"\x10AddTargetRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.NotifyTargetR\x06target\"\x13\n" +
-	"\x11AddTargetResponse\"\x14\n" +
+	"\x11AddTargetResponse\"K\n" +
+	"\x13UpdateTargetRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
+	"\vdeployments\x18\x02 \x01(\bR\vdeployments\"\x16\n" +
+	"\x14UpdateTargetResponse\"\x14\n" +
 	"\x12ListTargetsRequest\"D\n" +
 	"\x13ListTargetsResponse\x12-\n" +
-	"\atargets\x18\x01 \x03(\v2\x13.skep.v1.TargetInfoR\atargets\"\xb6\x01\n" +
+	"\atargets\x18\x01 \x03(\v2\x13.skep.v1.TargetInfoR\atargets\"\xd8\x01\n" +
 	"\n" +
 	"TargetInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
@@ -915,15 +1038,18 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\theartbeat\x18\x04 \x01(\bR\theartbeat\x12\x16\n" +
 	"\x06queued\x18\x05 \x01(\rR\x06queued\x12\x18\n" +
 	"\adropped\x18\x06 \x01(\x04R\adropped\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\")\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12 \n" +
+	"\vdeployments\x18\b \x01(\bR\vdeployments\")\n" +
 	"\x13RemoveTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14RemoveTargetResponse\"'\n" +
 	"\x11TestTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12TestTargetResponse2\x95\x03\n" +
+	"\x12TestTargetResponse2\xfb\x03\n" +
 	"\rNotifications\x12[\n" +
 	"\tAddTarget\x12\x19.skep.v1.AddTargetRequest\x1a\x1a.skep.v1.AddTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12d\n" +
+	"\fUpdateTarget\x12\x1c.skep.v1.UpdateTargetRequest\x1a\x1d.skep.v1.UpdateTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12a\n" +
 	"\vListTargets\x12\x1b.skep.v1.ListTargetsRequest\x1a\x1c.skep.v1.ListTargetsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12d\n" +
@@ -945,7 +1071,7 @@ func file_skep_v1_notify_proto_rawDescGZIP() []byte {
 	return file_skep_v1_notify_proto_rawDescData
 }
 
-var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_skep_v1_notify_proto_goTypes = []any{
 	(*NotifyTarget)(nil),          // 0: skep.v1.NotifyTarget
 	(*NotifyRecord)(nil),          // 1: skep.v1.NotifyRecord
@@ -954,37 +1080,41 @@ var file_skep_v1_notify_proto_goTypes = []any{
 	(*NotificationItem)(nil),      // 4: skep.v1.NotificationItem
 	(*AddTargetRequest)(nil),      // 5: skep.v1.AddTargetRequest
 	(*AddTargetResponse)(nil),     // 6: skep.v1.AddTargetResponse
-	(*ListTargetsRequest)(nil),    // 7: skep.v1.ListTargetsRequest
-	(*ListTargetsResponse)(nil),   // 8: skep.v1.ListTargetsResponse
-	(*TargetInfo)(nil),            // 9: skep.v1.TargetInfo
-	(*RemoveTargetRequest)(nil),   // 10: skep.v1.RemoveTargetRequest
-	(*RemoveTargetResponse)(nil),  // 11: skep.v1.RemoveTargetResponse
-	(*TestTargetRequest)(nil),     // 12: skep.v1.TestTargetRequest
-	(*TestTargetResponse)(nil),    // 13: skep.v1.TestTargetResponse
-	nil,                           // 14: skep.v1.NotifyRecord.OpenEntry
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*UpdateTargetRequest)(nil),   // 7: skep.v1.UpdateTargetRequest
+	(*UpdateTargetResponse)(nil),  // 8: skep.v1.UpdateTargetResponse
+	(*ListTargetsRequest)(nil),    // 9: skep.v1.ListTargetsRequest
+	(*ListTargetsResponse)(nil),   // 10: skep.v1.ListTargetsResponse
+	(*TargetInfo)(nil),            // 11: skep.v1.TargetInfo
+	(*RemoveTargetRequest)(nil),   // 12: skep.v1.RemoveTargetRequest
+	(*RemoveTargetResponse)(nil),  // 13: skep.v1.RemoveTargetResponse
+	(*TestTargetRequest)(nil),     // 14: skep.v1.TestTargetRequest
+	(*TestTargetResponse)(nil),    // 15: skep.v1.TestTargetResponse
+	nil,                           // 16: skep.v1.NotifyRecord.OpenEntry
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
 }
 var file_skep_v1_notify_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.NotifyRecord.target:type_name -> skep.v1.NotifyTarget
-	14, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
+	16, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
 	3,  // 2: skep.v1.NotifyRecord.queue:type_name -> skep.v1.Notification
-	15, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
-	15, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
-	15, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
+	17, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
+	17, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
+	17, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
 	4,  // 6: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
 	0,  // 7: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
-	9,  // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
+	11, // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
 	2,  // 9: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
 	5,  // 10: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
-	7,  // 11: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
-	10, // 12: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
-	12, // 13: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
-	6,  // 14: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
-	8,  // 15: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
-	11, // 16: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
-	13, // 17: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
+	7,  // 11: skep.v1.Notifications.UpdateTarget:input_type -> skep.v1.UpdateTargetRequest
+	9,  // 12: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
+	12, // 13: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
+	14, // 14: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
+	6,  // 15: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
+	8,  // 16: skep.v1.Notifications.UpdateTarget:output_type -> skep.v1.UpdateTargetResponse
+	10, // 17: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
+	13, // 18: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
+	15, // 19: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -996,13 +1126,14 @@ func file_skep_v1_notify_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_notify_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_notify_proto_rawDesc), len(file_skep_v1_notify_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

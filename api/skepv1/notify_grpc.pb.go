@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Notifications_AddTarget_FullMethodName    = "/skep.v1.Notifications/AddTarget"
+	Notifications_UpdateTarget_FullMethodName = "/skep.v1.Notifications/UpdateTarget"
 	Notifications_ListTargets_FullMethodName  = "/skep.v1.Notifications/ListTargets"
 	Notifications_RemoveTarget_FullMethodName = "/skep.v1.Notifications/RemoveTarget"
 	Notifications_TestTarget_FullMethodName   = "/skep.v1.Notifications/TestTarget"
@@ -34,6 +35,8 @@ const (
 type NotificationsClient interface {
 	// AddTarget stores a new target.
 	AddTarget(ctx context.Context, in *AddTargetRequest, opts ...grpc.CallOption) (*AddTargetResponse, error)
+	// UpdateTarget changes what a target receives.
+	UpdateTarget(ctx context.Context, in *UpdateTargetRequest, opts ...grpc.CallOption) (*UpdateTargetResponse, error)
 	// ListTargets describes the targets, without their URLs and keys.
 	ListTargets(ctx context.Context, in *ListTargetsRequest, opts ...grpc.CallOption) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
@@ -54,6 +57,16 @@ func (c *notificationsClient) AddTarget(ctx context.Context, in *AddTargetReques
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AddTargetResponse)
 	err := c.cc.Invoke(ctx, Notifications_AddTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *notificationsClient) UpdateTarget(ctx context.Context, in *UpdateTargetRequest, opts ...grpc.CallOption) (*UpdateTargetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateTargetResponse)
+	err := c.cc.Invoke(ctx, Notifications_UpdateTarget_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -96,6 +109,8 @@ func (c *notificationsClient) TestTarget(ctx context.Context, in *TestTargetRequ
 type NotificationsServer interface {
 	// AddTarget stores a new target.
 	AddTarget(context.Context, *AddTargetRequest) (*AddTargetResponse, error)
+	// UpdateTarget changes what a target receives.
+	UpdateTarget(context.Context, *UpdateTargetRequest) (*UpdateTargetResponse, error)
 	// ListTargets describes the targets, without their URLs and keys.
 	ListTargets(context.Context, *ListTargetsRequest) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
@@ -114,6 +129,9 @@ type UnimplementedNotificationsServer struct{}
 
 func (UnimplementedNotificationsServer) AddTarget(context.Context, *AddTargetRequest) (*AddTargetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddTarget not implemented")
+}
+func (UnimplementedNotificationsServer) UpdateTarget(context.Context, *UpdateTargetRequest) (*UpdateTargetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateTarget not implemented")
 }
 func (UnimplementedNotificationsServer) ListTargets(context.Context, *ListTargetsRequest) (*ListTargetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTargets not implemented")
@@ -159,6 +177,24 @@ func _Notifications_AddTarget_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NotificationsServer).AddTarget(ctx, req.(*AddTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Notifications_UpdateTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateTargetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NotificationsServer).UpdateTarget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Notifications_UpdateTarget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NotificationsServer).UpdateTarget(ctx, req.(*UpdateTargetRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -227,6 +263,10 @@ var Notifications_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AddTarget",
 			Handler:    _Notifications_AddTarget_Handler,
+		},
+		{
+			MethodName: "UpdateTarget",
+			Handler:    _Notifications_UpdateTarget_Handler,
 		},
 		{
 			MethodName: "ListTargets",

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skep-dev/skep/internal/control/deploylogs"
 	asked "github.com/skep-dev/skep/internal/control/load"
 	"github.com/skep-dev/skep/internal/control/sampler"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -91,6 +92,9 @@ func Run(ctx context.Context, cfg Config) error {
 		reach.Handler:     reach.Server(cfg.Engine, endpoints.Routes(), cfg.Version, cfg.Log),
 		reach.NodeHandler: reach.NodeServer(endpoints.ManagerRoutes(), cfg.Version, cfg.Log),
 
+		deploylogs.Handler: func(_ context.Context, c *tunnel.Conn) error {
+			return deploylogs.Serve(deploymentLogDir(cfg.DataRoot), c)
+		},
 		skepapi.AuditHandler: func(ctx context.Context, c *tunnel.Conn) error {
 			if front := started.Load(); front != nil {
 				return front.ServeAudit(ctx, c)

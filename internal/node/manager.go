@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +27,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/ca"
 	"github.com/skep-dev/skep/internal/control/certificates"
 	"github.com/skep-dev/skep/internal/control/copier"
+	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/dispatcher"
 	"github.com/skep-dev/skep/internal/control/eventlog"
 	"github.com/skep-dev/skep/internal/control/features"
@@ -74,10 +76,11 @@ type managerRole struct {
 	credential  string
 	backupStore backupstore.Store
 	// users follows the swarm's users in this manager's state until ctx ends; nil in tests that have none.
-	users      func(ctx context.Context)
-	notifier   *notifier.Notifier
-	events     *eventlog.Recorder
-	leaderless *leaderless
+	users          func(ctx context.Context)
+	notifier       *notifier.Notifier
+	deploymentLogs *deploylogs.Store
+	events         *eventlog.Recorder
+	leaderless     *leaderless
 	// registry holds the metrics of this role.
 	registry *prometheus.Registry
 
@@ -189,6 +192,7 @@ func (r *managerRole) register(m *member) {
 	scaler := autoscaler.New(autoscaler.Config{State: r.replica, Rounds: usage.Rounds(), Log: r.log, Registerer: registerer})
 	responses := usage.Responses()
 	status.Autoscaler, status.Responses = scaler, responses
+	r.deploymentLogs = &deploylogs.Store{NodeID: m.creds.NodeID(), Dir: deploymentLogDir(m.cfg.DataRoot), Reach: r.reach}
 	mover, backups := r.newVolumeControllers(m, tunnels)
 	status.Volumes = r.volumeDialer(tunnels)
 	leader := manager.New(manager.Config{
@@ -211,7 +215,7 @@ func (r *managerRole) register(m *member) {
 		api.RegisterLogsServer(s, broker)
 		features.Register(s, operations, features.Nodes{
 			Network: cmp.Or[wire.Network](m.cfg.Network, wire.TCP{}), UnlockVolumes: mover.Unlock, MeasureAnonymous: status.MeasureAnonymous,
-			Call: r.volumeDialer(tunnels).Call,
+			Call: r.volumeDialer(tunnels).Call, DeploymentLogs: r.deploymentLogs,
 		})
 		skepv1.RegisterTransfersServer(s, mover)
 		skepv1.RegisterVolumeBackupsServer(s, backups)
@@ -232,8 +236,13 @@ func (r *managerRole) register(m *member) {
 		responses.Run, mover.Run, backups.Run, r.events.Run,
 	}
 	if m.cfg.server != nil {
-		r.lead = append(r.lead, func(ctx context.Context) error { return m.cfg.server.RunDeployments(ctx, r.replica) })
+		r.lead = append(r.lead, func(ctx context.Context) error { return m.cfg.server.RunDeployments(ctx, r.replica, r.deploymentLogs) })
 	}
+}
+
+// deploymentLogDir returns the directory of the logs of deployments, which is removed when the node leaves its swarm.
+func deploymentLogDir(dataRoot string) string {
+	return filepath.Join(dataRoot, "swarm", "deployment-logs")
 }
 
 // reach opens a tunnel to a handler of a node.
@@ -281,6 +290,14 @@ func (r *managerRole) run(ctx context.Context) error {
 		select {
 		case <-r.replica.Ready():
 			r.events.Follow(ctx)
+		case <-ctx.Done():
+		}
+		return nil
+	})
+	group.Go(func() error {
+		select {
+		case <-r.replica.Ready():
+			r.deploymentLogs.Run(ctx, r.replica, r.log)
 		case <-ctx.Done():
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
 	"github.com/skep-dev/skep/internal/control/features/disks"
@@ -40,6 +41,7 @@ type Nodes struct {
 	UnlockVolumes    slotvolumes.Unlocker
 	MeasureAnonymous releases.Measurer
 	Call             hostpaths.Caller
+	DeploymentLogs   *deploylogs.Store
 }
 
 // Register adds the services to a gRPC server.
@@ -51,11 +53,13 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	}
 	history, volumes := releases.NewHistory(control), slotvolumes.New(state, rand.Reader, nodes.UnlockVolumes)
 	history.Plans.MeasureAnonymous, volumes.MeasureAnonymous = nodes.MeasureAnonymous, nodes.MeasureAnonymous
+	deployments := releases.NewDeployments(state, rand.Reader)
+	deployments.Logs = nodes.DeploymentLogs
 	api.RegisterControlServer(s, control)
 	api.RegisterWatchServer(s, ops.NewWatcher(state))
 	skepv1.RegisterConsentsServer(s, policies.NewConsents(state, rand.Reader))
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
-	skepv1.RegisterDeploymentsServer(s, releases.NewDeployments(state, rand.Reader))
+	skepv1.RegisterDeploymentsServer(s, deployments)
 	skepv1.RegisterDisksServer(s, disks.New(state, rand.Reader))
 	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)

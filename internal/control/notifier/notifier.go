@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -173,6 +174,11 @@ func (t *term) urgent(e model.Event) bool {
 		is, happened := event(e.New)
 		return happened && !maps.Equal(was.Subjects, is.Subjects)
 	}
+	if deployments.Histories().Concerns(e) {
+		old, _ := e.Old.(*api.Resource)
+		updated, _ := e.New.(*api.Resource)
+		return notify.HasNewVerdict(old, updated)
+	}
 	return runs.BeginsToFail(e)
 }
 
@@ -199,6 +205,9 @@ func (t *term) evaluate(ctx context.Context) error {
 			}
 			clock := t.cfg.Clock()
 			findings := append(notify.Findings(view, r.GetTarget(), problems[key]), notify.Outages(view, clock)...)
+			if r.GetTarget().GetDeployments() {
+				findings = append(findings, notify.Deployments(view, clock)...)
+			}
 			plan := notify.Decide(notify.View{Record: r, Findings: findings, Since: one.since, Clock: clock, NewID: newID}, t.evaluated)
 			if err := t.write(ctx, one, r, plan.Record); err != nil {
 				return err
@@ -211,14 +220,20 @@ func (t *term) evaluate(ctx context.Context) error {
 }
 
 // write replaces the record of a target, unless the target has been removed. Only this goroutine changes records,
-// except that a successful test clears a rejection.
+// except that a successful test clears a rejection, and that an admin may change the target, whose change then wins.
 func (t *term) write(ctx context.Context, one *target, old, updated *skepv1.NotifyRecord) error {
 	if proto.Equal(old, updated) {
 		return nil
 	}
 	_, err := t.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		if tx.Snapshot().Get(model.Resources, one.id) == nil {
+		resource, _ := tx.Snapshot().Get(model.Resources, one.id).(*api.Resource)
+		current := notify.Records().Decode(resource)
+		if current == nil {
 			return nil
+		}
+		if !proto.Equal(current.GetTarget(), updated.GetTarget()) {
+			updated.Target = current.GetTarget()
+			notify.StartDeployments(updated, tx.Snapshot(), tx.Now())
 		}
 		return notify.Records().Put(tx, rand.Reader, one.name, updated)
 	})

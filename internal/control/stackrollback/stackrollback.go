@@ -1,6 +1,6 @@
 // Package stackrollback runs on the leader, and rolls the services of a stack back after one with the label
-// skep.rollback=stack has failed its update. Package core/history decides which. The only state here is when each
-// such stack last changed, which a new leader measures again.
+// skep.rollback=stack has failed its update, or after a failed commit. Packages core/history and core/deployments decide
+// which. The only state here is when each stack with that label last changed, which a new leader measures again.
 package stackrollback
 
 import (
@@ -91,18 +91,22 @@ func (c Controller) rollBack(ctx context.Context, stack string) error {
 
 func returnCompanions(ctx context.Context, tx *store.Tx, stack string) error {
 	failed, others := history.Companions(tx.Snapshot(), stack)
-	for _, service := range others {
+	if err := history.EndRollback(tx, stack, ""); err != nil {
+		return err
+	}
+	return rollBackAll(ctx, tx, others, "the update of service "+model.NameOf(failed)+" failed")
+}
+
+// rollBackAll returns services to their previous specs, and ends the transaction.
+func rollBackAll(ctx context.Context, tx *store.Tx, services []*api.Service, why string) error {
+	for _, service := range services {
 		service = model.Clone(service)
-		cause := &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: "the update of service " + model.NameOf(failed) + " failed"}
-		if err := versions.RollBack(tx, service, cause); err != nil {
+		if err := versions.RollBack(tx, service, &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}); err != nil {
 			return err
 		}
 		if err := tx.Update(service); err != nil {
 			return err
 		}
-	}
-	if err := history.EndRollback(tx, stack, ""); err != nil {
-		return err
 	}
 	return txn.Admit(admission.Restoring(admission.SkipImageAccess(ctx)), tx, history.AutomaticRollback)
 }

@@ -72,9 +72,13 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	if err != nil {
 		return err
 	}
-	return history.Record(tx, history.Author{
+	err = history.Record(tx, history.Author{
 		Who: author, Deployment: deployment.GetDigest(), Message: deployment.GetOptions().GetMessage(), Restores: admission.IsRestoring(ctx),
 	})
+	if err != nil {
+		return err
+	}
+	return deployments.NoteRevision(tx, rand.Reader, deployment)
 }
 
 // New returns the scoped access to a replicated state.

@@ -19,7 +19,7 @@ const maxText = 2 << 10
 
 // StackOf returns the stack of a deployment's resource, or "" for a resource of another kind.
 func StackOf(r *api.Resource) string {
-	if r.GetKind() != model.DeploymentKind && r.GetKind() != model.EndedDeploymentsKind {
+	if r.GetKind() != model.DeploymentKind && r.GetKind() != model.EndedDeploymentsKind && r.GetKind() != model.DeploymentHistoryKind {
 		return ""
 	}
 	return strings.TrimPrefix(model.NameOf(r), r.GetKind()+"/")
@@ -164,6 +164,7 @@ func apply(tx *store.Tx, d *skepv1.Deployment, e model.Event, w Write) string {
 		return "rolled back service " + name
 	case e.Kind == model.Remove:
 		if own.GetName() != "" {
+			Stop(tx, d, Stopped)
 			Fail(tx, d, model.CallerName(w.Who)+" removed service "+name)
 		}
 		if !hasServices(tx.Snapshot(), d.GetStack()) {

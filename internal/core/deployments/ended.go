@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"cmp"
 	"io"
 	"time"
 
@@ -48,6 +49,13 @@ func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
 	}
 }
 
+// Stop notes that a running deployment, which may be nil, is about to end without a verdict on its services. The first state stays.
+func Stop(tx *store.Tx, d *skepv1.Deployment, state State) {
+	if d != nil && d.GetEnded() == nil && HasSummaries(tx.Snapshot()) {
+		d.Stopped = cmp.Or(d.GetStopped(), state)
+	}
+}
+
 // Succeed ends a deployment that has deployed all its services, and keeps only its result.
 func Succeed(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
 	var names []string
@@ -65,6 +73,9 @@ func Succeed(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
 func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, reason string) error {
 	if d == nil {
 		return nil
+	}
+	if reason != "" {
+		Stop(tx, d, Stopped)
 	}
 	Fail(tx, d, reason)
 	list := append(ended().Get(tx.Snapshot(), d.GetStack()).GetDeployments(), d)
@@ -92,7 +103,7 @@ func Expired(s *store.Snapshot, now time.Time, age time.Duration) (ids []string)
 			ids = append(ids, r.GetId())
 		}
 	}
-	return ids
+	return append(ids, expiredHistories(s, now, age)...)
 }
 
 // Expire removes the resources that are Expired.

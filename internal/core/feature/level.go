@@ -162,7 +162,7 @@ func Levels() []LevelSpec {
 		{Level: LevelStandby, Since: "0.30.0", Kinds: []string{model.StandbyKind}, Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.superseded_ids", "skep.v1.VolumeTransfer.standby", "skep.v1.VolumeTransfer.node_is_off",
 		}},
-		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{model.ProjectVolumeKind, model.ProviderSecretKind}, Settings: []protoreflect.FullName{
+		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{model.ProjectVolumeKind, model.ProviderSecretKind, model.DeploymentHistoryKind}, Settings: []protoreflect.FullName{
 			"skep.v1.GitSource.profiles", "skep.v1.GitRecord.hold", "skep.v1.GitRecord.accepted", "skep.v1.GitRecord.plan_request",
 			"skep.v1.GitStatus.warnings", "skep.v1.GitStatus.replaced", "skep.v1.GitStatus.blocked_by", "skep.v1.GitStatus.plan",
 			"skep.v1.PutGitRequest.pause", "skep.v1.ControlGitRequest.accept", "skep.v1.ControlGitRequest.plan", "skep.v1.ControlGitRequest.hold",
@@ -174,6 +174,11 @@ func Levels() []LevelSpec {
 			"skep.v1.HTTPSSettings.ui", "skep.v1.ServeUIRequest.ui", "skep.v1.SignInSession.browser", "skep.v1.UserCertificate.public",
 			"skep.v1.IdentityProvider.has_secret", "skep.v1.IdentityProvider.callback_port", "skep.v1.AddProviderRequest.client_secret",
 			"skep.v1.UserCertificate.other_hosts",
+			"skep.v1.GitRecord.hook_digest", "skep.v1.GitRecord.wakes", "skep.v1.GitRecord.rolls_back", "skep.v1.GitRecord.protect",
+			"skep.v1.GitRecord.apply_sync", "skep.v1.GitRecord.apply_commit", "skep.v1.GitStatus.summary_id", "skep.v1.GitStatus.apply",
+			"skep.v1.PutGitRequest.rolls_back", "skep.v1.PutGitRequest.protect", "skep.v1.ControlGitRequest.apply_variables",
+			"skep.v1.ControlGitRequest.rolls_back", "skep.v1.ControlGitRequest.protect", "skep.v1.ControlGitRequest.held_commit",
+			"skep.v1.NotifyTarget.deployments", "skep.v1.NotificationItem.url",
 		}},
 	}
 }

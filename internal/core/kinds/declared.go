@@ -37,6 +37,7 @@ func All() []Kind {
 		{model.StackKind, Stack, Viewers, SpecAdmitted, Listed, stackInLabel},
 		{model.DeploymentKind, Stack, Operators, SpecAdmitted, Listed, stackInKey},
 		{model.EndedDeploymentsKind, Stack, Operators, NoInput, Unlisted, stackInKey},
+		{model.DeploymentHistoryKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.LimitKind, Stack, Everyone, NoInput, Unlisted, nil},
 
 		// Services.

@@ -59,7 +59,16 @@ type Plan struct {
 
 // NewRecord returns the record of a new target. Events that have already happened are not announced.
 func NewRecord(t *skepv1.NotifyTarget, events []Finding) *skepv1.NotifyRecord {
-	r := &skepv1.NotifyRecord{Target: t, Open: map[string]*skepv1.Announcement{}}
+	r := &skepv1.NotifyRecord{Target: t}
+	skip(r, events)
+	return r
+}
+
+// skip marks events as announced.
+func skip(r *skepv1.NotifyRecord, events []Finding) {
+	if r.GetOpen() == nil {
+		r.Open = map[string]*skepv1.Announcement{}
+	}
 	for _, f := range events {
 		for key, subject := range f.Subjects {
 			if !f.Dormant {
@@ -67,7 +76,6 @@ func NewRecord(t *skepv1.NotifyTarget, events []Finding) *skepv1.NotifyRecord {
 			}
 		}
 	}
-	return r
 }
 
 // Decide queues a message about the changes that are due at now, which comes from the leader's monotonic clock.
@@ -152,7 +160,7 @@ func (p *Plan) takeDue(now time.Time) map[string]bool {
 func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, now time.Time) []*skepv1.NotificationItem {
 	var items []*skepv1.NotificationItem
 	for _, f := range findings {
-		item := &skepv1.NotificationItem{Status: Problem, Code: f.Code, Severity: f.Severity, Text: f.Text, Command: f.Command}
+		item := &skepv1.NotificationItem{Status: Problem, Code: f.Code, Severity: f.Severity, Text: f.Text, Command: f.Command, Url: f.URL}
 		if f.Event {
 			item.Status = Event
 		}
@@ -167,7 +175,9 @@ func announce(r *skepv1.NotifyRecord, findings []Finding, due map[string]bool, n
 				}
 				a.AnnouncedAt = timestamppb.New(now)
 			}
-			item.Keys = append(item.Keys, key)
+			if !f.OfDeployment || !r.GetTarget().GetDeployments() {
+				item.Keys = append(item.Keys, key)
+			}
 		}
 		if n := len(item.GetKeys()); n > 0 {
 			item.Keys = item.GetKeys()[:min(n, maxKeys)]

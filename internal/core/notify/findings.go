@@ -36,10 +36,13 @@ type Finding struct {
 	Severity string
 	Text     string
 	Command  string
+	URL      string
 	// Event is set for something that has happened and is not resolved. Urgent is set if it is announced at once.
 	Event, Urgent bool
 	// Dormant is set for an event that is not true at the moment, and must not be announced again when it is.
 	Dormant bool
+	// OfDeployment is set for an event that the verdict of a deployment covers. Targets that get those do not get the event.
+	OfDeployment bool
 }
 
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
@@ -56,6 +59,9 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 	for _, p := range problems {
 		if p.GetCode() == problemcode.NotifyFailing && slices.Contains(p.GetNames(), target.GetName()) {
 			continue // it would arrive when it is no longer true
+		}
+		if target.GetDeployments() && repeatsVerdict(s, p) {
+			continue
 		}
 		f := Finding{
 			Subjects: map[string]string{}, Code: p.GetCode(), Text: truncate(p.GetText(), maxText), Command: p.GetCommand(),
@@ -94,6 +100,7 @@ func Events(s *store.Snapshot) []Finding {
 		record := rollout.Of(s, service)
 		current := rollout.Current(record)
 		if f, ok := EventOf(service, current); ok {
+			f.OfDeployment = isOfDeployment(s, service, current)
 			list = append(list, f)
 		} else if rollout.HasCanaries(current) {
 			list = append(list, Finding{Subjects: eventKey(canaryCode, service, startOf(current)), Event: true, Dormant: true})
@@ -101,7 +108,9 @@ func Events(s *store.Snapshot) []Finding {
 		for _, r := range record.GetRollouts() {
 			overtaken := rollout.IsRollback(r) && (r != current || r.GetDismissed())
 			if overtaken && !workload.Muted(service) && recent(service, cmp.Or(r.GetTrigger().GetAt(), r.GetStarted())) {
-				list = append(list, event(service, r, rollbackCode, "skep explain"))
+				f := event(service, r, rollbackCode, "skep explain")
+				f.OfDeployment = isOfDeployment(s, service, r)
+				list = append(list, f)
 			}
 		}
 	}

@@ -33,6 +33,7 @@ type item struct {
 	Text     string   `json:"text"`
 	Command  string   `json:"command,omitempty"`
 	Keys     []string `json:"keys,omitempty"`
+	URL      string   `json:"url,omitempty"`
 }
 
 // Limits returns the lengths, in bytes, to which the text of a message is cut in successive attempts. The first is the
@@ -126,7 +127,7 @@ func Render(t *skepv1.NotifyTarget, swarmID string, n *skepv1.Notification) (hea
 	default:
 		m := message{ID: n.GetId(), Time: n.GetTime().AsTime().Format(time.RFC3339), Swarm: swarmID, Target: t.GetName(), Text: text}
 		for _, i := range n.GetItems() {
-			m.Items = append(m.Items, item{i.GetStatus(), i.GetCode(), i.GetSeverity(), i.GetText(), i.GetCommand(), i.GetKeys()})
+			m.Items = append(m.Items, item{i.GetStatus(), i.GetCode(), i.GetSeverity(), i.GetText(), i.GetCommand(), i.GetKeys(), i.GetUrl()})
 		}
 		body, _ = json.Marshal(m)
 	}
@@ -144,7 +145,9 @@ func Summary(t *skepv1.NotifyTarget, n *skepv1.Notification) string {
 	for _, i := range n.GetItems() {
 		word := cmp.Or(map[string]string{Problem: "Problem", Resolved: "Resolved"}[i.GetStatus()], "Event")
 		line := "[" + t.GetName() + "] " + word + ": " + i.GetText()
-		if i.GetCommand() != "" && !strings.Contains(i.GetText(), i.GetCommand()) {
+		if i.GetUrl() != "" {
+			line += ". " + i.GetUrl()
+		} else if i.GetCommand() != "" && !strings.Contains(i.GetText(), i.GetCommand()) {
 			line += ". Run `" + i.GetCommand() + "`"
 		}
 		lines = append(lines, printable.Text(line))

@@ -54,6 +54,20 @@ func NewMask(values map[string]string, public string) (m Mask) {
 	return m
 }
 
+// JoinMasks returns the mask that replaces what any of some masks does. The first one names a value that several have.
+func JoinMasks(masks []Mask) (m Mask) {
+	isKnown := map[string]bool{}
+	for _, other := range masks {
+		for _, p := range other.Patterns {
+			if !isKnown[p.Text] {
+				isKnown[p.Text], m.Patterns = true, append(m.Patterns, p)
+			}
+		}
+	}
+	slices.SortStableFunc(m.Patterns, func(a, b Pattern) int { return cmp.Compare(len(b.Text), len(a.Text)) })
+	return m
+}
+
 // isCommon reports whether a text is very short, a short number or a short word in lower case.
 func isCommon(text string) bool {
 	consistsOf := func(class func(rune) bool) bool { return strings.TrimFunc(text, class) == "" }

@@ -15,7 +15,7 @@ type group struct{ id, title, commands string }
 func groups() []group {
 	return []group{
 		{"everyday", "Everyday commands:", "deploy exec explain logs ls ps rm rollback status token ui up"},
-		{"releases", "Releases and jobs:", "git history load pause promote restart resume run runs scale"},
+		{"releases", "Releases and jobs:", "deployments git history load pause promote restart resume run runs scale"},
 		{"data", "Data, secrets and networks:", "backup cp env forward https net plugin registry secret volume"},
 		{"swarm", "Nodes and monitoring:", "ca disk drain events lock name nodes notify rebalance top unlock"},
 		{"access", "Users and rules:", "allow audit defaults disallow limit login policy sso team trust user whoami"},
@@ -49,7 +49,7 @@ func listCommandsFirst(root *cobra.Command) {
 			fmt.Fprintf(&b, "\n%s\n", g.Title)
 			for _, sub := range c.Commands() {
 				if sub.GroupID == g.ID {
-					fmt.Fprintf(&b, "  %-10s  %s\n", sub.Name(), sub.Short)
+					fmt.Fprintf(&b, "  %-11s  %s\n", sub.Name(), sub.Short)
 				}
 			}
 		}

@@ -91,7 +91,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 		service := &stack.Services[i]
 		service.LacksDotEnv, service.Warnings = env.services[service.Key].lacksDotEnv, env.services[service.Key].warnings
 	}
-	stack.Defaults, stack.Mask = s.defaults, s.mask(stack.Name)
+	stack.Defaults, stack.Mask, stack.LogMask = s.defaults, s.mask(stack.Name), s.logMask(stack)
 	stack.VariableUses = stack.variableUses(project, o, s.stored, env.trace.uses)
 	stack.Notes = slices.Concat(s.gaps.notes(s.heard, project), s.storedNotes(env.trace), notes(found), stack.Notes)
 	for i, note := range stack.Notes {

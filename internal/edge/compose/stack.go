@@ -67,6 +67,8 @@ type Stack struct {
 	Defaults []Default `json:"-"`
 	// Mask hides the stored values in messages about the stack.
 	Mask variables.Mask `json:",omitzero"`
+	// LogMask hides these in a stored log, and also the values of secrets, environments and build arguments.
+	LogMask variables.Mask `json:"-"`
 	// VariableUses are what the deployment must check if its user is an admin.
 	VariableUses []VariableUse `json:",omitempty"`
 	// Inactive names the services of profiles that are not active. A deployment leaves them as they are.

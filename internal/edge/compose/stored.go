@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
@@ -75,6 +76,34 @@ func (s *source) storedNotes(t *trace) (notes []string) {
 // mask returns the mask for the stored values, given the text of the compose files.
 func (s *source) mask(stack string) variables.Mask {
 	return variables.NewMask(s.stored.Values, stack+"\n"+strings.Join(s.texts, "\n"))
+}
+
+// logMask returns the mask for all values of a stack that may be confidential.
+func (s *source) logMask(stack *Stack) variables.Mask {
+	public := stack.Name + "\n" + strings.Join(s.texts, "\n")
+	masks := []variables.Mask{s.mask(stack.Name)}
+	add := func(name, value string) {
+		if !strings.Contains(public, value) && utf8.ValidString(value) {
+			masks = append(masks, variables.NewMask(map[string]string{name: value}, public))
+		}
+	}
+	for _, secret := range stack.Secrets {
+		add(secret.Spec.Name, string(secret.Spec.Data))
+	}
+	for _, service := range stack.Services {
+		for _, entry := range service.Spec.TaskTemplate.ContainerSpec.Env {
+			name, value, _ := strings.Cut(entry, "=")
+			add(name, value)
+		}
+		if service.Build != nil {
+			for name, value := range service.Build.Args {
+				if value != nil {
+					add(name, *value)
+				}
+			}
+		}
+	}
+	return variables.JoinMasks(masks)
 }
 
 // ReadEnvFile adds the variables of a file in the format of .env to found. Its values may refer to the environment.

@@ -56,7 +56,7 @@ func (p *Deployment) build(ctx context.Context) error {
 			continue
 		}
 		if err := p.buildService(ctx, s, imageOf(s)); err != nil {
-			return fmt.Errorf("services.%s.build: %w", s.Key, err)
+			return buildError{fmt.Errorf("services.%s.build: %w", s.Key, err)}
 		}
 		done = append(done, s)
 	}
@@ -66,7 +66,7 @@ func (p *Deployment) build(ctx context.Context) error {
 	errs := make([]error, len(repeats))
 	parallel.ForEach(min(p.o.Concurrency, repeatsAtOnce), repeats, func(i int, s compose.Service) {
 		if err := p.buildImage(ctx, s.Build, imageOf(s), io.Discard); err != nil {
-			errs[i] = fmt.Errorf("services.%s.build: %w", s.Key, explainBuild(err))
+			errs[i] = buildError{fmt.Errorf("services.%s.build: %w", s.Key, explainBuild(err))}
 		}
 	})
 	return cmp.Or(errs...)

@@ -88,6 +88,8 @@ type Options struct {
 	Out, Err io.Writer
 	// NewProgress is called at the start of each wait for services, and returns the receiver of its progress.
 	NewProgress func() Progress
+	// SummaryID, if not nil, is called before the leader gets the deployment. It returns the ID of a Recorder.
+	SummaryID func() string
 	// Submitted, if not nil, is called by Run once the leader has the deployment. No file is read after that.
 	Submitted func()
 	// Deployed, if not nil, is called for each service once it is created, updated, or skipped because it is unchanged.

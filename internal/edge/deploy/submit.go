@@ -39,7 +39,11 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	// Only the response tells an interrupted client which deployment to cancel.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), submitTimeout)
 	defer cancel()
-	started, err := p.skep.StartDeployment(ctx, p.stack.Name, p.submission(planID))
+	req := p.submission(planID)
+	if p.o.SummaryID != nil {
+		req.SummaryID = p.o.SummaryID()
+	}
+	started, err := p.skep.StartDeployment(ctx, p.stack.Name, req)
 	if err != nil {
 		return nil, p.afterNewSecrets(fmt.Errorf("start the deployment: %w", err))
 	}

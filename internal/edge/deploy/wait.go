@@ -140,7 +140,7 @@ func timeoutError(ctx context.Context, watches []*watch) error {
 			missing = append(missing, w.progress.String())
 		}
 	}
-	return fmt.Errorf("timed out before all services ran: %s\n`skep explain SERVICE` says why", strings.Join(missing, "; "))
+	return fmt.Errorf("%w: %s\n`skep explain SERVICE` says why", errTimedOut, strings.Join(missing, "; "))
 }
 
 func oneLine(s string) string {

@@ -159,7 +159,7 @@ func (w *watch) observeRollout(p *skepv1.RolloutProgress, now time.Time) (final 
 	case phase > rollout.Succeeded && next.GetKind() == rollout.AutomaticRollback:
 		return true, w.observeRollback(p, next)
 	case phase > rollout.Succeeded:
-		return true, fmt.Errorf("service %s: another update or rollback has replaced this deployment\n`skep history %[1]s` shows it", name)
+		return true, fmt.Errorf("service %s: %w\n`skep history %[1]s` shows it", name, errReplaced)
 	case r.GetPaused():
 		return true, pausedError(name, r)
 	case rollout.HasCanaries(r) && p.GetWanted() > 0:

@@ -2,7 +2,8 @@
 // the user who started each, so its writes are authorized, admitted and audited like that user's own.
 //
 // All progress is in the records of core/deployments, from which a new leader resumes. Run owns one goroutine for each
-// running deployment. The order of services and the waits between them are left to edge/deploy.
+// running deployment, and one for each summary that needs a verdict.
+// The order of services and the waits between them are left to edge/deploy.
 package deployer
 
 import (
@@ -20,6 +21,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -36,12 +38,13 @@ const (
 	retention = time.Hour
 )
 
-// Deployer runs deployments. All fields are required.
+// Deployer runs deployments. All fields but Logs are required.
 type Deployer struct {
 	State replica.State
 	// API is the daemon's HTTP API.
-	API http.Handler
-	Log *slog.Logger
+	API  http.Handler
+	Logs *deploylogs.Store
+	Log  *slog.Logger
 }
 
 // Run runs deployments until ctx ends, which it must when this manager stops leading.
@@ -51,6 +54,7 @@ func (d Deployer) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	group.Go(func() { d.expire(ctx) })
+	group.Go(func() { d.settleAll(ctx) })
 	running := map[string]context.CancelFunc{} // by ID
 	for at := d.State.Follow(); ; {
 		for id, stop := range running {
@@ -102,15 +106,12 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 	if err != nil {
 		return err
 	}
-	from := &http.Request{RemoteAddr: record.GetFrom()}
-	transport := httpapi.InProcess(d.API, from)
-	docker, err := client.New(client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion))
+	docker, skep, err := d.clients(record)
 	if err != nil {
-		return fmt.Errorf("create an API client: %w", err)
+		return err
 	}
 	p := &progress{state: d.State, id: id, remaining: deployments.Remaining(record), flushed: time.Now()}
-	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skepclient.NewWithTransport("the leader", transport), record,
-		p.options(ctx))
+	failure := deploy.Resume(authz.WithDeployment(ctx, record), docker, skep, record, p.options(ctx))
 	if failure != nil && (ctx.Err() != nil || deploy.Transient(failure) && !last) {
 		p.flush(ctx)
 		return failure
@@ -121,10 +122,24 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 			return deployments.Succeed(tx, rand.Reader, record)
 		case deployments.Remaining(record) < p.remaining && !last:
 			return errors.New("a write took effect that this attempt did not know of, such as one of the previous leader")
+		case deploy.IsTimeout(failure):
+			deployments.Stop(tx, record, deployments.TimedOut)
+		case deploy.Transient(failure), d.hasLostAccess(record):
+			deployments.Stop(tx, record, deployments.Interrupted)
 		}
 		deployments.Fail(tx, record, failure.Error())
 		return deployments.Put(tx, rand.Reader, record)
 	})
+}
+
+// clients returns the clients of the API for a deployment.
+func (d Deployer) clients(record *skepv1.Deployment) (*client.Client, *skepclient.Client, error) {
+	transport := httpapi.InProcess(d.API, &http.Request{RemoteAddr: record.GetFrom()})
+	docker, err := client.New(client.WithHTTPClient(&http.Client{Transport: transport}), client.WithAPIVersion(httpapi.MaxVersion))
+	if err != nil {
+		return nil, nil, fmt.Errorf("create an API client: %w", err)
+	}
+	return docker, skepclient.NewWithTransport("the leader", transport), nil
 }
 
 // expire removes what is older than retention, until ctx ends.

@@ -78,7 +78,8 @@ func (a *API) Routes() []httpapi.Route {
 	for _, section := range a.Sections() {
 		for _, e := range section.Endpoints {
 			routes = append(routes, httpapi.Route{
-				Pattern: e.Pattern, Role: e.Role, Public: e.Public, Auditors: e.Auditors, Scope: e.Scope, Summary: e.Summary, Handler: e.Handler,
+				Pattern: e.Pattern, Role: e.Role, Public: e.Public, Auditors: e.Auditors, Scope: e.Scope, Audit: e.Audit, Summary: e.Summary,
+				Handler: e.Handler,
 			})
 		}
 	}

@@ -31,6 +31,9 @@ import (
 	"github.com/skep-dev/skep/internal/edge/imageresolve"
 )
 
+// maxReportBody leaves room for a part of a log in base64, and for the warnings.
+const maxReportBody = 1 << 20
+
 func (a *API) deploymentEndpoints() []Endpoint {
 	return []Endpoint{
 		onLeader(a, Endpoint{
@@ -45,6 +48,27 @@ func (a *API) deploymentEndpoints() []Endpoint {
 			Query: []Param{{"version", Integer, "Waits up to five seconds for a version other than this one."}},
 		}, getDeployment),
 		a.watchDeploymentEndpoint(),
+		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/deployments", Role: users.Viewer, Scope: httpapi.Filtered,
+			Doc:   "Lists the summaries of deployments, the newest first. Viewers get them without errors and warnings.",
+			Query: []Param{{"stack", String, "Lists the last twenty of this stack, instead of the newest of each."}},
+		}, skepv1.NewDeploymentsClient, skepv1.DeploymentsClient.ListDeployments, func(r *http.Request, req *skepv1.ListDeploymentsRequest) {
+			req.Stack = r.URL.Query().Get("stack")
+		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/stacks/{name}/summaries/{id}", Role: users.Operator, Scope: httpapi.Filtered,
+			Audit: httpapi.AuditNothing, MaxBody: maxReportBody,
+			Doc: "Creates or updates the summary of the caller's deployment, and appends to its log.",
+		}, skepv1.NewDeploymentsClient, skepv1.DeploymentsClient.ReportDeployment, func(r *http.Request, req *skepv1.ReportDeploymentRequest) {
+			req.Stack, req.Id = r.PathValue("name"), r.PathValue("id")
+		}),
+		onLeader(a, Endpoint{
+			Pattern: "GET /skep/v1/stacks/{name}/summaries/{id}/log", Role: users.Operator, Scope: httpapi.Filtered,
+			Doc: "Returns the summary and the log of a deployment.",
+			Query: []Param{
+				{"attempt", String, "That of the previous response."}, {"offset", Integer, "That of the previous response, to get only what is new."},
+			},
+		}, getDeploymentLog),
 		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/stacks/{name}/deployment", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "canceled the deployment of",
@@ -66,11 +90,21 @@ func getDeployment(
 	return skepv1.NewDeploymentsClient(leader).GetDeployment(ctx, req)
 }
 
+func getDeploymentLog(
+	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody,
+) (*skepv1.GetDeploymentLogResponse, error) {
+	req := &skepv1.GetDeploymentLogRequest{Stack: r.PathValue("name"), Id: r.PathValue("id"), Attempt: r.URL.Query().Get("attempt")}
+	if err := readNumbers(r, map[string]*uint64{"offset": &req.Offset}); err != nil {
+		return nil, err
+	}
+	return skepv1.NewDeploymentsClient(leader).GetDeploymentLog(ctx, req)
+}
+
 func (a *API) startDeployment(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, body *client.DeploymentRequest,
 ) (*skepv1.StartDeploymentResponse, error) {
 	req := &skepv1.StartDeploymentRequest{
-		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From, ProtectJobs: body.ProtectJobs,
+		Stack: r.PathValue("name"), From: authz.CallerOf(ctx).From, ProtectJobs: body.ProtectJobs, SummaryId: body.SummaryID,
 		Options: &skepv1.DeploymentOptions{
 			Prune: body.Prune, Keep: body.Keep, Overwrite: body.Overwrite, Timeout: durationpb.New(body.Timeout), Message: body.Message,
 		},
@@ -100,7 +134,8 @@ func (a *API) startDeployment(
 		}
 		service := &skepv1.DeploymentService{
 			Name: names[i], Definition: definition,
-			Images: imagespec.ImagesOf(specs[i].GetTask().GetContainer()),
+			Images:           imagespec.ImagesOf(specs[i].GetTask().GetContainer()),
+			HasFailureAction: s.Spec.UpdateConfig != nil && s.Spec.UpdateConfig.FailureAction != "",
 		}
 		volumes.Announce(service, specs[i])
 		req.Services = append(req.Services, service)

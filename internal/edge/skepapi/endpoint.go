@@ -27,12 +27,13 @@ import (
 // Endpoint is a route below /skep/v1 with its documentation, from which the API reference and the OpenAPI document are
 // generated.
 type Endpoint struct {
-	// Pattern, Role, Public, Auditors, Scope and Summary are those of httpapi.Route.
+	// Pattern, Role, Public, Auditors, Scope, Audit and Summary are those of httpapi.Route.
 	Pattern  string
 	Role     users.Role
 	Public   bool
 	Auditors bool
 	Scope    httpapi.Scope
+	Audit    httpapi.Audit
 	Summary  string
 
 	// Doc says in one or two sentences what the endpoint does.

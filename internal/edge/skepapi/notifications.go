@@ -20,6 +20,13 @@ func (a *API) notificationEndpoints() []Endpoint {
 			Doc:     "Adds a target of notifications.",
 		}, skepv1.NewNotificationsClient, skepv1.NotificationsClient.AddTarget, nil),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/notifications/{name}", Role: users.Admin,
+			Summary: "changed notification target",
+			Doc:     "Changes whether a target receives the verdicts of deployments.",
+		}, skepv1.NewNotificationsClient, skepv1.NotificationsClient.UpdateTarget, func(r *http.Request, req *skepv1.UpdateTargetRequest) {
+			req.Name = r.PathValue("name")
+		}),
+		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/notifications/{name}", Role: users.Admin,
 			Summary: "removed notification target",
 			Doc:     "Removes a target and its undelivered messages.",

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/notifier"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/notify"
@@ -64,13 +65,44 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 		if notify.Records().Resource(s, t.GetName()) != nil {
 			return model.Errorf(model.Exists, "notification target %s already exists: remove it first (skep notify rm %[1]s)", t.GetName())
 		}
+		if t.Deployments == nil && deployments.HasSummaries(s) && t.GetUrl() != "" {
+			t.Deployments = new(true)
+		}
 		past := append(notify.Events(s), notify.Outages(s, tx.Now())...)
+		if t.GetDeployments() {
+			past = append(past, notify.Deployments(s, tx.Now())...)
+		}
 		return notify.Records().Put(tx, o.random, t.GetName(), notify.NewRecord(t, past))
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return new(skepv1.AddTargetResponse), nil
+}
+
+// UpdateTarget changes whether a target gets the verdicts of deployments. Earlier ones are not announced.
+func (o *Server) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetRequest) (*skepv1.UpdateTargetResponse, error) {
+	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		s := tx.Snapshot()
+		r := notify.Records().Get(s, req.GetName())
+		switch err := featurelevel.Require(s, feature.LevelSafeguards, "notifications of deployments"); {
+		case err != nil:
+			return err
+		case r == nil:
+			return notFound(req.GetName())
+		case r.GetTarget().GetUrl() == "":
+			return model.Invalidf("notification target %s only receives heartbeats: add another one with a URL", req.GetName())
+		case !r.GetTarget().GetDeployments():
+			notify.StartDeployments(r, s, tx.Now())
+		}
+		r.Target.Deployments = new(req.GetDeployments())
+		return notify.Records().Put(tx, o.random, req.GetName(), r)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.UpdateTargetResponse), nil
 }
 
 // ListTargets describes the targets, by name.
@@ -84,7 +116,7 @@ func (o *Server) ListTargets(ctx context.Context, _ *skepv1.ListTargetsRequest) 
 		t := r.GetTarget()
 		resp.Targets = append(resp.Targets, &skepv1.TargetInfo{
 			Name: t.GetName(), Format: t.GetFormat(), Stacks: t.GetStacks(), Heartbeat: t.GetHeartbeatUrl() != "",
-			Queued: uint32(len(r.GetQueue())), Dropped: r.GetDropped(), Error: notify.Failure(r),
+			Queued: uint32(len(r.GetQueue())), Dropped: r.GetDropped(), Error: notify.Failure(r), Deployments: t.GetDeployments(),
 		})
 	}
 	return resp, nil

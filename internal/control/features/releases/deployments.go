@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/scope"
@@ -32,6 +33,9 @@ const longPoll = 5 * time.Second
 // It does not admit their services: each is checked when it is written, with the permissions that the user has then.
 type Deployments struct {
 	skepv1.UnimplementedDeploymentsServer
+
+	// Logs stores the logs of deployments. It may be nil.
+	Logs *deploylogs.Store
 
 	state  replica.State
 	random io.Reader
@@ -60,6 +64,7 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 	for _, s := range req.GetServices() {
 		record.Services = append(record.Services, &skepv1.DeploymentService{
 			Name: s.GetName(), Definition: s.GetDefinition(), Images: s.GetImages(), Volumes: s.GetVolumes(), Constraints: s.GetConstraints(),
+			HasFailureAction: s.GetHasFailureAction(),
 		})
 	}
 	featurelevel.Await(ctx, d.state, feature.LevelEvents)
@@ -78,24 +83,33 @@ func (d *Deployments) StartDeployment(ctx context.Context, req *skepv1.StartDepl
 			return model.Errorf(model.Precondition, "stack %s: the swarm already has %d running or failed deployments: "+
 				"deploy or remove the stacks that `skep status` reports, or use `skep deploy`", stack, deployments.Max)
 		}
+		submit := func(run *skepv1.Deployment) (err error) {
+			resp.Id = run.GetId()
+			resp.SummaryId, err = deployments.Submit(
+				tx, d.random, req.GetSummaryId(), person.GetWho(), req.GetOptions().GetMessage(), run, resp.GetJoined())
+			return err
+		}
 		old := deployments.Records().Get(s, stack)
 		if resp.Joined = old.GetEnded() == nil && old.GetDigest() != "" && old.GetDigest() == req.GetDigest(); resp.GetJoined() {
-			resp.Id = old.GetId()
-			return nil
+			return submit(old)
 		}
 		if req.GetProtectJobs() {
 			if resp.RunningJob = deployments.RunningJob(s, stack); resp.GetRunningJob() != "" {
 				return nil
 			}
 		}
+		deployments.Stop(tx, old, deployments.Replaced)
 		if err := deployments.Cancel(tx, d.random, old, deployments.Canceled(person.GetWho(), "started another one")); err != nil {
 			return err
 		}
 		if err := history.PruneGenerated(tx, stack, func(id string) bool { return refersTo(record, id) }); err != nil {
 			return err
 		}
-		resp.Id, record.Started = id, timestamppb.New(tx.Now())
-		return deployments.Put(tx, d.random, record)
+		record.Started = timestamppb.New(tx.Now())
+		if err := deployments.Put(tx, d.random, record); err != nil {
+			return err
+		}
+		return submit(record)
 	})
 	if err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		execCommand(a),
 		forwardCommand(a),
 		explainCommand(a),
+		deploymentsCommand(a),
 		historyCommand(a),
 		loadCommand(a),
 		logsCommand(a),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
@@ -24,6 +25,8 @@ type deployOptions struct {
 	load    []string
 	// planID is the id of the only plan that may be applied; empty means any.
 	planID string
+	// record is set by a git job.
+	record deploy.Record
 }
 
 func deployCommand(a *cmdutil.App) *cobra.Command {
@@ -56,6 +59,7 @@ one with required: false continues with a warning; a condition such as service_h
 deployment.
 
 The history of the stack records --message, or else the git commit of the compose file's directory.
+skep deployments shows the log and the result of the deployment, even without --wait.
 
 The leader deploys the services. If you interrupt the command, it cancels the steps that have not begun.
 If the same files, images and secrets are already being deployed, the command joins that deployment, and
@@ -137,17 +141,22 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
 	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before a copy of the project's files hides what tasks have written to a volume")
-	addJobFlags(c, &o.Options)
+	addJobFlags(c, &o)
 	return c
 }
 
 // addJobFlags adds the hidden flags that the job of `skep git` sets.
-func addJobFlags(c *cobra.Command, o *deploy.Options) {
+func addJobFlags(c *cobra.Command, o *deployOptions) {
 	c.Flags().BoolVar(&o.Unattended, "unattended", false, "stop before any change that needs a user's attention")
 	c.Flags().BoolVar(&o.Force, "unattended-force", false, "do not stop for an unavailable image or a running job")
 	c.Flags().StringVar(&o.Checkout, "checkout", "", "root directory of the checkout")
 	c.Flags().StringArrayVar(&o.Watched, "watched", nil, "path of the checkout whose changes are deployed (repeatable)")
-	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched"} {
+	c.Flags().StringVar(&o.record.ID, "summary", "", "ID of the deployment's summary")
+	c.Flags().Func("commit", "the commit, in JSON", func(text string) error {
+		o.record.Commit = new(skepv1.GitCommit)
+		return protojson.Unmarshal([]byte(text), o.record.Commit)
+	})
+	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched", "summary", "commit"} {
 		c.Flags().Lookup(name).Hidden = true
 	}
 }

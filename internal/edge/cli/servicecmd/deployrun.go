@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -27,10 +28,11 @@ type deployRun struct {
 	o deployOptions
 
 	// These are nil until the step that provides them has succeeded.
-	stack  *compose.Stack
-	docker *client.Client
-	dep    *deploy.Deployment
-	plan   *skepv1.StackPlan
+	stack    *compose.Stack
+	docker   *client.Client
+	dep      *deploy.Deployment
+	plan     *skepv1.StackPlan
+	recorder *deploy.Recorder
 	// notes are the warnings that dep does not report.
 	notes []warning.Warning
 	// began is set once all checks have passed.
@@ -43,6 +45,7 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 	if r.stack != nil {
 		err = r.stack.Mask.Error(err)
 	}
+	err = r.finishRecording(ctx, err)
 	switch {
 	case o.DryRun && r.plan != nil && !o.Unattended:
 		return errors.Join(r.printPlan(), err)
@@ -58,7 +61,7 @@ func (r *deployRun) run(ctx context.Context) (err error) {
 	if err := r.load(ctx); err != nil {
 		return err
 	}
-	r.dep = deploy.New(r.docker, skepclient.New(r.docker), r.stack, r.options(ctx))
+	r.dep = deploy.New(r.docker, skepclient.New(r.docker), r.stack, r.withRecording(ctx, r.options(ctx)))
 	if err := r.dep.KeepFormerName(ctx); err != nil {
 		return err
 	}
@@ -91,6 +94,12 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 	if err := deployments.CheckMessage(o.Message); err != nil {
 		return fmt.Errorf("--message: %w", err)
 	}
+	if o.record.ID != "" { // a git job's deployment has a summary even if its files are invalid
+		if r.docker, err = r.a.Manager(ctx); err != nil {
+			return err
+		}
+		r.startRecording(ctx, o.compose.Name, o.Message)
+	}
 	o.compose.Build = o.Build
 	var unreachable error
 	if r.stack, unreachable, err = loadStack(ctx, r.a, o.compose); err != nil {
@@ -122,7 +131,7 @@ func (r *deployRun) options(ctx context.Context) deploy.Options {
 	if len(r.o.load) > 0 {
 		o.LoadImages = func(ctx context.Context) error { return loadImages(ctx, a, r.docker, r.o.load) }
 	}
-	o.Err, o.NewProgress = a.Err, func() deploy.Progress { return a.Live().Show }
+	o.Out, o.Err, o.NewProgress = io.Discard, a.Err, func() deploy.Progress { return a.Live().Show }
 	if !a.JSON {
 		o.Out = a.Out
 	} else if o.Unattended {

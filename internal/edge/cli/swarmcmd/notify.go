@@ -22,23 +22,24 @@ import (
 func notifyCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "notify",
-		Short: "Send notifications about problems to a webhook",
+		Short: "Send notifications about problems and deployments to a webhook",
 		Long: `The leader sends a message when a problem of skep status has lasted a minute, and when it has been gone for a
-minute. Rollbacks, failed runs of scheduled jobs and canaries that wait for promotion are sent at once. A
-manager that has had no leader for a minute sends that itself.
+minute. The results of deployments, rollbacks, failed runs of scheduled jobs and canaries that wait for
+promotion are sent at once. A manager that has had no leader for a minute sends that itself.
 
 The label skep.notify=none mutes a service.`,
 		Example: `  skep notify add ops https://hooks.example/T0/B0/secret --format slack
   skep notify test ops`,
 		RunE: cmdutil.RequireSubcommand,
 	}
-	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifyTestCommand(a))
+	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifySetCommand(a), notifyTestCommand(a))
 	return c
 }
 
 func notifyAddCommand(a *cmdutil.App) *cobra.Command {
 	t := new(skepv1.NotifyTarget)
 	var keyFile string
+	var withDeployments bool
 	c := &cobra.Command{
 		Use:   "add NAME [URL]",
 		Short: "Add a target of notifications",
@@ -56,6 +57,9 @@ swarm is silent.`,
 		Args: cmdutil.Args(1, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			t.Name = given[0]
+			if c.Flags().Changed("deployments") {
+				t.Deployments = &withDeployments
+			}
 			if len(given) > 1 {
 				t.Url, t.Format = given[1], cmp.Or(t.GetFormat(), notify.JSON)
 			}
@@ -100,8 +104,40 @@ swarm is silent.`,
 	f.StringVar(&t.Format, "format", "", "format of the messages: json (the default), slack, discord, teams, gotify or text")
 	f.StringSliceVar(&t.Stacks, "stack", nil, "send only messages about the services of this stack (repeatable)")
 	f.StringVar(&t.HeartbeatUrl, "heartbeat", "", "URL that the leader requests every minute")
+	f.BoolVar(&withDeployments, "deployments", true, "send the result of each deployment")
 	f.StringVar(&keyFile, "key-file", "", "file with the key that signs messages, or - for standard input")
 	return c
+}
+
+func notifySetCommand(a *cmdutil.App) *cobra.Command {
+	req := new(skepv1.UpdateTargetRequest)
+	c := &cobra.Command{
+		Use:   "set NAME",
+		Short: "Change what a target receives",
+		Long: `Choose whether a target receives the result of each deployment, in place of the problem and the rollbacks of
+a failed one. Targets that were added before version 1.1 do not.`,
+		Example: `  skep notify set ops --deployments
+  skep notify set ops --deployments=false`,
+		Args: cmdutil.Args(1, 1),
+		RunE: func(c *cobra.Command, given []string) error {
+			if req.Name = given[0]; !c.Flags().Changed("deployments") {
+				return errors.New("nothing to change: add --deployments or --deployments=false")
+			}
+			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).UpdateTarget, req), func(*skepv1.UpdateTargetResponse) error {
+				a.Infof("notification target %s receives the results of deployments: %s", req.GetName(), yesOrNo(req.GetDeployments()))
+				return nil
+			})
+		},
+	}
+	c.Flags().BoolVar(&req.Deployments, "deployments", false, "send the result of each deployment")
+	return c
+}
+
+func yesOrNo(yes bool) string {
+	if yes {
+		return "yes"
+	}
+	return "no"
 }
 
 // warnOfEmptyStacks names the stacks that have no services, which may be misspelled.
@@ -133,19 +169,16 @@ func notifyLsCommand(a *cmdutil.App) *cobra.Command {
 				}
 				var rows [][]string
 				for _, t := range list.GetTargets() {
-					heartbeat, queued := "no", strconv.FormatUint(uint64(t.GetQueued()), 10)
-					if t.GetHeartbeat() {
-						heartbeat = "yes"
-					}
+					queued := strconv.FormatUint(uint64(t.GetQueued()), 10)
 					if t.GetDropped() > 0 {
 						queued += fmt.Sprintf(" (%d dropped)", t.GetDropped())
 					}
 					rows = append(rows, []string{
-						t.GetName(), cmdutil.OrDash(t.GetFormat()), cmp.Or(strings.Join(t.GetStacks(), ", "), "all"), heartbeat, queued,
-						cmdutil.OrDash(t.GetError()),
+						t.GetName(), cmdutil.OrDash(t.GetFormat()), cmp.Or(strings.Join(t.GetStacks(), ", "), "all"), yesOrNo(t.GetHeartbeat()),
+						yesOrNo(t.GetDeployments()), queued, cmdutil.OrDash(t.GetError()),
 					})
 				}
-				return a.Table([]string{"NAME", "FORMAT", "STACKS", "HEARTBEAT", "QUEUED", "ERROR"}, rows)
+				return a.Table([]string{"NAME", "FORMAT", "STACKS", "HEARTBEAT", "DEPLOYMENTS", "QUEUED", "ERROR"}, rows)
 			})
 		},
 	}

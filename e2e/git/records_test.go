@@ -1,0 +1,84 @@
+package git
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// recorded prints a variable of its .env while it builds. Its files migration and release say how these end.
+const recorded = `
+services:
+  migrate:
+    build: {context: ., args: [TOKEN]}
+    entrypoint: [sh, /migration]
+    deploy: {restart_policy: {condition: none}}
+  web:
+    build: {context: ., args: [TOKEN]}
+    entrypoint: [sh, /release]
+    stop_signal: SIGKILL
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {update_config: {monitor: 2s}}
+`
+
+const recordedDockerfile = "FROM IMAGE\nARG TOKEN\nCOPY build migration release /\nRUN echo \"building with $TOKEN\" && sh /build\n"
+
+// TestRecordsOfCommands deploys from a laptop without waiting, and finds each verdict and its cause afterwards.
+func TestRecordsOfCommands(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	f := emptyForge(t, 3)
+	const marker = "marker-4711-value"
+	f.Write(t, "compose.yaml", recorded, "Dockerfile", recordedDockerfile, ".env", "TOKEN="+marker,
+		"build", "true", "migration", "true", "release", "exec sleep 9999")
+	const deploy, follow = "skep deploy --name shop -m ", "skep deployments shop last --follow"
+	f.Sh(t, deploy+"first")
+	f.Want(t, follow, "building with <TOKEN>", "created service shop_web", "first, by root (skep): deployed after")
+	f.Want(t, deploy+"same --wait; skep deployments shop", "unchanged")
+
+	f.Write(t, "build", "echo no such package; false")
+	f.WantFailure(t, deploy+"unbuildable")
+	f.WantFailure(t, follow, "no such package", "build failed")
+	f.Write(t, "build", "true", "migration", "echo no such column; false")
+	f.WantFailure(t, deploy+"migration")
+	f.WantFailure(t, follow, "no such column", ": failed after")
+
+	t.Log("The leader changes during a build.")
+	f.Write(t, "build", "echo first line; sleep 8", "migration", "true", "release", "sleep 1; echo no such setting; false")
+	f.Dev(t, "kill", "m1") // so that another node leads than the one that builds
+	f.DockerAfterElection(t, "m2", "node", "update", "--label-add", "elected=1", "m2")
+	f.Dev(t, "start", "m1")
+	f.WantManagers(t, 3, f.ByRole("manager"))
+	leader, err := f.Leader(t, "m1")
+	if err != nil || leader == "m1" {
+		t.Fatalf("the leader is %q, %v", leader, err)
+	}
+	f.Sh(t, deploy+"crash >out 2>&1 & until grep -q 'first line' out; do sleep 0.2; done; sleep 1; skep dev kill --name "+f.Name+" "+leader+"; wait $!")
+	f.WantFailure(t, follow, "first line", "no such setting", ": failed after")
+	f.Want(t, "skep deployments shop unbuildable", "no such package") // which an earlier leader has stored
+
+	t.Log("Viewers see the list, and other teams nothing.")
+	for user, want := range map[string]string{"viewer --role viewer": "build failed", "other --role operator --stack blog": "No deployment"} {
+		name, _, _ := strings.Cut(user, " ")
+		as := "nsenter --net=" + f.Host.NetNS + " env NO_PROXY='*' skep -H " + name
+		f.Sh(t, "skep user add "+user+" -o "+name)
+		if out := f.Want(t, as+" deployments shop; "+as+" --json deployments shop", want); strings.Contains(out, "no such") {
+			t.Errorf("%s reads errors", name)
+		}
+		f.WantFailure(t, as+" deployments shop last")
+	}
+	if out := f.Sh(t, "for d in first unbuildable migration crash; do skep --json deployments shop $d; done; skep status"); strings.Contains(out, marker) {
+		t.Error("the value of a variable is shown")
+	}
+
+	t.Log("A client vanishes during its build.")
+	f.Write(t, "build", "echo vanishing; sleep 5")
+	f.Sh(t, deploy+"vanished >out 2>&1 & until grep -q vanishing out; do sleep 0.2; done; kill -9 $!")
+	began := time.Now()
+	f.WantFailure(t, follow, "interrupted")
+	if took := time.Since(began); took < 40*time.Second || took > 90*time.Second {
+		t.Errorf("it counts as interrupted after %s", took)
+	}
+}

@@ -1,0 +1,110 @@
+package deployments
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file has the words for summaries, which commands, pages and notifications share.
+
+// ShortID returns the beginning of a summary's ID, by which commands find it.
+func ShortID(d *skepv1.DeploymentSummary) string { return fmt.Sprintf("%.8s", d.GetId()) }
+
+// Title returns the commit or the message of a deployment, or "".
+func Title(d *skepv1.DeploymentSummary) string {
+	if c := d.GetCommit(); c != nil {
+		return strings.TrimSpace(fmt.Sprintf("%.7s %s", c.GetId(), c.GetSubject()))
+	}
+	return d.GetMessage()
+}
+
+// By returns who has made a deployment. For a commit, that is the git job, and not its author.
+func By(d *skepv1.DeploymentSummary) string {
+	if d.GetCommit() != nil {
+		return "git"
+	}
+	return strings.TrimPrefix(model.CallerName(d.GetWho()), "user ")
+}
+
+// ChangedNothing reports whether a deployment has succeeded without changing a service.
+func ChangedNothing(d *skepv1.DeploymentSummary) bool {
+	return d.GetState() == Deployed && d.GetRevision() == 0 && d.GetDeploymentId() != "" && !d.GetJoined()
+}
+
+// StateText returns the state of a deployment in one or two words.
+func StateText(d *skepv1.DeploymentSummary) string {
+	if ChangedNothing(d) {
+		return "unchanged"
+	}
+	return StateName(d.GetState())
+}
+
+// StateName returns a state in one or two words.
+func StateName(state State) string {
+	return strings.ReplaceAll(strings.ToLower(state.String()), "_", " ")
+}
+
+// Took returns how long a deployment has taken so far, with all its attempts.
+func Took(d *skepv1.DeploymentSummary, now time.Time) time.Duration {
+	if d.GetEnded() != nil {
+		now = d.GetEnded().AsTime()
+		if d.GetVerdict() == d.GetState() { // retries with the same result add nothing
+			now = d.GetVerdictAt().AsTime()
+		}
+	}
+	return max(0, now.Sub(d.GetStarted().AsTime())).Round(time.Second)
+}
+
+// RollbackText says which services have been rolled back after a failure, and which have not. It is "" if neither applies.
+func RollbackText(d *skepv1.DeploymentSummary) string {
+	var parts, kept []string
+	if len(d.GetRolledBack()) > 0 {
+		parts = append(parts, "rolled back: "+strings.Join(d.GetRolledBack(), ", "))
+	}
+	for _, k := range d.GetKept() {
+		kept = append(kept, k.GetName()+" ("+k.GetReason()+")")
+	}
+	if len(kept) > 0 {
+		parts = append(parts, "not rolled back: "+strings.Join(kept, ", "))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// Headline describes a deployment in one line, without its error.
+func Headline(d *skepv1.DeploymentSummary, now time.Time) string {
+	what, author := "deployment", By(d)
+	if Title(d) != "" {
+		what = Title(d)
+	}
+	if d.GetCommit().GetAuthor() != "" {
+		author = d.GetCommit().GetAuthor()
+	}
+	text := fmt.Sprintf("stack %s: %s, by %s: %s after %s", d.GetStack(), what, author, StateText(d), Took(d, now))
+	if n := d.GetWarningCount(); n == 1 {
+		text += ", with 1 warning"
+	} else if n > 1 {
+		text += fmt.Sprintf(", with %d warnings", n)
+	}
+	if rollback := RollbackText(d); rollback != "" {
+		text += "; " + rollback
+	}
+	return text
+}
+
+// Select returns the newest of some summaries whose ID or commit begins with a text, or nil. "last" selects the newest.
+func Select(list []*skepv1.DeploymentSummary, text string) *skepv1.DeploymentSummary {
+	at := slices.IndexFunc(list, func(d *skepv1.DeploymentSummary) bool {
+		commit, _, _ := strings.Cut(cmp.Or(d.GetCommit().GetId(), d.GetMessage()), " ")
+		return text == "last" || text != "" && (strings.HasPrefix(d.GetId(), text) || strings.HasPrefix(commit, text))
+	})
+	if at < 0 {
+		return nil
+	}
+	return list[at]
+}

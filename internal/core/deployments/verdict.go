@@ -1,0 +1,161 @@
+package deployments
+
+import (
+	"cmp"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/printable"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file moves a summary through its states. Its client decides until the leader has the deployment, and the leader
+// from then on.
+
+// State is that of a summary.
+type State = skepv1.DeploymentSummary_State
+
+// The values of State. The .proto file describes them.
+const (
+	Preparing   = skepv1.DeploymentSummary_PREPARING
+	Deploying   = skepv1.DeploymentSummary_DEPLOYING
+	Deployed    = skepv1.DeploymentSummary_DEPLOYED
+	BuildFailed = skepv1.DeploymentSummary_BUILD_FAILED
+	Refused     = skepv1.DeploymentSummary_REFUSED
+	Held        = skepv1.DeploymentSummary_HELD
+	Waiting     = skepv1.DeploymentSummary_WAITING
+	Failed      = skepv1.DeploymentSummary_FAILED
+	RolledBack  = skepv1.DeploymentSummary_ROLLED_BACK
+	TimedOut    = skepv1.DeploymentSummary_TIMED_OUT
+	Stopped     = skepv1.DeploymentSummary_CANCELED
+	Replaced    = skepv1.DeploymentSummary_REPLACED
+	Interrupted = skepv1.DeploymentSummary_INTERRUPTED
+	Applied     = skepv1.DeploymentSummary_APPLIED
+)
+
+var randomID = regexp.MustCompile(`^[A-Za-z0-9]{1,32}$`)
+
+// IsOpen reports whether a deployment has not ended.
+func IsOpen(d *skepv1.DeploymentSummary) bool {
+	return d.GetState() == Preparing || d.GetState() == Deploying
+}
+
+// IsFailure reports whether a state needs a user's attention.
+func IsFailure(state State) bool {
+	return slices.Contains([]State{BuildFailed, Refused, Failed, RolledBack, TimedOut, Interrupted}, state)
+}
+
+// CheckReport validates a client's report.
+func CheckReport(req *skepv1.ReportDeploymentRequest) error {
+	_, isKnown := skepv1.DeploymentSummary_State_name[int32(req.GetState())]
+	switch {
+	case !randomID.MatchString(req.GetId()) || !randomID.MatchString(req.GetAttempt()):
+		return model.Invalidf("stack %s: the IDs of a deployment and of its attempt must have 1 to 32 letters and digits", req.GetStack())
+	case !isKnown || slices.Contains([]State{Preparing, Deploying, RolledBack}, req.GetState()):
+		return model.Invalidf("stack %s: a client cannot report the state %s", req.GetStack(), req.GetState())
+	}
+	return CheckMessage(req.GetMessage())
+}
+
+// AfterReport returns the summary as a report of a caller leaves it, without storing it. commit is nil unless the caller is
+// the stack's git job.
+func AfterReport(
+	tx *store.Tx, random io.Reader, req *skepv1.ReportDeploymentRequest, who string, commit *skepv1.GitCommit,
+) (*skepv1.DeploymentSummary, error) {
+	d, err := ownSummary(tx, random, req.GetStack(), req.GetId(), who)
+	if err != nil {
+		return nil, err
+	}
+	isRetry := d.GetAttempt() != "" && d.GetAttempt() != req.GetAttempt()
+	// The leader continues a deployment whose client has been restarted. One that was only cut off may return.
+	if isRetry && d.GetState() != Deploying || d.GetState() == Interrupted && req.GetState() != Interrupted {
+		reopen(d, Preparing)
+		d.WarningCount, d.Warnings, d.DeploymentId = 0, nil, ""
+	}
+	d.Attempt, d.Message, d.Commit = req.GetAttempt(), cmp.Or(req.GetMessage(), d.GetMessage()), cmp.Or(commit, d.GetCommit())
+	AddWarnings(d, req.GetWarnings())
+	if d.GetState() == Preparing && req.GetState() != skepv1.DeploymentSummary_STATE_UNSPECIFIED {
+		End(tx, d, req.GetState(), req.GetError())
+	}
+	return d, nil
+}
+
+// ownSummary returns a caller's summary with an ID, which may be a new one.
+func ownSummary(tx *store.Tx, random io.Reader, stack, id, who string) (*skepv1.DeploymentSummary, error) {
+	switch d := SummaryOf(tx.Snapshot(), stack, id); {
+	case !randomID.MatchString(id):
+		return nil, model.Invalidf("stack %s: the ID of a deployment must have 1 to 32 letters and digits", stack)
+	case d != nil && !history.SameUser(d.GetWho(), who):
+		return nil, model.Errorf(model.Denied, "permission denied: deployment %s of stack %s belongs to %s", id, stack, By(d))
+	case d != nil:
+		return d, nil
+	case !hasRoomForSummaries(tx.Snapshot(), stack):
+		return nil, model.Errorf(model.Precondition, "stack %s: the swarm has the deployments of too many stacks without services", stack)
+	}
+	return newSummary(tx, random, stack, id, who)
+}
+
+func reopen(d *skepv1.DeploymentSummary, state State) {
+	d.State, d.Ended, d.Error, d.RolledBack, d.Kept = state, nil, "", nil, nil
+}
+
+// AddWarnings records the warnings of a deployment, unless the summary has as many. Notes do not count.
+func AddWarnings(d *skepv1.DeploymentSummary, texts []string) {
+	var list []string
+	for _, text := range texts {
+		if !strings.HasPrefix(text, "note: ") {
+			list = append(list, printable.Line(strings.TrimPrefix(text, "warning: ")))
+		}
+	}
+	if len(list) > int(d.GetWarningCount()) {
+		d.WarningCount, d.Warnings = uint32(len(list)), list
+	}
+}
+
+// Submit hands the summary with an ID to the deployment that the leader runs, and returns its ID. It creates one for a
+// client that has none, and returns "" if the swarm cannot keep it.
+func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1.Deployment, joined bool) (string, error) {
+	if !HasSummaries(tx.Snapshot()) || !hasRoomForSummaries(tx.Snapshot(), run.GetStack()) {
+		return "", nil
+	}
+	if id == "" {
+		var err error
+		if id, err = model.NewID(random); err != nil {
+			return "", err
+		}
+	}
+	d, err := ownSummary(tx, random, run.GetStack(), id, who)
+	if err != nil {
+		return "", err
+	}
+	reopen(d, Deploying)
+	d.Joined = joined && (d.GetJoined() || slices.ContainsFunc(Summaries(tx.Snapshot(), run.GetStack()), func(other *skepv1.DeploymentSummary) bool {
+		return other.GetId() != id && other.GetDeploymentId() == run.GetId() && !other.GetJoined()
+	}))
+	d.DeploymentId, d.Message = run.GetId(), cmp.Or(message, d.GetMessage())
+	return id, PutSummary(tx, random, d)
+}
+
+// End gives a summary its verdict. The caller stores it.
+func End(tx *store.Tx, d *skepv1.DeploymentSummary, state State, reason string) {
+	d.State, d.Error, d.Ended = state, printable.Text(reason), timestamppb.New(tx.Now())
+	if d.GetVerdict() != state {
+		d.Verdict, d.VerdictAt = state, d.GetEnded()
+	}
+}
+
+// IsNewest reports whether the leader has received no deployment of a summary's stack after its own.
+func IsNewest(s *store.Snapshot, d *skepv1.DeploymentSummary) bool {
+	newest := Records().Get(s, d.GetStack())
+	if list := ended().Get(s, d.GetStack()).GetDeployments(); newest == nil && len(list) > 0 {
+		newest = list[len(list)-1]
+	}
+	return newest.GetId() == d.GetDeploymentId()
+}

@@ -1,0 +1,63 @@
+package history
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file tells what a deployment has changed.
+
+// Change is what a stack revision has done to a service.
+type Change struct {
+	Name string
+	// Service is nil if it was removed.
+	Service *api.Service
+	// IsNew is set if it was created.
+	IsNew bool
+}
+
+// ChangesOf returns the changes of a stack revision that no later one has superseded, by name.
+func ChangesOf(s *store.Snapshot, stack string, revision uint64) (list []Change) {
+	_, record := stackRecord(s, stack)
+	for _, m := range record.GetMembers() {
+		if known := Of(s, m.GetServiceId()); revision != 0 && len(known) > 0 && known[0].stack == revision {
+			list = append(list, Change{
+				Name: known[0].Spec.GetAnnotations().GetName(), Service: s.Service(m.GetServiceId()), IsNew: known[0].Number == 1,
+			})
+		}
+	}
+	slices.SortFunc(list, func(a, b Change) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// RolledBackFrom returns the names of the services whose changes in a stack revision were rolled back automatically, sorted.
+func RolledBackFrom(s *store.Snapshot, stack string, revision uint64) (names []string) {
+	_, record := stackRecord(s, stack)
+	for _, m := range record.GetMembers() {
+		if known := Of(s, m.GetServiceId()); revision != 0 && len(known) > 1 && known[0].Who == AutomaticRollback && known[1].stack == revision {
+			names = append(names, known[0].Spec.GetAnnotations().GetName())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// RevisionOfDeployment returns the stack revision to which a transaction of the deployment with a digest has added, or zero.
+func RevisionOfDeployment(tx *store.Tx, stack, digest string) uint64 {
+	resource, record := stackRecord(tx.Snapshot(), stack)
+	isChanged := slices.ContainsFunc(tx.Events(), func(e model.Event) bool {
+		r, _ := e.New.(*api.Resource)
+		return r != nil && r.GetId() == resource.GetId()
+	})
+	if !isChanged || record.GetDeploymentDigest() != digest {
+		return 0
+	}
+	return record.GetDeploymentRevision()
+}
+
+// SameUser reports whether two authors are one user, or tasks of one service.
+func SameUser(a, b string) bool { return userOf(a) == userOf(b) }

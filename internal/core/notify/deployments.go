@@ -1,0 +1,110 @@
+package notify
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// This file announces the verdicts of deployments, in place of their problems and rollbacks.
+
+// verdictMemory is how long a verdict remains a finding, for a leader that is elected late.
+const verdictMemory = 30 * time.Minute
+
+// Deployments returns a finding for each recent verdict that is news. The snapshot is as for Findings. A finding has no
+// error, which may quote the output of a build or a task.
+func Deployments(s *store.Snapshot, now time.Time) (list []Finding) {
+	origin := ""
+	if settings := routes.Settings().Get(s); !settings.GetUi().GetHooksOnly() {
+		origin = routes.UIOrigin(settings)
+	}
+	for _, d := range slices.Backward(deployments.AllSummaries(s)) {
+		if d.GetVerdictAt() == nil || now.Sub(d.GetVerdictAt().AsTime()) > verdictMemory {
+			continue
+		}
+		d.State, d.Ended = d.GetVerdict(), d.GetVerdictAt() // also during a retry
+		if !isNews(d) {
+			continue
+		}
+		code := "deployment-" + strings.ReplaceAll(deployments.StateName(d.GetState()), " ", "-")
+		f := Finding{
+			Code: code, Event: true, Urgent: true, Text: truncate(deployments.Headline(d, now), maxText),
+			Subjects: map[string]string{fmt.Sprintf("%s/%s/%s", code, d.GetStack(), d.GetId()): "stack " + d.GetStack()},
+		}
+		if origin != "" {
+			f.URL = origin + "/skep/v1/ui/deployment?" + url.Values{"name": {d.GetStack()}, "id": {d.GetId()}}.Encode()
+		}
+		if d.GetState() != deployments.Deployed || d.GetWarningCount() > 0 {
+			f.Command = "skep deployments " + d.GetStack() + " " + deployments.ShortID(d)
+		}
+		list = append(list, f)
+	}
+	return list
+}
+
+// isNews reports whether a verdict is announced. A user at a terminal has seen why a deployment has not begun.
+func isNews(d *skepv1.DeploymentSummary) bool {
+	switch state := d.GetState(); {
+	case d.GetJoined(), deployments.ChangedNothing(d), state == deployments.Waiting:
+		return false
+	case state == deployments.Refused, state == deployments.Stopped, state == deployments.Interrupted:
+		return d.GetCommit() != nil || d.GetDeploymentId() != ""
+	}
+	return true
+}
+
+// HasNewVerdict reports whether a change of a stack's summaries may have to be announced.
+func HasNewVerdict(old, updated *api.Resource) bool {
+	before := deployments.Histories().Decode(old).GetSummaries()
+	return slices.ContainsFunc(deployments.Histories().Decode(updated).GetSummaries(), func(d *skepv1.DeploymentSummary) bool {
+		return d.GetVerdictAt() != nil && !slices.ContainsFunc(before, func(was *skepv1.DeploymentSummary) bool {
+			return was.GetId() == d.GetId() && was.GetVerdict() == d.GetVerdict()
+		})
+	})
+}
+
+// StartDeployments prepares the record of a target that begins to get the verdicts of deployments. Earlier ones are not
+// announced, and neither is the end of the problems that verdicts replace.
+func StartDeployments(r *skepv1.NotifyRecord, s *store.Snapshot, now time.Time) {
+	skip(r, Deployments(s, now))
+	maps.DeleteFunc(r.GetOpen(), func(_ string, a *skepv1.Announcement) bool { return isAboutCommit(a.GetCode()) })
+}
+
+func isAboutCommit(code string) bool {
+	return code == problemcode.GitCommitFailed || code == problemcode.GitCommitHeld
+}
+
+// repeatsVerdict reports whether a problem says no more than the verdict of a commit has.
+func repeatsVerdict(s *store.Snapshot, p *skepv1.Problem) bool {
+	if !isAboutCommit(p.GetCode()) || p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
+		return false
+	}
+	return !slices.ContainsFunc(p.GetNames(), func(job string) bool { // the job of an old node makes no summaries
+		return gitsource.Records().Get(s, strings.TrimPrefix(job, model.GitJobPrefix)).GetStatus().GetSummaryId() == ""
+	})
+}
+
+// isOfDeployment reports whether a rollout is an automatic rollback that the verdict of a deployment covers.
+func isOfDeployment(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) bool {
+	at := r.GetStarted().AsTime()
+	covers := func(d *skepv1.DeploymentSummary) bool {
+		isDuring := !at.Before(d.GetStarted().AsTime()) && (d.GetEnded() == nil || !at.After(d.GetEnded().AsTime()))
+		return d.GetRevision() != 0 && isDuring
+	}
+	stack := stackname.FromLabel(service.GetSpec().GetAnnotations())
+	return r.GetKind() == rollout.AutomaticRollback && slices.ContainsFunc(deployments.Summaries(s, stack), covers)
+}

@@ -1,0 +1,73 @@
+package servicecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/deploy"
+)
+
+// This file reports a run of `skep deploy` to the summary that `skep deployments` shows.
+
+// startRecording opens the summary of a stack's deployment, unless that has one or is only planned.
+func (r *deployRun) startRecording(ctx context.Context, stack, message string) {
+	if r.recorder == nil && !r.o.DryRun {
+		record := r.o.record
+		record.Stack, record.Message = stack, message
+		r.recorder = deploy.StartRecorder(ctx, skepclient.New(r.docker), record)
+	}
+}
+
+// withRecording returns options whose output also goes to the summary.
+func (r *deployRun) withRecording(ctx context.Context, o deploy.Options) deploy.Options {
+	if r.startRecording(ctx, r.stack.Name, o.Message); r.recorder == nil {
+		return o
+	}
+	r.recorder.SetMask(r.stack.LogMask)
+	for _, note := range r.notes {
+		_, _ = fmt.Fprintln(r.recorder, note.Text) // it never fails
+	}
+	newProgress := o.NewProgress
+	o.NewProgress = func() deploy.Progress { return r.recorder.Progress(newProgress()) }
+	o.Out, o.Err = io.MultiWriter(r.recorder, o.Out), io.MultiWriter(r.recorder, o.Err)
+	o.SummaryID = func() string {
+		r.recorder.SetWarnings(r.result().WarningDetails)
+		return r.recorder.ID()
+	}
+	return o
+}
+
+// finishRecording reports the command's error, which may be nil. It returns that error with what the leader has made of the
+// deployment, so that a command that waits never succeeds against the summary.
+func (r *deployRun) finishRecording(ctx context.Context, err error) error {
+	if r.recorder == nil {
+		return err
+	}
+	result := r.result()
+	state, reason := deploy.StateOf(err), ""
+	switch {
+	case err == nil && !r.o.Waits:
+		state = deployments.Applied
+	case err != nil && ctx.Err() != nil:
+		state = deployments.Stopped
+	case err != nil && len(result.Services) == 0:
+		state = deploy.StateBeforeChanges(err, r.o.Unattended)
+	}
+	if err != nil {
+		reason = cmdutil.ErrorText(err.Error())
+	}
+	r.recorder.SetWarnings(result.WarningDetails)
+	summary := r.recorder.Finish(ctx, state, reason, r.o.Waits)
+	if err == nil && r.o.Waits && deployments.IsFailure(summary.GetState()) {
+		err = errors.New(summary.GetError())
+	}
+	if text := deployments.RollbackText(summary); err != nil && text != "" && summary.GetCommit() != nil {
+		return fmt.Errorf("%w\n%s", err, text)
+	}
+	return err
+}
