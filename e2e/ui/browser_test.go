@@ -85,6 +85,9 @@ func prepare(ctx context.Context, t *testing.T, end func(), width, height int64)
 			if err != nil {
 				return
 			}
+			if strings.HasPrefix(m.Text, "slow init functions") { // Gitea's pages log that on a busy machine
+				continue
+			}
 			if m.Type == chromedp.ConsoleException || m.Source == "security" || m.Source == "violation" ||
 				m.Type == chromedp.ConsoleError && m.Source != "network" {
 				p.mu.Lock()
