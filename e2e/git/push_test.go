@@ -38,6 +38,7 @@ func TestPushOverSSH(t *testing.T) {
 	}
 	f.authorize(t, key)
 	f.Want(t, f.Commands(t, "docs/guide/git.md", "Releasing"), first+" First release (Test Author)", "deployed")
+	f.Want(t, f.Commands(t, "docs/guide/git.md", "Reading the log"), "building image", "created service shop_web", "by Test Author: deployed")
 	f.Want(t, readShop, "hello 1a")
 	f.WantProblem(t, "m1", time.Minute)
 
@@ -63,7 +64,7 @@ func TestPushOverSSH(t *testing.T) {
 
 	f.Want(t, "skep rollback shop; skep git sync shop; "+readShop, second+" Second", "commit "+third+" was replaced by hand", "hello 2b")
 	f.Want(t, "skep git sync --force shop; "+readShop, "hello 3b")
-	f.Want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep git sync shop` applies", "hi 3b")
+	f.Want(t, "skep env set shop GREETING=hi; skep git sync shop; "+readShop, "`skep env apply shop` applies", "hi 3b")
 
 	withPIN := f.Push(t, "Require a variable", "compose.yaml", strings.Replace(shop, "[GREETING]", `[GREETING, "PIN=${PIN:?}"]`, 1))
 	f.WantFailure(t, "skep git sync shop", "`skep env set STACK PIN=VALUE`")

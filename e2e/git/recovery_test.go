@@ -43,12 +43,13 @@ func TestRenameWithoutPrune(t *testing.T) {
 	f.Push(t, "Rename", "compose.yaml", file("pg"))
 	f.WantFailure(t, "skep git sync shop", refusal, "`skep git add` command with --prune")
 	ci := f.asUser(t, "ci", "--role operator --stack shop")
-	f.Want(t, ci+"if skep deploy --name shop --resolve-image never; then exit 1; fi", refusal, "put both services into the files")
+	f.Want(t, ci+"if skep deploy --name shop --override-git --resolve-image never; then exit 1; fi",
+		refusal, "put both services into the files")
 	f.Want(t, writers, "writers: 1")
 	f.Want(t, add+" --prune; skep exec shop_pg ls /data; "+writers, "volume shop_data stays on node m1", "orders", "writers: 1")
 
 	f.Write(t, "compose.yaml", file("pg", "tool"))
-	f.Want(t, ci+"skep deploy --name shop --resolve-image never --wait; "+writers, "writers: 2")
+	f.Want(t, ci+"skep deploy --name shop --override-git --resolve-image never --wait; "+writers, "writers: 2")
 
 	f.Push(t, "Another volume", "compose.yaml", strings.ReplaceAll(file("pg"), "data:", "fresh:"))
 	f.WantFailure(t, "skep git sync shop", "warning: service shop_pg no longer mounts volume shop_data", "is held")

@@ -28,7 +28,7 @@ func TestFromV1(t *testing.T) {
 	scenarios := []v1Scenario{
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
 		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u), secretVariable,
-		newOldTokenURL(t, u, checkout.Host),
+		newOldTokenURL(t, u, checkout.Host), newOldBranch(t, u, checkout.Host),
 		newOldPulledImage(t, u),
 		firstStartFault{u},
 		newOldImport(t, u),

@@ -35,6 +35,8 @@ type Result struct {
 
 	// Submitted marks the preliminary result that a git job gets once the leader has the deployment.
 	Submitted bool `json:"submitted,omitempty"`
+	// Output is the end of the log of a git job's deployment that has failed.
+	Output string `json:"output,omitempty"`
 	// Plan is the skepv1.StackPlan that a git job has asked for.
 	Plan json.RawMessage `json:"plan,omitempty"`
 }

@@ -81,6 +81,10 @@ func Clean(s *skepv1.GitStatus) {
 	s.Error, s.Output, s.Content = cleanText(s.GetError(), maxError), cleanText(s.GetOutput(), MaxOutput), cleanLine(s.GetContent(), 64)
 	s.FetchError, s.OfferedHostKey = cleanLine(HideUsers(s.GetFetchError()), maxError), cleanLine(s.GetOfferedHostKey(), maxError)
 	s.Warnings, s.BlockedBy = cleanWarnings(s.GetWarnings()), cleanLine(s.GetBlockedBy(), maxSubject)
+	s.SummaryId = cleanLine(s.GetSummaryId(), 64)
+	if a := s.GetApply(); a != nil {
+		a.SummaryId, a.Error = cleanLine(a.GetSummaryId(), 64), cleanText(a.GetError(), maxError)
+	}
 	if p := s.GetPlan(); p != nil {
 		p.Text, p.Error, p.Warnings = cleanText(p.GetText(), maxPlan), cleanText(p.GetError(), maxError), cleanWarnings(p.GetWarnings())
 		p.MissingGrants = cleanGrants(p.GetMissingGrants())

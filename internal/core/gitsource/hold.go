@@ -2,6 +2,7 @@ package gitsource
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -12,8 +13,12 @@ func Acceptance(status *skepv1.GitStatus) string {
 	return fmt.Sprintf("%s/%d/%d", status.GetContent(), status.GetGeneration(), status.GetVariables())
 }
 
-// Accept records an operator's consent to the commit that is held. It fails if none is.
-func Accept(r *skepv1.GitRecord) error {
+// Accept records an operator's consent to the commit that is held. It fails if none is, or if its ID does not begin with seen.
+func Accept(r *skepv1.GitRecord, seen string) error {
+	if !strings.HasPrefix(r.GetStatus().GetAttempted().GetId(), seen) {
+		return model.Errorf(model.Precondition, "commit %.40s of stack %s is not held, so nothing was accepted: see `skep git ls %[2]s`",
+			cleanLine(seen, 64), r.GetSource().GetStack())
+	}
 	if r.GetStatus().GetState() != skepv1.GitStatus_HELD {
 		return model.Errorf(model.Precondition, "stack %s has no held commit to accept: run `skep git sync %[1]s`, and read its warnings",
 			r.GetSource().GetStack())

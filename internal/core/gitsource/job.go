@@ -81,7 +81,7 @@ func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
 	}
 	s = s.Whole()
 	order := &skepv1.GitOrder{
-		Record: r, Variables: variables.Version(s, stack), Version: fmt.Sprint(r.GetSync(), r.GetPaused(), r.GetPlanRequest()),
+		Record: r, Variables: variables.Version(s, stack), Version: OrderVersion(r),
 		NodeVersion: s.Node(s.Task(taskID).GetNodeId()).GetDescription().GetEngine().GetLabels()[model.GitLabel],
 		Level:       uint32(s.Level()),
 	}
@@ -91,8 +91,15 @@ func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
 	return order, nil
 }
 
-// Requested reports whether a user waits for a check.
-func Requested(r *skepv1.GitRecord) bool { return r.GetSync() > r.GetStatus().GetSynced() }
+// OrderVersion returns a text that changes with every request to the job of a record.
+func OrderVersion(r *skepv1.GitRecord) string {
+	return fmt.Sprint(r.GetSync(), r.GetPaused(), r.GetPlanRequest(), r.GetWakes())
+}
+
+// Requested reports whether a user waits for a check. A request to apply the variables is none, and follows none.
+func Requested(r *skepv1.GitRecord) bool {
+	return r.GetSync() > max(r.GetStatus().GetSynced(), r.GetApplySync())
+}
 
 // PlanRequested reports whether a user waits for a plan.
 func PlanRequested(r *skepv1.GitRecord) bool {

@@ -7,8 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/variables"
@@ -26,69 +25,22 @@ func Message(c *skepv1.GitCommit) string {
 	return fmt.Sprintf("%s %s (%s)", ShortID(c), c.GetSubject(), c.GetAuthor())
 }
 
-// earlier stands for a revision that a rollback has restored, if that cannot be identified.
-const earlier = "an earlier revision"
-
-// CurrentMessage returns the message of the newest complete deployment that a stack's services match, or "".
-func CurrentMessage(s *store.Snapshot, stack string) string {
-	var deployed, restored []history.StackRevision
-	for _, r := range history.OfStack(s, stack) {
-		if r.Message == history.RollbackMessage {
-			restored = append(restored, r)
-		} else if !r.Incomplete && r.Message != "" {
-			deployed = append(deployed, r)
-		}
-	}
-	if at := history.CurrentOfStack(s, stack, deployed); at >= 0 {
-		return deployed[at].Message
-	}
-	if history.CurrentOfStack(s, stack, restored) >= 0 {
-		return earlier
-	}
-	return ""
-}
-
-// isHalfDeployed reports whether a service has the spec of a commit, which may be nil, other than the deployed one.
-func isHalfDeployed(s *store.Snapshot, stack string, commit, deployed *skepv1.GitCommit) bool {
-	if commit == nil || commit.GetId() == deployed.GetId() {
-		return false
-	}
-	for service := range s.ServicesOfStack(stack) {
-		revisions := history.Of(s, service.GetId())
-		if !model.IsJob(service.GetSpec()) && len(revisions) > 0 && revisions[0].Message == Message(commit) {
-			return true
-		}
-	}
-	return false
-}
-
-// isChangedByHand reports whether a user has changed a service of a stack since the job last did so with success.
-func isChangedByHand(s *store.Snapshot, stack string) bool {
-	for service := range s.ServicesOfStack(stack) {
-		for _, r := range history.WithVerdicts(s, service) {
-			isOfJob := model.CallerName(r.Who) == JobName(stack)
-			if isOfJob && !r.Incomplete {
-				break
-			}
-			if !isOfJob && r.Who != history.AutomaticRollback {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // Failure says why the last commit that was tried does not run. It is "" unless that has failed, is held or waits.
 func Failure(status *skepv1.GitStatus) string {
-	cause, rest, _ := strings.Cut(status.GetError(), "\n")
+	if Cause(status.GetError()) == "" {
+		return ""
+	}
+	return Verdict(status) + ": " + Cause(status.GetError())
+}
+
+// Cause returns the error of a deployment in one line.
+func Cause(text string) string {
+	cause, rest, _ := strings.Cut(text, "\n")
 	if strings.HasPrefix(cause, "the swarm refuses") { // the reasons follow
 		first, _, _ := strings.Cut(rest, "\n")
 		cause += ": " + strings.TrimSpace(first)
 	}
-	if cause == "" {
-		return ""
-	}
-	return Verdict(status) + ": " + cause
+	return cause
 }
 
 // Verdict is Failure without the cause, which may quote the output of a build or a task.
@@ -157,35 +109,36 @@ func JobError(s *store.Snapshot, r *skepv1.GitRecord) string {
 
 // Describe returns what users see of a record, except for its deploy key.
 func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
-	stack, status := r.GetSource().GetStack(), PublicStatus(r.GetStatus())
+	now := runningOf(s, r)
 	info := &skepv1.GitInfo{
-		Source: PublicSource(r.GetSource()), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(), Status: status,
-		Job: JobName(stack), JobError: JobError(s, r), Running: Message(status.GetDeployed()),
-		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(),
+		Source: PublicSource(r.GetSource()), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(),
+		Status: PublicStatus(r.GetStatus()), Job: JobName(r.GetSource().GetStack()), JobError: JobError(s, r), Running: now.text,
+		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(), HasHook: r.GetHookDigest() != "", RollsBack: r.GetRollsBack(), Protect: r.GetProtect(),
 	}
-	deployed, current := "deployed", CurrentMessage(s, stack)
-	switch {
+	info.Summary = summary(info, deployedText(s, r, now))
+	return info
+}
+
+// deployedText returns the state of a stack whose last attempt has succeeded.
+func deployedText(s *store.Snapshot, r *skepv1.GitRecord, now running) string {
+	stack, status, text := r.GetSource().GetStack(), r.GetStatus(), "deployed"
+	summaries := deployments.Summaries(s, stack)
+	isApplyNewest := len(summaries) > 0 && summaries[0].GetId() == status.GetApply().GetSummaryId()
+	switch current := CurrentMessage(s, stack); {
 	case !hasServices(s, stack):
-		info.Running, deployed = "", "the stack has been removed, until the next commit or `skep git sync --force "+stack+"`"
-	case isHalfDeployed(s, stack, status.GetAttempted(), status.GetDeployed()):
-		info.Running = "an incomplete rollout of " + ShortID(status.GetAttempted())
-	case status.GetState() != skepv1.GitStatus_DEPLOYED && isHalfDeployed(s, stack, status.GetReplaced(), status.GetDeployed()):
-		if info.Running = current; current != Message(status.GetReplaced()) { // which the leader has finished otherwise
-			info.Running = "an incomplete rollout of " + ShortID(status.GetReplaced())
-		}
-	case current == status.GetDeployedMessage():
-	case current == "":
-		deployed = "deployed, and changed by hand since"
-	case isChangedByHand(s, stack): // otherwise it only resembles an earlier commit, as after the removal of a service
-		info.Running = current
-		deployed = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
+		return "the stack has been removed, until the next commit or `skep git sync --force " + stack + "`"
+	case isApplyNewest && status.GetApply().GetError() != "":
+		return "applying the variables failed: " + Cause(status.GetApply().GetError())
+	case now.commit.GetId() != status.GetDeployed().GetId():
+		text = fmt.Sprintf("commit %s was replaced by hand, until the next commit or `skep git sync --force %s`",
 			ShortID(status.GetDeployed()), stack)
+	case current != status.GetDeployedMessage() && (current == "" || now.isMixed):
+		text = "deployed, and changed by hand since"
 	}
 	if variables.Version(s, stack) != status.GetVariables() {
-		deployed += "; `skep git sync " + stack + "` applies the changed variables"
+		text += "; `skep env apply " + stack + "` applies the changed variables"
 	}
-	info.Summary = summary(info, deployed)
-	return info
+	return text
 }
 
 func hasServices(s *store.Snapshot, stack string) bool {
@@ -207,6 +160,8 @@ func summary(info *skepv1.GitInfo, deployed string) string {
 		return Blocked(info.GetSource().GetStack(), status)
 	case status.GetState() == skepv1.GitStatus_DEPLOYING:
 		return "deploying " + Message(status.GetAttempted())
+	case status.GetApply() != nil && !status.GetApply().GetEnded():
+		return "applying the variables"
 	case status.GetFetchError() != "":
 		return "cannot read the branch: " + status.GetFetchError()
 	case status.GetState() == skepv1.GitStatus_HELD:

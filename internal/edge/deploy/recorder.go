@@ -157,6 +157,13 @@ func (r *Recorder) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// LastLines returns the end of the log, of at most some bytes.
+func (r *Recorder) LastLines(most uint64) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.TrimSpace(strings.ToValidUTF8(deployments.LogText(&r.log, r.log.GetSize()-min(most, r.log.GetSize())), ""))
+}
+
 // Progress returns the receiver of one wait's progress, which logs the lines that change and passes all to show.
 func (r *Recorder) Progress(show Progress) Progress {
 	var shown []string

@@ -42,12 +42,16 @@ func (a *attempt) stop() {
 func (j *job) begin(ctx context.Context, f fetched) error {
 	r, status := j.order.GetRecord(), j.status
 	request := deployRequest{source: r.GetSource(), fetched: f, force: j.isForced()}
+	isRetry := j.isRetry(f)
 	j.replace(f.Commit)
+	if !isRetry {
+		status.SummaryId = j.openSummary(ctx, f.Commit)
+	}
 	a := &attempt{sync: r.GetSync(), inherited: j.unfinishedWarnings(f), ended: make(chan struct{})}
 	j.noteAttempt(f, a.inherited)
-	request.accept = gitsource.MayHideData(r, status)
+	request.accept, request.summaryID = gitsource.MayHideData(r, status), status.GetSummaryId()
 	j.logf("deploying %s", gitsource.Message(f.Commit))
-	if status.GetState() == skepv1.GitStatus_DEPLOYING {
+	if status.GetState() == skepv1.GitStatus_DEPLOYING || !isRetry {
 		if err := j.report(ctx); err != nil {
 			return err
 		}
@@ -62,7 +66,7 @@ func (j *job) begin(ctx context.Context, f fetched) error {
 	go func() {
 		defer close(a.ended)
 		defer cancel()
-		a.outcome = j.deploy(child, request)
+		a.outcome = j.deployAndRecord(child, request)
 	}()
 	select {
 	case list := <-submitted:
@@ -75,6 +79,17 @@ func (j *job) begin(ctx context.Context, f fetched) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// isRetry reports whether the next attempt repeats the last one without a user's request, and so continues its summary.
+func (j *job) isRetry(f fetched) bool {
+	r, status := j.order.GetRecord(), j.status
+	isSame := f.Commit.GetId() == status.GetAttempted().GetId() && r.GetGeneration() == status.GetGeneration()
+	if !isSame || status.GetSummaryId() == "" || j.active != nil {
+		return false
+	}
+	// An earlier task of the job has left its request unanswered.
+	return status.GetState() == skepv1.GitStatus_DEPLOYING || !gitsource.Requested(r) && status.GetState() != skepv1.GitStatus_HELD
 }
 
 // replace ends the active attempt, if any, in favor of a commit.
@@ -152,10 +167,10 @@ func (j *job) conclude() {
 			status.Error = causes[0].Message()
 		}
 	case skepv1.GitStatus_FAILED:
-		status.Attempts, status.Output = 0, a.outcome.output
+		status.Attempts, status.Output = 0, a.outcome.Output
 	case skepv1.GitStatus_WAITING:
 	default:
-		status.Output = a.outcome.output
+		status.Output = a.outcome.Output
 	}
 	j.logf("%s: %s", gitsource.Verdict(status), status.GetError())
 }

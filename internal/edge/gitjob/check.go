@@ -8,15 +8,16 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 )
 
-// check reads the branch, and begins a deployment if necessary. It fails only when ctx ends.
-func (j *job) check(ctx context.Context) error {
+// check reads the branch, and begins a deployment if necessary. With onlyNew, it repeats no attempt unless a user has
+// asked for that. It fails only when ctx ends.
+func (j *job) check(ctx context.Context, onlyNew bool) error {
 	defer j.cleanUp()
 	r, status := j.order.GetRecord(), j.status
 	blocker := j.order.GetRunningJob()
 	if j.isForced() {
 		blocker = ""
 	}
-	repeats, wasBlocked := j.repeats(), status.GetBlockedBy() != ""
+	repeats, wasBlocked := j.repeats() && (!onlyNew || gitsource.Requested(r)), status.GetBlockedBy() != ""
 	staysBlocked, skip := wasBlocked && blocker != "", status.GetHead().GetId()
 	if (repeats || wasBlocked) && !staysBlocked {
 		skip = ""
@@ -45,7 +46,7 @@ func (j *job) check(ctx context.Context) error {
 // handledSync returns the last request for a check that is complete, or that the active attempt will complete.
 func (j *job) handledSync() uint64 {
 	if j.active != nil {
-		return j.active.sync
+		return max(j.active.sync, j.order.GetRecord().GetApplySync())
 	}
 	return j.status.GetSynced()
 }

@@ -14,14 +14,21 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
+	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// deployTimeout bounds a deployment with its builds, in addition to the source's own timeout.
-const deployTimeout = time.Hour
+const (
+	// deployTimeout bounds a deployment with its builds, in addition to the source's own timeout.
+	deployTimeout = time.Hour
+	// lastRestartDelay is the longest of the doubling waits for a new leader. After it, the usual backoff applies.
+	lastRestartDelay = 16 * time.Second
+)
 
 // deployRequest describes one run of `skep deploy` in the checkout.
 type deployRequest struct {
@@ -29,6 +36,8 @@ type deployRequest struct {
 	fetched fetched
 	// accept lets it hide data. With force, it waits neither for an image nor for a migration.
 	accept, force, onlyPlans bool
+	// summaryID names its summary; "" if the swarm keeps none.
+	summaryID string
 	// submitted, if not nil, gets the warnings once the leader has the deployment. The checkout is not needed after that.
 	submitted func([]warning.Warning)
 }
@@ -39,12 +48,39 @@ type outcome struct {
 
 	// isRefused is set if the commit has no files to deploy.
 	isRefused bool
-	// output is the end of standard error.
-	output string
+	// hasCrashed is set if the child has ended without a result, or was killed.
+	hasCrashed bool
 }
 
 func refusal(text string) outcome {
 	return outcome{Result: deployments.Result{Error: text}, isRefused: true}
+}
+
+func crash(last deployments.Result, text string) outcome {
+	last.Error, last.Transient = text, true
+	return outcome{Result: last, hasCrashed: true}
+}
+
+// deployAndRecord deploys a checkout, and ends its summary. It starts again if it loses the swarm before the leader has the
+// deployment, as it does when the leader changes during a build.
+func (j *job) deployAndRecord(ctx context.Context, r deployRequest) outcome {
+	isSubmitted := false
+	if submitted := r.submitted; submitted != nil {
+		r.submitted = func(list []warning.Warning) {
+			isSubmitted = true
+			submitted(list)
+		}
+	}
+	o := j.deploy(ctx, r)
+	for delay := retryAfter; o.Transient && !o.hasCrashed && !isSubmitted && delay <= lastRestartDelay; delay *= 2 {
+		j.logf("starting again in %s: %s", delay, gitsource.Cause(o.Error))
+		if backoff.Sleep(ctx, delay) != nil {
+			break
+		}
+		o = j.deploy(ctx, r)
+	}
+	j.endSummary(ctx, r.source.GetStack(), r.summaryID, o)
+	return o
 }
 
 // deployInChild runs `skep deploy` in a checkout. If ctx ends, that is killed, and the leader continues the deployment.
@@ -61,31 +97,31 @@ func deployInChild(ctx context.Context, r deployRequest, log io.Writer) outcome 
 	limit := deployTimeout + s.GetTimeout().AsDuration()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	output := new(tail)
 	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(r)...)
-	c.Dir, c.Stderr = dir, io.MultiWriter(output, log)
+	c.Dir, c.Stderr = dir, log
 	c.Env = []string{"HOME=" + gitsource.WorkDir, "SKEP_COMMIT=" + f.Commit.GetId()}
 	notes := warning.List(warning.Note, f.Notes...)
 	for _, note := range notes {
 		_, _ = fmt.Fprintln(log, note) // there is no other place to report to
 	}
-	result := runChild(c, r.submitted)
+	o := runChild(c, r.submitted)
 	if ctx.Err() != nil {
-		result.Error, result.Transient = fmt.Sprintf("the deployment did not end within %s", limit), true
+		o = crash(o.Result, fmt.Sprintf("the deployment did not end within %s", limit))
 	}
-	result.Error, result.WarningDetails = strings.ReplaceAll(result.Error, checkoutDir+"/", ""), slices.Concat(notes, result.WarningDetails)
-	return outcome{Result: result, output: output.String()}
+	o.Error, o.WarningDetails = strings.ReplaceAll(o.Error, checkoutDir+"/", ""), slices.Concat(notes, o.WarningDetails)
+	return o
 }
 
 // runChild runs a deployment, and returns its final result. Without one, it returns a transient error.
-func runChild(c *exec.Cmd, submitted func([]warning.Warning)) (last deployments.Result) {
+func runChild(c *exec.Cmd, submitted func([]warning.Warning)) outcome {
 	printed, err := c.StdoutPipe()
 	if err == nil {
 		err = c.Start()
 	}
 	if err != nil {
-		return deployments.Result{Error: "start `skep deploy`: " + err.Error(), Transient: true}
+		return crash(deployments.Result{}, "start `skep deploy`: "+err.Error())
 	}
+	var last deployments.Result
 	isFinal := false
 	for results := json.NewDecoder(printed); ; {
 		var next deployments.Result
@@ -99,10 +135,10 @@ func runChild(c *exec.Cmd, submitted func([]warning.Warning)) (last deployments.
 	}
 	_, _ = io.Copy(io.Discard, printed) // a full pipe would block the child
 	if err := c.Wait(); !isFinal || err != nil && last.Error == "" {
-		last.Error = fmt.Sprintf("`skep deploy` ended without a result (%s), as it does if it needs more memory than the job has", c.ProcessState)
-		last.Transient = true
+		return crash(last,
+			fmt.Sprintf("`skep deploy` ended without a result (%s), as it does if it needs more memory than the job has", c.ProcessState))
 	}
-	return last
+	return outcome{Result: last}
 }
 
 func hasComposeFile(dir string) bool {
@@ -130,6 +166,10 @@ func deployArgs(r deployRequest) []string {
 	} else {
 		args = append(args, "--wait")
 	}
+	if r.summaryID != "" {
+		commit, _ := protojson.Marshal(r.fetched.Commit) // its texts are clean
+		args = append(args, "--summary="+r.summaryID, "--commit="+string(commit))
+	}
 	for _, profile := range s.GetProfiles() {
 		args = append(args, "--profile="+profile)
 	}
@@ -141,16 +181,3 @@ func deployArgs(r deployRequest) []string {
 	}
 	return slices.Concat(args, []string{"--"}, s.GetFiles())
 }
-
-// tail is a writer that keeps the end of its input.
-type tail struct{ text []byte }
-
-// Write implements [io.Writer].
-func (t *tail) Write(p []byte) (int, error) {
-	t.text = append(t.text, p...)
-	t.text = t.text[max(0, len(t.text)-gitsource.MaxOutput):]
-	return len(p), nil
-}
-
-// String returns what is kept.
-func (t *tail) String() string { return strings.TrimSpace(strings.ToValidUTF8(string(t.text), "")) }

@@ -18,7 +18,7 @@ func TestOnlyAFinalResultIsASuccess(t *testing.T) {
 		`echo '{"error": "not YAML"}'; exit 1`:                                    skepv1.GitStatus_RETRYING,
 		`echo '{"changed": true, "error": "x", "reason": "job-running"}'; exit 1`: skepv1.GitStatus_WAITING,
 	} {
-		if got := judge(outcome{Result: runChild(exec.Command("sh", "-c", script), nil)}); got != want {
+		if got := judge(runChild(exec.Command("sh", "-c", script), nil)); got != want {
 			t.Errorf("%s: got %s, want %s", script, got, want)
 		}
 	}

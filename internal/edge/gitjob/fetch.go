@@ -33,6 +33,10 @@ const (
 	// workDir holds the repository during one check, and checkoutDir its files.
 	workDir     = gitsource.WorkDir + "/work"
 	checkoutDir = workDir + "/repository"
+	objectsDir  = workDir + "/objects"
+
+	// searchDepth is how many commits of a branch are searched for one that the server does not serve by its ID.
+	searchDepth = 50
 
 	listTimeout  = 30 * time.Second
 	fetchTimeout = 10 * time.Minute
@@ -44,6 +48,8 @@ type fetchRequest struct {
 	Record []byte
 	// Skip is a commit that is not downloaded.
 	Skip string
+	// Commit, if set, is the ID of the commit to check out in place of the head.
+	Commit string
 }
 
 // fetched is the result of reading a branch.
@@ -59,9 +65,9 @@ type fetched struct {
 }
 
 // fetchInChild runs ServeFetch in another process, and returns its last result.
-func fetchInChild(ctx context.Context, r *skepv1.GitRecord, skip string) fetched {
-	record, _ := proto.Marshal(r)                                        // it was decoded
-	request, _ := json.Marshal(fetchRequest{Record: record, Skip: skip}) // of strings and bytes
+func fetchInChild(ctx context.Context, r *skepv1.GitRecord, wanted fetchRequest) fetched {
+	wanted.Record, _ = proto.Marshal(r) // it was decoded
+	request, _ := json.Marshal(wanted)  // of strings and bytes
 	bounded, cancel := context.WithTimeout(ctx, listTimeout+fetchTimeout+time.Minute)
 	defer cancel()
 	c := exec.CommandContext(bounded, gitsource.JobProgram, FetchCommand)
@@ -81,7 +87,7 @@ func fetchInChild(ctx context.Context, r *skepv1.GitRecord, skip string) fetched
 	return last
 }
 
-// ServeFetch reads a request, and checks out the head of its branch. It writes the result, and before that the one that
+// ServeFetch reads a request, and checks out the commit that it asks for. It writes the result, and before that the one that
 // holds if this process does not survive the repository.
 func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
 	var request fetchRequest
@@ -94,9 +100,14 @@ func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
 	}
 	requestMultiACK()
 	results := json.NewEncoder(out)
-	return results.Encode(fetch(ctx, r, request.Skip, func(head string) {
-		_ = results.Encode(refused(head, "the git client has crashed, as it does if the repository needs more memory than the job has"))
-	}))
+	begin := func(id string) {
+		_ = results.Encode(refused(id, "the git client has crashed, as it does if the repository needs more memory than the job has"))
+	}
+	if request.Commit != "" {
+		begin(request.Commit)
+		return results.Encode(fetchByID(ctx, r, request.Commit))
+	}
+	return results.Encode(fetch(ctx, r, request.Skip, begin))
 }
 
 // requestMultiACK makes this process request the capability multi_ack, without which Azure DevOps refuses a fetch. The
@@ -121,17 +132,28 @@ func fetch(ctx context.Context, r *skepv1.GitRecord, skip string, begin func(hea
 		return fetched{}
 	}
 	begin(head)
-	const objects = workDir + "/objects"
-	defer os.RemoveAll(objects) //nolint:errcheck // only to free memory
-	commit, err := download(ctx, server, branch.Name(), objects)
+	commit, err := download(ctx, server, branch.Name(), objectsDir)
+	return unpack(server, head, commit, err)
+}
+
+// fetchByID checks out a commit.
+func fetchByID(ctx context.Context, r *skepv1.GitRecord, id string) fetched {
+	server := newRemote(r)
+	commit, err := downloadByID(ctx, server, plumbing.NewHash(id), objectsDir)
+	return unpack(server, id, commit, err)
+}
+
+// unpack checks out the result of a download, which was to be the commit with an ID, and removes its objects.
+func unpack(server *remote, id string, commit *object.Commit, err error) fetched {
+	defer os.RemoveAll(objectsDir) //nolint:errcheck // only to free memory
 	switch {
 	case errors.Is(err, errTooLarge):
-		return refused(head, errTooLarge.Error())
+		return refused(id, errTooLarge.Error())
 	case err != nil:
 		return server.unreachable(err)
 	}
 	f := fetched{Commit: describe(commit)}
-	if f.Content, err = digest(commit, gitsource.Watched(r.GetSource())); err == nil {
+	if f.Content, err = digest(commit, gitsource.Watched(server.source)); err == nil {
 		f.Notes, err = checkout(commit, checkoutDir, limits{gitsource.MaxFiles, gitsource.MaxBytes})
 	}
 	if err != nil {
@@ -142,27 +164,61 @@ func fetch(ctx context.Context, r *skepv1.GitRecord, skip string, begin func(hea
 
 // download fetches the newest commit of a branch, without its history, into a directory.
 func download(ctx context.Context, server *remote, branch plumbing.ReferenceName, dir string) (*object.Commit, error) {
-	const local = "refs/heads/deploy"
+	storage, err := downloadHistory(ctx, server, branch.String(), 1, dir)
+	if err != nil {
+		return nil, err
+	}
+	ref, err := storage.Reference(localBranch)
+	if err != nil {
+		return nil, err
+	}
+	return object.GetCommit(storage, ref.Hash())
+}
+
+// downloadByID fetches a commit into a directory. Unlike the forges, git itself serves only its references by default.
+func downloadByID(ctx context.Context, server *remote, id plumbing.Hash, dir string) (*object.Commit, error) {
+	branch, err := server.head(ctx)
+	if err != nil {
+		return nil, err
+	}
+	source := id.String()
+	if branch.Hash() == id {
+		source = branch.Name().String()
+	}
+	storage, err := downloadHistory(ctx, server, source, 1, dir)
+	if err != nil && !errors.Is(err, errTooLarge) {
+		if err = os.RemoveAll(dir); err == nil {
+			storage, err = downloadHistory(ctx, server, branch.Name().String(), searchDepth, dir)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	commit, err := object.GetCommit(storage, id)
+	if errors.Is(err, plumbing.ErrObjectNotFound) {
+		return nil, fmt.Errorf("the server does not serve it by its ID, and it is not among the last %d commits of the branch", searchDepth)
+	}
+	return commit, err
+}
+
+// localBranch receives a download.
+const localBranch = "refs/heads/deploy"
+
+// downloadHistory fetches the last commits of a reference, or of a commit's ID, into a directory.
+func downloadHistory(ctx context.Context, server *remote, source string, depth int, dir string) (*limitedStorage, error) {
 	// Objects are read into memory. The streaming reader that LargeObjectThreshold selects returns wrong bytes for a
 	// delta that copies backwards (go-git issue 2378).
 	storage := &limitedStorage{Storage: filesystem.NewStorage(osfs.New(dir), cache.NewObjectLRU(32*cache.MiByte))}
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	err := git.NewRemote(storage, server.config()).FetchContext(ctx, &git.FetchOptions{
-		RefSpecs: []config.RefSpec{config.RefSpec("+" + branch.String() + ":" + local)}, Depth: 1, Tags: git.NoTags,
+		RefSpecs: []config.RefSpec{config.RefSpec("+" + source + ":" + localBranch)}, Depth: depth, Tags: git.NoTags,
 		Auth: server.auth, CABundle: server.rootCertificates(),
 	})
 	if storage.received > gitsource.MaxBytes { // the library does not wrap the writer's error
 		return nil, errTooLarge
 	}
-	if err != nil {
-		return nil, err
-	}
-	ref, err := storage.Reference(local)
-	if err != nil {
-		return nil, err
-	}
-	return object.GetCommit(storage, ref.Hash())
+	return storage, err
 }
 
 var errTooLarge = fmt.Errorf("the commit exceeds the limit of %d MiB or %d files: deploy it from CI with `skep deploy`",

@@ -33,15 +33,17 @@ const (
 	socket = "unix://" + apigrant.Path
 )
 
-// job follows one branch. It is used by one goroutine; that of an attempt only calls deploy.
+// job follows one branch. It is used by one goroutine; that of an attempt only calls deployAndRecord.
 type job struct {
 	log io.Writer
 	// awaitOrder returns the order once its version differs, or after a timeout. store stores a status.
 	awaitOrder func(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error)
 	store      func(ctx context.Context, status *skepv1.GitStatus) error
-	// fetch and deploy run the child processes.
-	fetch  func(ctx context.Context, r *skepv1.GitRecord, skip string) fetched
-	deploy func(ctx context.Context, r deployRequest) outcome
+	summaries  summaryClient
+	// fetch, fetchCommit and deploy run the child processes.
+	fetchCommit func(ctx context.Context, r *skepv1.GitRecord, id string) fetched
+	fetch       func(ctx context.Context, r *skepv1.GitRecord, skip string) fetched
+	deploy      func(ctx context.Context, r deployRequest) outcome
 	// cleanUp removes the checkout, which is in memory.
 	cleanUp func()
 
@@ -54,6 +56,8 @@ type job struct {
 	attempted, due time.Time
 	// usedForce is the forced request that an earlier task of the job may have served. It does not force a later commit.
 	usedForce uint64
+	// isWoken is set if the webhook has asked for a check since the last one began.
+	isWoken bool
 	// unreachable is set if the last check could not read the branch.
 	unreachable bool
 }
@@ -66,7 +70,13 @@ func Follow(ctx context.Context, stack string, log io.Writer) error {
 		return err
 	}
 	api := client.New(docker)
-	j := &job{log: log, fetch: fetchInChild}
+	j := &job{log: log, summaries: api}
+	j.fetch = func(ctx context.Context, r *skepv1.GitRecord, skip string) fetched {
+		return fetchInChild(ctx, r, fetchRequest{Skip: skip})
+	}
+	j.fetchCommit = func(ctx context.Context, r *skepv1.GitRecord, id string) fetched {
+		return fetchInChild(ctx, r, fetchRequest{Commit: id})
+	}
 	j.cleanUp = func() { _ = os.RemoveAll(workDir) } // the next fetch starts with that too
 	j.deploy = func(ctx context.Context, r deployRequest) outcome { return deployInChild(ctx, r, log) }
 	j.awaitOrder = func(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error) {
@@ -110,7 +120,9 @@ func (j *job) receive(ctx context.Context) error {
 		}()
 	}
 	limit := longestWait
-	if j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" {
+	if j.isWoken || gitsource.ApplyRequested(j.order.GetRecord()) { // and another step came first
+		limit = time.Millisecond
+	} else if j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" {
 		limit = blockedWait
 	}
 	_ = j.retry(wait, func(ctx context.Context) error { // it fails only when the wait is canceled
@@ -124,16 +136,19 @@ func (j *job) receive(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// adopt takes a new order, and brings the next check forward if that asks for one. A request for a plan does not.
+// adopt takes a new order, and brings the next check forward if that asks for one. A request for a plan, or to
+// apply the variables, does not.
 func (j *job) adopt(order *skepv1.GitOrder) {
 	was, r := j.order.GetRecord(), order.GetRecord()
 	if was == nil && r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
 		j.usedForce = r.GetForcedSync()
 	}
 	isUnblocked := j.status.GetBlockedBy() != "" && j.order.GetRunningJob() != "" && order.GetRunningJob() == ""
-	if isUnblocked || r.GetSync() != was.GetSync() || r.GetPaused() != was.GetPaused() {
+	isRequested := r.GetSync() != was.GetSync() && r.GetSync() != r.GetApplySync()
+	if isUnblocked || isRequested || r.GetPaused() != was.GetPaused() {
 		j.due = time.Now()
 	}
+	j.isWoken = !r.GetPaused() && (j.isWoken || r.GetWakes() != was.GetWakes())
 	if j.stored = cmp.Or(r.GetStatus(), new(skepv1.GitStatus)); j.active == nil {
 		j.status = proto.CloneOf(j.stored)
 	}
@@ -148,14 +163,22 @@ func (j *job) step(ctx context.Context) error {
 		j.plan(ctx)
 	case j.active != nil && j.active.hasEnded():
 		j.conclude()
-	case time.Now().Before(j.due):
+	case gitsource.ApplyRequested(r):
+		if err := j.apply(ctx); err != nil {
+			return err
+		}
+	case time.Now().Before(j.due) && !j.isWoken:
 	case r.GetPaused():
 		j.due = time.Now().Add(j.interval())
 	default:
-		if err := j.check(ctx); err != nil {
+		isEarly := time.Now().Before(j.due)
+		j.isWoken = false
+		if err := j.check(ctx, isEarly); err != nil {
 			return err
 		}
-		j.due = time.Now().Add(j.interval())
+		if next := time.Now().Add(j.interval()); !isEarly || next.Before(j.due) { // webhooks must not postpone retries
+			j.due = next
+		}
 	}
 	return j.report(ctx)
 }

@@ -2,7 +2,6 @@ package gitjob
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -32,8 +31,9 @@ type world struct {
 	// head is the branch's commit, or "" while the server is down.
 	head, migration string
 	// result is that of the next deployments, and rollout the time for which they wait for the leader.
-	result  deployments.Result
-	rollout time.Duration
+	result    deployments.Result
+	rollout   time.Duration
+	summaries []*skepv1.DeploymentSummary
 	// The job has done these since the last change.
 	reports  []*skepv1.GitStatus
 	attempts []deployRequest
@@ -59,6 +59,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 
 func (w *world) startJob() {
 	j := &job{log: io.Discard, cleanUp: func() {}, awaitOrder: w.awaitOrder, store: w.store, fetch: w.fetch, deploy: w.deploy}
+	j.summaries, j.fetchCommit = w, w.fetchCommit
 	ctx, cancel := context.WithCancel(w.t.Context())
 	w.stopJob = cancel
 	go j.run(ctx)
@@ -68,7 +69,7 @@ func (w *world) order() *skepv1.GitOrder {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := proto.CloneOf(w.record)
-	return &skepv1.GitOrder{Record: r, Level: uint32(w.level), RunningJob: w.migration, Version: fmt.Sprint(r.Sync, r.Paused, r.PlanRequest)}
+	return &skepv1.GitOrder{Record: r, Level: uint32(w.level), RunningJob: w.migration, Version: gitsource.OrderVersion(r)}
 }
 
 func (w *world) awaitOrder(ctx context.Context, version string, timeout time.Duration) (*skepv1.GitOrder, error) {
@@ -92,6 +93,7 @@ func (w *world) store(_ context.Context, status *skepv1.GitStatus) error {
 	}
 	w.record.Status, w.reports = proto.CloneOf(status), append(w.reports, proto.CloneOf(status))
 	gitsource.ExpireAcceptance(w.record)
+	gitsource.ExpireApply(w.record)
 	return nil
 }
 
@@ -115,6 +117,8 @@ func (w *world) deploy(ctx context.Context, r deployRequest) outcome {
 	}
 	w.mu.Unlock()
 	switch {
+	case r.fetched.Refused != "":
+		return refusal(r.fetched.Refused)
 	case r.onlyPlans, !result.Changed:
 	case !r.accept && slices.ContainsFunc(result.WarningDetails, warning.Warning.HidesData):
 		result.Changed, result.Error, result.Reason = false, "no consent", deployments.NeedsConsent
@@ -186,7 +190,7 @@ func TestAcceptanceCoversOneContent(t *testing.T) {
 	inWorld(t, func(w *world) {
 		accept := func() {
 			w.record.Sync++
-			if err := gitsource.Accept(w.record); err != nil {
+			if err := gitsource.Accept(w.record, "b"); err != nil {
 				w.t.Error(err)
 			}
 		}

@@ -2,6 +2,7 @@ package skepapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -51,7 +52,7 @@ func (a *API) gitEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/git/{name}/control", Role: users.Operator, Scope: httpapi.Filtered,
 			Summary: "changed the git checks of stack",
-			Doc:     "Requests a check or a plan of a stack's branch, accepts a held commit, or switches checks or holding on or off.",
+			Doc:     "Requests a check or a plan of a stack's branch, accepts a held commit, applies the variables, or changes a setting.",
 		}, skepv1.NewGitClient, skepv1.GitClient.ControlGit, func(r *http.Request, req *skepv1.ControlGitRequest) {
 			req.Stack = r.PathValue("name")
 			authz.SetChange(r, describeControl(req))
@@ -78,6 +79,14 @@ func (a *API) gitEndpoints() []Endpoint {
 // describeControl summarizes a request for the audit log.
 func describeControl(req *skepv1.ControlGitRequest) string {
 	switch {
+	case req.GetApplyVariables():
+		return "action: APPLY_VARIABLES"
+	case req.RollsBack != nil && req.Protect != nil:
+		return fmt.Sprintf("rolls_back: %t, protect: %t", req.GetRollsBack(), req.GetProtect())
+	case req.RollsBack != nil:
+		return fmt.Sprintf("rolls_back: %t", req.GetRollsBack())
+	case req.Protect != nil:
+		return fmt.Sprintf("protect: %t", req.GetProtect())
 	case req.GetPlan():
 		return "action: PLAN"
 	case req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED:

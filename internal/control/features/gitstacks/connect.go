@@ -36,11 +36,15 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 		return nil, wire.ToStatus(err)
 	}
 	s, err := o.state.Commit(ctx, func(tx *store.Tx) error {
-		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), &skepv1.GitRecord{Hold: tx.Snapshot().Allows(feature.LevelSafeguards)})
+		on := tx.Snapshot().Allows(feature.LevelSafeguards)
+		r := cmp.Or(gitsource.Records().Get(tx.Snapshot(), stack), &skepv1.GitRecord{Hold: on, RollsBack: on, Protect: on})
 		if err := o.change(r, proto.CloneOf(source), req.GetToken()); err != nil {
 			return err
 		}
 		r.ServiceId = jobID
+		if err := setSafeguards(tx.Snapshot(), r, req.RollsBack, req.Protect); err != nil {
+			return err
+		}
 		if err := requireSafeguards(tx.Snapshot(), r, "profiles in deployments from git"); err == nil {
 			r.PlanRequest, r.Paused = r.GetPlanRequest()+1, r.GetPaused() || req.GetPause()
 		} else if len(source.GetProfiles()) > 0 {

@@ -14,8 +14,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// ControlGit requests a check or a plan, pauses or resumes the checks, or switches holding on or off, for a stack in
-// the caller's scope.
+// ControlGit requests a check, a plan or a deployment of the variables, pauses or resumes the checks, or changes the
+// safeguards, for a stack in the caller's scope.
 func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
 	stack := req.GetStack()
 	level, _ := feature.SettingLevel(req)
@@ -26,7 +26,10 @@ func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) 
 			return err
 		}
 		r := gitsource.Records().Get(visible, stack)
-		if r == nil {
+		if r == nil && req.GetApplyVariables() {
+			return model.Errorf(model.NotFound, "stack %s follows no git branch, so the swarm does not have its files: "+
+				"its next deployment, as with `skep deploy`, applies the variables", stack)
+		} else if r == nil {
 			return notFound(stack)
 		}
 		if err := control(tx.Snapshot(), r, req); err != nil {
@@ -43,6 +46,15 @@ func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) 
 // control applies a request to a record, which must not be stored after an error.
 func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitRequest) error {
 	switch action := req.GetAction(); {
+	case req.GetHeldCommit() != "" && !req.GetAccept():
+		return model.Invalidf("stack %s: held_commit names the commit to accept: set accept, or leave it out", req.GetStack())
+	case countRequests(req) > 1:
+		return model.Invalidf("stack %s: an action, a plan, applying the variables, hold and the other settings each need their own request",
+			req.GetStack())
+	case req.GetApplyVariables():
+		return cmp.Or(requireSafeguards(s, r, "deployments of the running commit"), gitsource.RequestApply(s, r))
+	case req.RollsBack != nil || req.Protect != nil:
+		return setSafeguards(s, r, req.RollsBack, req.Protect)
 	case req.GetPlan():
 		r.PlanRequest++
 		return requireSafeguards(s, r, "plans of commits")
@@ -62,7 +74,37 @@ func control(s *store.Snapshot, r *skepv1.GitRecord, req *skepv1.ControlGitReque
 		r.ForcedSync = r.GetSync()
 	}
 	if req.GetAccept() {
-		return gitsource.Accept(r)
+		return gitsource.Accept(r, req.GetHeldCommit())
+	}
+	return nil
+}
+
+// countRequests counts the parts of a request that exclude each other.
+func countRequests(req *skepv1.ControlGitRequest) (n int) {
+	for _, isSet := range []bool{
+		req.GetAction() != skepv1.ControlGitRequest_SYNC || req.GetAccept(), req.GetPlan(), req.GetApplyVariables(),
+		req.GetHold() != skepv1.ControlGitRequest_HOLD_UNCHANGED, req.RollsBack != nil || req.Protect != nil,
+	} {
+		if isSet {
+			n++
+		}
+	}
+	return n
+}
+
+// setSafeguards changes the settings of a record that are not nil.
+func setSafeguards(s *store.Snapshot, r *skepv1.GitRecord, rollsBack, protect *bool) error {
+	if protect != nil {
+		r.Protect = *protect
+	}
+	if rollsBack != nil {
+		r.RollsBack = *rollsBack
+	}
+	switch {
+	case rollsBack != nil && *rollsBack: // an older job does not name its commits in the summaries
+		return requireSafeguards(s, r, "rollbacks of failed commits")
+	case protect != nil && *protect:
+		return featurelevel.Require(s, feature.LevelSafeguards, "protected git connections")
 	}
 	return nil
 }

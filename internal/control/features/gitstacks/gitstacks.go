@@ -93,6 +93,7 @@ func (o *Server) ReportGit(ctx context.Context, req *skepv1.ReportGitRequest) (*
 		}
 		r.Status = status
 		gitsource.ExpireAcceptance(r)
+		gitsource.ExpireApply(r)
 		return gitsource.Records().Put(tx, o.random, req.GetStack(), r)
 	})
 	if err != nil {

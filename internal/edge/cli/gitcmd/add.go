@@ -28,6 +28,7 @@ func addCommand(a *cmdutil.App) *cobra.Command {
 	var tokenFile, caFile string
 	var every, timeout time.Duration
 	var yes bool
+	var flags safeguards
 	c := &cobra.Command{
 		Use:   "add STACK URL",
 		Short: "Connect a stack to a branch",
@@ -42,8 +43,11 @@ networks and volumes that the plan lists, and before the default of a variable r
 you decline, the stack stays paused. A commit that would hide data is held, also with --yes, until
 skep git sync --accept.
 
-Run the command again to change the settings. It replaces all of them, but keeps the deploy key, and for
-the same server also the token, the host key and the root certificates.
+A new connection rolls back the stateless services of a failed commit, and asks before a deployment by
+hand. skep git set describes and changes both.
+
+Run the command again to change the settings. It keeps those two and the deploy key, and for the same
+server also the token, the host key and the root certificates. It replaces all others.
 
 Services with the key build need skep allow builds --stack STACK. Variables come from skep env.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
@@ -54,6 +58,9 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			source.Stack, source.Url, source.Every, source.Timeout = given[0], given[1], durationpb.New(every), durationpb.New(timeout)
 			req := &skepv1.PutGitRequest{Source: source}
+			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
+				return err
+			}
 			if req.Token, err = readText(a, "--token-file", tokenFile); err != nil {
 				return err
 			}
@@ -79,6 +86,7 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 	f.StringVar(&tokenFile, "token-file", "", "file with the token for HTTPS, or - for standard input")
 	f.StringVar(&caFile, "ca-file", "", "file with the root certificates of a server that has a private CA")
 	f.StringArrayVar(&source.HostKeys, "host-key", nil, "SSH host key to accept, as ssh-keyscan prints it (repeatable)")
+	flags.addFlags(c)
 	f.BoolVarP(&yes, "yes", "y", false, "accept the server's first host key and ask nothing; this never grants anything")
 	return c
 }

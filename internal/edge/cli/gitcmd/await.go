@@ -14,18 +14,25 @@ import (
 )
 
 const (
-	pollEvery = 500 * time.Millisecond
+	pollEvery = 250 * time.Millisecond
 	// outageTimeout is how long a wait tolerates a swarm without a leader, or a job that does not run.
 	outageTimeout = 30 * time.Second
 )
 
-// await returns the state of a stack once its job has completed the check that requested names. It fails if the
-// deployment of that check was replaced. If it has ended and the next one has begun, await returns the later result.
-func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, error) {
-	shown := ""
-	return poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
+// await returns the state of a stack once its job has completed the check that requested names, and prints the log of its
+// deployment meanwhile. It fails if that was replaced. If it has ended and the next one has begun, await returns the later result.
+func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, *logFollower, error) {
+	shown, log := "", &logFollower{a: a, stack: requested.GetSource().GetStack()}
+	info, err := poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
 		status := info.GetStatus()
 		isDeploying := status.GetState() == skepv1.GitStatus_DEPLOYING
+		if (isDeploying || status.GetBlockedBy() != "") && status.GetSynced() < requested.GetSync() && info.GetSummary() != shown {
+			shown = info.GetSummary()
+			a.Infof("%s", shown)
+		}
+		if id := status.GetSummaryId(); isDeploying || id == log.id || id != requested.GetStatus().GetSummaryId() {
+			log.print(ctx, id)
+		}
 		switch hasResult := !isDeploying || status.GetFetchError() != ""; {
 		case status.GetSynced() >= requested.GetSync() && hasResult:
 			return true, nil
@@ -35,12 +42,10 @@ func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*ske
 					gitsource.ShortID(status.GetReplaced()), info.GetSource().GetStack(), gitsource.ShortID(status.GetAttempted())))
 		case info.GetPaused() && !isDeploying:
 			return false, fmt.Errorf("stack %s is paused: `skep git resume %[1]s` continues", info.GetSource().GetStack())
-		case (isDeploying || status.GetBlockedBy() != "") && info.GetSummary() != shown:
-			shown = info.GetSummary()
-			a.Infof("%s", shown)
 		}
 		return false, nil
 	})
+	return info, log, err
 }
 
 // awaitPlan returns the state of a stack once it has the plan that requested names.

@@ -41,7 +41,7 @@ the value by setting it.`,
   skep env ls shop`,
 		RunE: cmdutil.RequireSubcommand,
 	}
-	c.AddCommand(envLsCommand(a), envSetCommand(a), envRmCommand(a))
+	c.AddCommand(envLsCommand(a), envSetCommand(a), envRmCommand(a), envApplyCommand(a))
 	return c
 }
 
@@ -109,7 +109,8 @@ func envSetCommand(a *cmdutil.App) *cobra.Command {
 		Short: "Store variables for a stack",
 		Long: `Store variables for a stack, which need not exist yet. A name without a value takes that of your
 environment, which keeps it out of the shell's history. References in an --env-file, such as ${HOST},
-are resolved before its values are stored. Running services get new values with the next deployment.`,
+are resolved before its values are stored. Running services get new values with the next deployment,
+or with skep env apply if the stack follows a git branch.`,
 		Example: `  skep env set shop DOMAIN=shop.example.com REPLICAS=3
   skep env set shop --env-file .env`,
 		Args: cmdutil.Args(1, -1),
@@ -215,7 +216,7 @@ func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariabl
 		names := slices.Concat(slices.Sorted(maps.Keys(req.GetSet())), req.GetRemove())
 		next := "the next deployment applies that"
 		if _, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack())); err == nil {
-			next = "the next commit or `skep git sync " + req.GetStack() + "` applies that"
+			next = "the next commit or `skep env apply " + req.GetStack() + "` applies that"
 		}
 		a.Infof("%s %s for stack %s: %s", done, cmdutil.ListSome(names), req.GetStack(), next)
 		return nil

@@ -21,14 +21,15 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 in the swarm checks the branch every minute, with the rights of an operator of that stack. So every user who
 can push to the branch has these rights too.
 
-A commit whose rollout has failed is not tried again, and a manual rollback lasts until the next commit.
+skep deployments shows the result and the log of each commit. If its rollout fails, its stateless services
+are rolled back, and it is not tried again. A manual rollback lasts until the next commit.
 A commit that would hide data is held until an operator accepts it.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
   skep git ls
   skep git sync shop`,
 		RunE: cmdutil.RequireSubcommand,
 	}
-	c.AddCommand(addCommand(a), lsCommand(a), syncCommand(a), holdCommand(a), trustCommand(a), rmCommand(a),
+	c.AddCommand(addCommand(a), lsCommand(a), syncCommand(a), holdCommand(a), setCommand(a), trustCommand(a), rmCommand(a),
 		switchCommand(a, "pause", "Stop deploying the commits of a stack", skepv1.ControlGitRequest_PAUSE,
 			"Stop checking the branch of a stack. A deployment that has begun continues.",
 			"paused stack %s: `skep git resume %[1]s` continues"),

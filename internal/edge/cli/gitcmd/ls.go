@@ -60,6 +60,34 @@ func holdOf(info *skepv1.GitInfo) string {
 	return "nothing: " + gitsource.HoldAdvice(info.GetSource().GetStack())
 }
 
+func hookOf(info *skepv1.GitInfo) string {
+	if info.GetHasHook() {
+		return "yes"
+	}
+	return "no"
+}
+
+func safeguardRows(info *skepv1.GitInfo) [][2]string {
+	stack := info.GetSource().GetStack()
+	onFailure, protected := "stop: "+gitsource.RollbackAdvice(stack), "no: "+gitsource.ProtectAdvice(stack)
+	if info.GetRollsBack() {
+		onFailure = "roll back the stateless services"
+	}
+	if info.GetProtect() {
+		protected = "yes: deployments by hand ask first"
+	}
+	return [][2]string{{"On failure", onFailure}, {"Protected", protected}}
+}
+
+// printRows prints the names and values of the rows that have one.
+func printRows(a *cmdutil.App, rows [][2]string) {
+	for _, row := range rows {
+		if row[1] != "" {
+			a.Infof("%-11s %s", row[0]+":", row[1])
+		}
+	}
+}
+
 func printTable(a *cmdutil.App, list []*skepv1.GitInfo) error {
 	var rows [][]string
 	for _, info := range list {
@@ -72,24 +100,24 @@ func printTable(a *cmdutil.App, list []*skepv1.GitInfo) error {
 
 func printDetails(a *cmdutil.App, info *skepv1.GitInfo) {
 	source, status := info.GetSource(), info.GetStatus()
-	for _, row := range [][2]string{
+	printRows(a, [][2]string{
 		{"Repository", source.GetUrl()},
 		{"Branch", branchOf(info) + ", checked every " + source.GetEvery().AsDuration().String()},
+		{"Webhook", hookOf(info)},
 		{"Path", source.GetPath()},
 		{"Files", strings.Join(source.GetFiles(), ", ")},
 		{"Watched", strings.Join(source.GetWatch(), ", ")},
 		{"Profiles", strings.Join(source.GetProfiles(), ", ")},
 		{"Holds", holdOf(info)},
+	})
+	printRows(a, safeguardRows(info))
+	printRows(a, [][2]string{
 		{"Deploy key", info.GetPublicKey()},
 		{"Running", cmdutil.OrDash(info.GetRunning())},
 		{"Newest", gitsource.Message(status.GetHead())},
 		{"Replaced", gitsource.Message(status.GetReplaced())},
 		{"State", stateOf(info)},
-	} {
-		if row[1] != "" {
-			a.Infof("%-11s %s", row[0]+":", row[1])
-		}
-	}
+	})
 	output := status.GetOutput()
 	if status.GetState() != skepv1.GitStatus_HELD { // whose cause is one of the warnings
 		output = strings.TrimSpace(output + "\n" + status.GetError())

@@ -65,7 +65,8 @@ func canPlan(ctx context.Context, a *cmdutil.App) bool {
 // awaitContact waits until the job has tried to read the branch with new settings: for a plan, unless it is too old.
 func awaitContact(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) (*skepv1.GitInfo, error) {
 	if info.GetPlanRequest() == 0 {
-		return await(ctx, a, info)
+		info, _, err := await(ctx, a, info) // such a job has no log
+		return info, err
 	}
 	return awaitPlan(ctx, a, info)
 }
@@ -138,12 +139,12 @@ func printDeployKey(a *cmdutil.App, info *skepv1.GitInfo) {
 
 // concludeSetup waits for the check, and prints its result. It expects that the server does not know a new deploy key.
 func concludeSetup(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
-	info, err := await(ctx, a, info)
+	info, log, err := await(ctx, a, info)
 	if err != nil {
 		return err
 	}
 	if !needsDeployKey(info) {
-		return conclude(a, info)
+		return conclude(a, info, log)
 	}
 	printDeployKey(a, info)
 	a.Infof("The next check then deploys the branch, and `skep git sync %s` does so at once.", info.GetSource().GetStack())

@@ -22,9 +22,9 @@ func syncCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sync STACK",
 		Short: "Check the branch of a stack now",
-		Long: `Check the branch now, wait for the deployment of its newest commit, and fail if that fails. A commit that
+		Long: `Check the branch now, show the log of its newest commit's deployment, and fail if that fails. A commit that
 has failed is tried again. One that has been deployed is deployed again only if the stack's variables have
-changed, or with --force, which also ends a manual rollback.
+changed, or with --force. Both end a manual rollback, which skep env apply does not.
 
 A newer commit replaces a deployment that only waits. It first waits for its images, and for the end of the
 stack's running jobs and migrations. --force skips these waits, and so may interrupt a migration.
@@ -41,12 +41,12 @@ Interrupting the command does not stop the deployment.`,
   skep git sync --accept shop`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
-			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, Plan: plan}
+			req := &skepv1.ControlGitRequest{Stack: given[0], Accept: accept, HeldCommit: commit, Plan: plan}
 			if force {
 				req.Action = skepv1.ControlGitRequest_FORCE
 			}
-			if err := checkHeld(c.Context(), a, req, commit); err != nil {
-				return err
+			if commit != "" && !accept {
+				return errors.New("--commit names the commit to accept: add --accept, or leave it out")
 			}
 			info, err := control(c.Context(), a, req)
 			if err != nil {
@@ -64,10 +64,11 @@ Interrupting the command does not stop the deployment.`,
 					return nil
 				})
 			}
-			if info, err = await(c.Context(), a, info); err != nil {
+			info, log, err := await(c.Context(), a, info)
+			if err != nil {
 				return err
 			}
-			return conclude(a, info)
+			return conclude(a, info, log)
 		},
 	}
 	c.Flags().BoolVar(&force, "force", false, "deploy the newest commit even if it has been deployed, or a migration is running")
@@ -81,33 +82,23 @@ Interrupting the command does not stop the deployment.`,
 	return c
 }
 
-// checkHeld fails if a request would accept another commit than the one whose ID begins with id, which may be "".
-func checkHeld(ctx context.Context, a *cmdutil.App, req *skepv1.ControlGitRequest, id string) error {
-	if id == "" {
-		return nil
-	}
-	if !req.GetAccept() {
-		return errors.New("--commit names the commit to accept: add --accept, or leave it out")
-	}
-	list, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack()))
-	if err != nil {
-		return err
-	}
-	if last := list.GetStacks()[0].GetStatus().GetAttempted(); !strings.HasPrefix(last.GetId(), id) {
-		return fmt.Errorf("commit %s of stack %s is not held, so nothing was accepted: see `skep git ls %[2]s`", id, req.GetStack())
-	}
-	return nil
-}
-
 func control(ctx context.Context, a *cmdutil.App, req *skepv1.ControlGitRequest) (*skepv1.GitInfo, error) {
 	return cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ControlGit, req))
 }
 
-// printOutput prints the warnings and the output of the last attempt.
-func printOutput(a *cmdutil.App, info *skepv1.GitInfo) {
+// printOutput prints the warnings and the output of the last attempt, except for what its log has shown.
+func printOutput(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) {
 	status := info.GetStatus()
-	if status.GetOutput() != "" {
-		a.Infof("%s", status.GetOutput())
+	output := status.GetOutput()
+	if log.hasPrintedAll(status.GetSummaryId()) {
+		isNew := func(w warning.Warning) bool { return !log.hasPrinted(strings.TrimSuffix(w.Message(), "…")) }
+		output = strings.TrimSpace(warning.Lines(warning.Filter(warning.FromProto(status.GetWarnings()), isNew)))
+	}
+	if output != "" {
+		a.Infof("%s", output)
+	}
+	if !info.GetRollsBack() && status.GetState() == skepv1.GitStatus_FAILED && log.hasChangedServices() {
+		a.Infof("note: %s", gitsource.RollbackAdvice(info.GetSource().GetStack()))
 	}
 	if !info.GetHold() && slices.ContainsFunc(gitsource.Warnings(status), warning.Warning.HidesData) {
 		a.Infof("note: %s", gitsource.HoldAdvice(info.GetSource().GetStack()))
@@ -118,10 +109,10 @@ func printOutput(a *cmdutil.App, info *skepv1.GitInfo) {
 }
 
 // conclude prints the result of a check, and fails unless the newest commit has been deployed.
-func conclude(a *cmdutil.App, info *skepv1.GitInfo) error {
+func conclude(a *cmdutil.App, info *skepv1.GitInfo, log *logFollower) error {
 	stack, status := info.GetSource().GetStack(), info.GetStatus()
 	if status.GetFetchError() == "" {
-		printOutput(a, info)
+		printOutput(a, info, log)
 	}
 	var failure error
 	switch commit := gitsource.ShortID(status.GetAttempted()); {
@@ -131,9 +122,9 @@ func conclude(a *cmdutil.App, info *skepv1.GitInfo) error {
 		failure = fmt.Errorf("commit %s of stack %s is held, because it would hide data. %s",
 			commit, stack, gitsource.AcceptAdvice(stack, status))
 	case status.GetState() == skepv1.GitStatus_WAITING:
-		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, status.GetError())
+		failure = fmt.Errorf("commit %s of stack %s waits, and is tried again: %s", commit, stack, log.shorten(status.GetError()))
 	case status.GetError() != "":
-		failure = fmt.Errorf("commit %s of stack %s failed: %s", commit, stack, status.GetError())
+		failure = fmt.Errorf("commit %s of stack %s failed: %s", commit, stack, log.shorten(status.GetError()))
 	case info.GetRunning() == "":
 		a.Infof("stack %s: %s", stack, stateOf(info))
 	default:

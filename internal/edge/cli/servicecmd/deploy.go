@@ -1,6 +1,7 @@
 package servicecmd
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -25,6 +26,8 @@ type deployOptions struct {
 	load    []string
 	// planID is the id of the only plan that may be applied; empty means any.
 	planID string
+	// overridesGit allows the deployment of a stack whose git connection is protected.
+	overridesGit bool
 	// record is set by a git job.
 	record deploy.Record
 }
@@ -60,6 +63,9 @@ deployment.
 
 The history of the stack records --message, or else the git commit of the compose file's directory.
 skep deployments shows the log and the result of the deployment, even without --wait.
+
+If the stack follows a git branch, the command warns. If that connection is protected, it asks on a
+terminal, and otherwise fails unless you pass --override-git.
 
 The leader deploys the services. If you interrupt the command, it cancels the steps that have not begun.
 If the same files, images and secrets are already being deployed, the command joins that deployment, and
@@ -141,6 +147,7 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
 	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before a copy of the project's files hides what tasks have written to a volume")
+	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
 	addJobFlags(c, &o)
 	return c
 }
@@ -161,9 +168,10 @@ func addJobFlags(c *cobra.Command, o *deployOptions) {
 	}
 }
 
-// loadStack reads the files with the stack's stored variables, and meanwhile checks that the daemon is a manager. Without
-// one it still reads the files, since their errors are reported first.
-func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *compose.Stack, unreachable, err error) {
+// loadStack reads the files with the stack's stored variables. Meanwhile it reads the stack's git connection, and checks that
+// the daemon is a manager. Without one it still reads the files, since their errors are reported first.
+func (r *deployRun) loadStack(ctx context.Context, o compose.Options) (stack *compose.Stack, unreachable, err error) {
+	a := r.a
 	d, unreachable := a.ConnectSwarm(ctx)
 	if unreachable != nil {
 		stack, err = compose.Load(ctx, o)
@@ -172,11 +180,16 @@ func loadStack(ctx context.Context, a *cmdutil.App, o compose.Options) (stack *c
 	check := sync.OnceFunc(func() { _, unreachable = a.Manager(ctx) })
 	o.Stored = func(name string) (_ compose.Stored, err error) {
 		var stored map[string]compose.Stored
-		parallel.Do(2, check, func() { stored, err = deploy.StoredVariables(ctx, skepclient.New(d), name) })
+		var gitErr error
+		parallel.Do(3, check, func() { stored, err = deploy.StoredVariables(ctx, skepclient.New(d), name) }, func() {
+			if !r.o.Unattended {
+				r.connections[name], gitErr = gitConnection(ctx, skepclient.New(d), name)
+			}
+		})
 		if unreachable != nil {
 			return compose.Stored{}, nil // loadStack returns the reason
 		}
-		return stored[name], err
+		return stored[name], cmp.Or(err, gitErr)
 	}
 	stack, err = compose.Load(ctx, o)
 	return stack, unreachable, err

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
@@ -58,8 +61,14 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 	case err != nil && len(result.Services) == 0:
 		state = deploy.StateBeforeChanges(err, r.o.Unattended)
 	}
+	if state == deployments.Interrupted && r.o.record.ID != "" { // the git job starts again, or ends the summary
+		state = skepv1.DeploymentSummary_STATE_UNSPECIFIED
+	}
 	if err != nil {
 		reason = cmdutil.ErrorText(err.Error())
+	}
+	if r.o.Checkout != "" {
+		reason, r.output = strings.ReplaceAll(reason, r.o.Checkout+"/", ""), r.recorder.LastLines(gitsource.MaxOutput)
 	}
 	r.recorder.SetWarnings(result.WarningDetails)
 	summary := r.recorder.Finish(ctx, state, reason, r.o.Waits)

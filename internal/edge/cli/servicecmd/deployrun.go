@@ -35,12 +35,16 @@ type deployRun struct {
 	recorder *deploy.Recorder
 	// notes are the warnings that dep does not report.
 	notes []warning.Warning
+	// connections are those of the stack to git branches, by its possible names.
+	connections map[string]*skepv1.GitInfo
+	// output is the end of the log before the error, for a git job.
+	output string
 	// began is set once all checks have passed.
 	began bool
 }
 
 func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
-	r := &deployRun{a: a, o: o}
+	r := &deployRun{a: a, o: o, connections: map[string]*skepv1.GitInfo{}}
 	err := r.run(ctx)
 	if r.stack != nil {
 		err = r.stack.Mask.Error(err)
@@ -59,6 +63,9 @@ func runDeploy(ctx context.Context, a *cmdutil.App, o deployOptions) error {
 
 func (r *deployRun) run(ctx context.Context) (err error) {
 	if err := r.load(ctx); err != nil {
+		return err
+	}
+	if err := r.checkBranch(); err != nil {
 		return err
 	}
 	r.dep = deploy.New(r.docker, skepclient.New(r.docker), r.stack, r.withRecording(ctx, r.options(ctx)))
@@ -102,7 +109,7 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 	}
 	o.compose.Build = o.Build
 	var unreachable error
-	if r.stack, unreachable, err = loadStack(ctx, r.a, o.compose); err != nil {
+	if r.stack, unreachable, err = r.loadStack(ctx, o.compose); err != nil {
 		return err
 	}
 	for _, text := range r.stack.Notes {
@@ -194,6 +201,7 @@ func (r *deployRun) finalResult(ctx context.Context, err error) deployments.Resu
 	}
 	if err != nil {
 		result.Error, result.Reason, result.Transient = cmdutil.ErrorText(err.Error()), deploy.ReasonOf(err), deploy.Transient(err)
+		result.Output = r.output
 	}
 	return result
 }
