@@ -39,8 +39,9 @@ func TestHeldCommits(t *testing.T) {
 		t.Error("the plan shows a password")
 	}
 	f.WantFailure(t, "skep git sync --force shop", "is held")
+	f.Want(t, "skep deployments shop "+first, "no longer mounts volume shop_data", "`skep git sync --accept shop --commit "+first)
 	f.WantProblem(t, "m1", time.Minute, "commit "+first+" is held")
-	for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, first+" is held"); {
+	for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, first+" First, by Test Author: held"); {
 		select {
 		case text = <-messages:
 		case <-deadline:
@@ -60,7 +61,7 @@ func TestHeldCommits(t *testing.T) {
 	f.Want(t, "skep git ls; skep --json git ls; skep status", " warning", `"code": "mount-replaced"`, second+" was deployed with")
 
 	f.Push(t, "Back", "compose.yaml", fmt.Sprintf(withDefaults, "data", ""))
-	f.Want(t, "skep git hold --off shop; skep git sync shop; "+hasOrders, "warning: service shop_db no longer mounts", "`skep git hold shop`")
+	f.Want(t, "skep git hold --off shop; skep git sync shop; "+hasOrders, "service shop_db no longer mounts", "`skep git hold shop`")
 	f.Push(t, "Again", "compose.yaml", fmt.Sprintf(withDefaults, "second", ""))
 	f.WantFailure(t, "skep git hold shop; skep git sync shop", "is held")
 	f.Sh(t, "skep git hold --off shop")

@@ -52,7 +52,7 @@ func TestRenameWithoutPrune(t *testing.T) {
 	f.Want(t, ci+"skep deploy --name shop --override-git --resolve-image never --wait; "+writers, "writers: 2")
 
 	f.Push(t, "Another volume", "compose.yaml", strings.ReplaceAll(file("pg"), "data:", "fresh:"))
-	f.WantFailure(t, "skep git sync shop", "warning: service shop_pg no longer mounts volume shop_data", "is held")
+	f.WantFailure(t, "skep git sync shop", "service shop_pg no longer mounts volume shop_data", "is held")
 }
 
 // backedUpShop has a database from a loaded image, and a service that is built from the repository.

@@ -140,7 +140,7 @@ func TestApplyVariables(t *testing.T) {
 	f.Want(t, f.Commands(t, "docs/use/git.md", "Connections from before Skep 1.1"), "Protected:  yes")
 }
 
-// TestLeaderChangeDuringBuild kills the leader, which builds the images of a git job.
+// TestLeaderChangeDuringBuild demotes, and then kills, the leader that builds the images of a git job.
 func TestLeaderChangeDuringBuild(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	t.Parallel()
@@ -151,12 +151,18 @@ func TestLeaderChangeDuringBuild(t *testing.T) {
 	f.Push(t, "First", "compose.yaml", project, "Dockerfile", "FROM IMAGE\n")
 	f.Sh(t, "skep allow builds --stack shop; skep git add shop --every 24h "+url+credentials+
 		"; docker service update -q --constraint-add node.hostname==m1 skep-git_shop")
-	leader := f.leaderOtherThan(t, "m1")
-	commit := f.Push(t, "Slow", "Dockerfile", "FROM IMAGE\nRUN echo began $((6 * 7)); sleep 6\n")
-	f.Want(t, "skep git sync shop >../out 2>&1 & timeout 60 sh -c 'until grep -q \"began 42\" ../out; do sleep 0.2; done'; "+
-		"skep dev kill --name "+f.Name+" "+leader+"; wait $! || true; cat ../out", "runs "+commit)
-	f.Want(t, "skep logs skep-git_shop; echo records: $(skep deployments shop | grep -c "+commit+")", "starting again", "records: 1")
-	f.Want(t, "skep deployments shop "+commit, "began 42", "deployed after")
+	for i, end := range []string{"docker node demote ", "skep dev kill --name " + f.Name + " "} {
+		leader := f.leaderOtherThan(t, "m1")
+		commit := f.Push(t, "Slow", "Dockerfile", fmt.Sprintf("FROM IMAGE\nRUN echo began $((6 * 7)) %d; sleep 6\n", i))
+		f.Want(t, `rm -f ../out; skep git sync shop >../out 2>&1 & timeout 60 sh -c 'until grep -qs "began 42" ../out; do sleep 0.2; done'; `+
+			end+leader+"; wait $! || true; cat ../out", "[another attempt]", "runs "+commit)
+		f.Want(t, "skep deployments shop "+commit+"; echo records: $(skep deployments shop | grep -c "+commit+")",
+			"began 42", "deployed after", "records: 1")
+		if i == 0 {
+			f.Sh(t, "docker node promote "+leader)
+			f.WantManagers(t, 3, f.ByRole("manager"))
+		}
+	}
 }
 
 // leaderOtherThan makes another manager than a node lead, and returns its name.
