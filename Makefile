@@ -343,6 +343,10 @@ bench-growth: deps-swarm build ## measure releases and lists among 100, 1,000 an
 bench-storage: deps-bench-storage build ## measure moves of volumes beside rsync, and their downtime, in ten minutes (root)
 	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBench' ./e2e/storage
 
+.PHONY: bench-push
+bench-push: deps-full-git e2e-programs ## measure the time from a git push until examples/webapp serves it, in five minutes (root)
+	SKEP_BENCH=1 $(GO) test -count=1 -timeout 30m -v -run '^TestBenchPush$$' ./e2e/git
+
 .PHONY: bench-quick
 bench-quick: deps-swarm build ## print the figures that regress most easily, in three minutes (root)
 	$(GO) run ./bench -bin $(BIN) -out $(BIN)/bench -only idle,start,leader,scale,connections -engines skep,runtime -pairs 3 -rounds 5 -nodes 1000

@@ -1660,7 +1660,9 @@ type ProblemChange struct {
 	// What the revision changed, such as "image web:1.4 → web:1.5". They contain no environment values.
 	Changes []string `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The revision to roll back to; zero if no rollback is likely to help.
-	RollbackTo    uint64 `protobuf:"varint,6,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	RollbackTo uint64 `protobuf:"varint,6,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
+	// The commit or message of the deployment that made the revision, if any.
+	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1737,13 @@ func (x *ProblemChange) GetRollbackTo() uint64 {
 		return x.RollbackTo
 	}
 	return 0
+}
+
+func (x *ProblemChange) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 // LevelOverview describes the feature level, which determines the records and fields that managers may write.
@@ -2430,7 +2439,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06change\x18\n" +
 	" \x01(\v2\x16.skep.v1.ProblemChangeR\x06change\x12+\n" +
 	"\bremedies\x18\v \x03(\v2\x0f.skep.v1.RemedyR\bremedies\x12\x18\n" +
-	"\asummary\x18\f \x01(\tR\asummary\"\xc2\x01\n" +
+	"\asummary\x18\f \x01(\tR\asummary\"\xdc\x01\n" +
 	"\rProblemChange\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
@@ -2438,7 +2447,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x03who\x18\x04 \x01(\tR\x03who\x12\x18\n" +
 	"\achanges\x18\x05 \x03(\tR\achanges\x12\x1f\n" +
 	"\vrollback_to\x18\x06 \x01(\x04R\n" +
-	"rollbackTo\"Z\n" +
+	"rollbackTo\x12\x18\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"Z\n" +
 	"\rLevelOverview\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\rR\x06newest\x12\x1b\n" +

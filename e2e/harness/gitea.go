@@ -58,7 +58,7 @@ LEVEL = Warn
 	if err := os.WriteFile(filepath.Join(dir, "app.ini"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	Run(t, "cp", program, dir)
+	Run(t, "cp", program, "/etc/hosts", dir)
 	Run(t, "chown", "-R", unprivilegedID+":"+unprivilegedID, dir)
 	Run(t, "chmod", "o+x", filepath.Dir(dir))
 	Run(t, "nsenter", g.command("migrate")...)
@@ -73,13 +73,20 @@ LEVEL = Warn
 
 func (g *Gitea) command(args ...string) []string {
 	return append([]string{
-		"--net=" + g.host.NetNS, "setpriv", "--reuid", unprivilegedID, "--regid", unprivilegedID, "--clear-groups",
+		"--net=" + g.host.NetNS, "unshare", "--mount", "sh", "-c", `mount --bind "$0/hosts" /etc/hosts && exec "$@"`, g.dir,
+		"setpriv", "--reuid", unprivilegedID, "--regid", unprivilegedID, "--clear-groups",
 		"env", "-i", "-C", g.dir, "HOME=" + g.dir, "PATH=/usr/bin:/bin", "USER=git", g.dir + "/gitea", "--config", g.dir + "/app.ini",
 	}, args...)
 }
 
 func (g *Gitea) curl(args ...string) []string {
 	return append([]string{"--net=" + g.host.NetNS, "curl", "-sS", "--fail-with-body", "--noproxy", "*", "--cacert", g.CAFile}, args...)
+}
+
+// Resolve gives a host name an address for Gitea alone.
+func (g *Gitea) Resolve(t *testing.T, name, address string) {
+	t.Helper()
+	Run(t, "sh", "-c", `echo "$1 $2" >>"$0/hosts"`, g.dir, address, name)
 }
 
 // AddAccount creates an account with the address NAME@example.com.

@@ -145,4 +145,6 @@ curl -fsS -b cookies "http://127.0.0.1:7000${overview%overview}stack?name=shop" 
 }
 
 // startProvider starts oidc-provider with a new signing key.
-func (s *signInShell) startProvider() (stop func()) { return s.host.StartOIDCProvider(s.t, s.issuer, s.dir) }
+func (s *signInShell) startProvider() (stop func()) {
+	return s.host.StartOIDCProvider(s.t, s.issuer, s.dir)
+}

@@ -203,7 +203,7 @@ func browseSibling(t *testing.T, s *namedSwarm, signedIn *tab) {
 	t.Helper()
 	server := &httptest.Server{TLS: s.host.Certificate(t), Config: &http.Server{
 		ReadHeaderTimeout: time.Minute,
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, siblingPage) }),
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, siblingPage) }),
 	}}
 	if err := harness.InNetNS(s.host.NetNS, func() (err error) {
 		server.Listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", s.host.Addr.String()+":443")

@@ -57,6 +57,16 @@ func SummaryOf(s *store.Snapshot, stack, id string) *skepv1.DeploymentSummary {
 	return nil
 }
 
+// LastSuccess returns the newest summary of a stack's successful deployments, or nil.
+func LastSuccess(s *store.Snapshot, stack string) *skepv1.DeploymentSummary {
+	for _, d := range Summaries(s, stack) {
+		if d.GetState() == Deployed {
+			return d
+		}
+	}
+	return nil
+}
+
 func indexOf(list []*skepv1.DeploymentSummary, id string) int {
 	return slices.IndexFunc(list, func(d *skepv1.DeploymentSummary) bool { return d.GetId() == id })
 }

@@ -34,15 +34,24 @@ func (e *evaluation) changeBehind(p *skepv1.Problem) *skepv1.ProblemChange {
 	}
 	var change *skepv1.ProblemChange
 	for _, name := range slices.Backward(p.GetNames()[:min(len(p.GetNames()), MaxNamed)]) {
-		i, found := slices.BinarySearchFunc(e.services, name, func(v *service, name string) int { return strings.Compare(v.GetName(), name) })
-		if !found {
+		v := e.serviceNamed(name)
+		if v == nil {
 			return nil
 		}
-		if change = e.suspect(e.services[i], p); change == nil || e.siblingExplains(e.services[i], p) {
+		if change = e.suspect(v, p); change == nil || e.siblingExplains(v, p) {
 			return nil
 		}
 	}
 	return change
+}
+
+// serviceNamed returns the service with a name, or nil.
+func (e *evaluation) serviceNamed(name string) *service {
+	i, found := slices.BinarySearchFunc(e.services, name, func(v *service, name string) int { return strings.Compare(v.GetName(), name) })
+	if !found {
+		return nil
+	}
+	return e.services[i]
 }
 
 // suspect returns the revision of a service that plausibly caused a problem, or nil.
@@ -81,7 +90,9 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		return nil
 	}
 	r := list[suspect]
-	change := &skepv1.ProblemChange{Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, RollbackTo: list[good].Number}
+	change := &skepv1.ProblemChange{
+		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, Message: r.Message, RollbackTo: list[good].Number,
+	}
 	for _, c := range changes(suspect+1, suspect) {
 		change.Changes = append(change.Changes, history.Summary(c))
 	}

@@ -23,12 +23,18 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 	return failed.Problems(Type{problemcode.DeploymentFailed, Impaired, OfSwarm}, func(stack string, _ []string) *skepv1.Problem {
 		d := deployments.Of(e.State, stack)
 		text := "the deployment of stack " + stack + " failed"
+		if title := deployments.Title(e.lastSubmitted(stack)); title != "" {
+			text = "stack " + stack + ": the deployment of " + title + " failed"
+		}
 		if !e.OmitOutput { // the error may quote any task
 			cause, _, _ := strings.Cut(d.Error, "\n")
 			text += ": " + cause
 		}
 		if len(d.Remaining) > 0 {
 			text += "; not deployed: " + FewOf(d.Remaining)
+		}
+		if title := deployments.Title(deployments.LastSuccess(e.State, stack)); title != "" {
+			text += ". The last successful deployment was " + title
 		}
 		return &skepv1.Problem{Text: text + ". Deploy the stack again, or roll it back", Command: "skep deploy --name " + stack}
 	})

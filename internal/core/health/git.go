@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
@@ -32,6 +33,9 @@ func gitProblems(e *evaluation) (list []*skepv1.Problem) {
 			p.Code, p.Text = problemcode.GitCommitOverdue, e.commitText(r)
 		case status.GetError() != "":
 			p.Code, p.Text = problemcode.GitCommitFailed, e.commitText(r)
+			if d := deployments.SummaryOf(e.State, stack, status.GetSummaryId()); d != nil {
+				p.Command = "skep deployments " + stack + " " + deployments.ShortID(d)
+			}
 		default:
 			continue
 		}

@@ -152,6 +152,9 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	r.Details = e.attachToNodes(e.addRemedies(e.shorten(r.GetDetails())))
 	for _, p := range r.GetDetails() {
 		p.Cause, p.Change = cmp.Or(p.GetCause(), p.GetText()), e.changeBehind(p)
+	}
+	r.Details = e.attachToDeployments(r.GetDetails())
+	for _, p := range r.GetDetails() {
 		if !in.AllNames {
 			p.Names = p.GetNames()[:min(len(p.GetNames()), MaxNamed)]
 		}

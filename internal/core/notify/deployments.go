@@ -81,21 +81,25 @@ func HasNewVerdict(old, updated *api.Resource) bool {
 // announced, and neither is the end of the problems that verdicts replace.
 func StartDeployments(r *skepv1.NotifyRecord, s *store.Snapshot, now time.Time) {
 	skip(r, Deployments(s, now))
-	maps.DeleteFunc(r.GetOpen(), func(_ string, a *skepv1.Announcement) bool { return isAboutCommit(a.GetCode()) })
+	maps.DeleteFunc(r.GetOpen(), func(_ string, a *skepv1.Announcement) bool { return isAboutDeployment(a.GetCode()) })
 }
 
-func isAboutCommit(code string) bool {
-	return code == problemcode.GitCommitFailed || code == problemcode.GitCommitHeld
+func isAboutDeployment(code string) bool {
+	return code == problemcode.GitCommitFailed || code == problemcode.GitCommitHeld || code == problemcode.DeploymentFailed
 }
 
-// repeatsVerdict reports whether a problem says no more than the verdict of a commit has.
+// repeatsVerdict reports whether a problem says no more than the verdict of a deployment has.
 func repeatsVerdict(s *store.Snapshot, p *skepv1.Problem) bool {
-	if !isAboutCommit(p.GetCode()) || p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
+	if !isAboutDeployment(p.GetCode()) || p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
 		return false
 	}
-	return !slices.ContainsFunc(p.GetNames(), func(job string) bool { // the job of an old node makes no summaries
-		return gitsource.Records().Get(s, strings.TrimPrefix(job, model.GitJobPrefix)).GetStatus().GetSummaryId() == ""
-	})
+	hasNoRecord := func(name string) bool {
+		if p.GetCode() == problemcode.DeploymentFailed {
+			return len(deployments.Summaries(s, name)) == 0
+		}
+		return gitsource.Records().Get(s, strings.TrimPrefix(name, model.GitJobPrefix)).GetStatus().GetSummaryId() == "" // as on an old node
+	}
+	return !slices.ContainsFunc(p.GetNames(), hasNoRecord)
 }
 
 // isOfDeployment reports whether a rollout is an automatic rollback that the verdict of a deployment covers.

@@ -48,6 +48,9 @@ type Finding struct {
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
 // stacks, both must be limited to these. The problems must not quote the output of containers.
 func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1.Problem) []Finding {
+	if target.GetDeployments() {
+		problems = slices.DeleteFunc(slices.Clone(problems), func(p *skepv1.Problem) bool { return repeatsVerdict(s, p) })
+	}
 	if len(target.GetStacks()) > 0 {
 		var own []*skepv1.Problem
 		for _, p := range problems {
@@ -59,9 +62,6 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 	for _, p := range problems {
 		if p.GetCode() == problemcode.NotifyFailing && slices.Contains(p.GetNames(), target.GetName()) {
 			continue // it would arrive when it is no longer true
-		}
-		if target.GetDeployments() && repeatsVerdict(s, p) {
-			continue
 		}
 		f := Finding{
 			Subjects: map[string]string{}, Code: p.GetCode(), Text: truncate(p.GetText(), maxText), Command: p.GetCommand(),

@@ -7,16 +7,23 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/edge/uigate"
+	"github.com/skep-dev/skep/internal/platform/connlimit"
 	"github.com/skep-dev/skep/internal/platform/forwarded"
 )
 
-// public returns the handler of the web UI's name, which passes the requests of valid sessions to next.
+// public returns the handler of the web UI's name. It serves webhooks, and passes the requests of sessions to next.
 func (b *browsers) public(next http.Handler) http.Handler {
 	gate := (&browserAuth{browsers: b, isPublic: true}).gate(next)
+	webhooks := anonymously(hooks{browsers: b, conns: connlimit.NewPool(maxHookConns)}.ServeHTTP)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Strict-Transport-Security", "max-age=31536000")
+		if strings.HasPrefix(r.URL.Path, gitsource.HookPath) {
+			webhooks.ServeHTTP(w, r)
+			return
+		}
 		gate.ServeHTTP(w, b.withClientAddress(r))
 	})
 }

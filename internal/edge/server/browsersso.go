@@ -91,7 +91,11 @@ func (a *browserAuth) Finish(r *http.Request, attempt uigate.Attempt, had string
 		return uigate.Session{}, refusalOf(signInFailed, err)
 	}
 	for _, name := range resp.GetUsers() {
-		a.audit(r, audit.Record{Who: users.Who(name, resp.GetIdentity()), What: "sign in", Object: name, Outcome: audit.Done})
+		record := audit.Record{Who: users.Who(name, resp.GetIdentity()), What: "sign in", Object: name, Outcome: audit.Done}
+		if len(resp.GetUsers()) > 1 {
+			record.Change = "offered as one of " + strings.Join(resp.GetUsers(), ", ")
+		}
+		a.audit(r, record)
 	}
 	if len(a.Users(had)) > 0 {
 		_ = a.endSessions(r, had, "") // otherwise they expire

@@ -57,6 +57,14 @@ func (a *API) gitEndpoints() []Endpoint {
 			req.Stack = r.PathValue("name")
 			authz.SetChange(r, describeControl(req))
 		}),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/git/{name}/hook", Role: users.Admin,
+			Summary: "changed the webhook of stack",
+			Doc:     "Replaces the webhook of a stack by one whose secret has a digest, or removes it, as `skep git hook`.",
+		}, skepv1.NewGitClient, skepv1.GitClient.SetGitHook, func(r *http.Request, req *skepv1.SetGitHookRequest) {
+			req.Stack = r.PathValue("name")
+			authz.SetChange(r, fmt.Sprint("enabled: ", req.GetDigest() != ""))
+		}),
 		handle(Endpoint{
 			Pattern: "GET /skep/v1/git/{name}/order", Role: users.Operator, Scope: httpapi.Filtered,
 			Doc: "Returns the settings and credentials of a stack's git job, and can wait for a change. Only that job may call it.",

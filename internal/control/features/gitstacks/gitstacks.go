@@ -1,5 +1,5 @@
 // Package gitstacks serves `skep git`: it stores which branch a stack follows, creates the job that does so, and takes
-// that job's reports. It keeps no state of its own, and never contacts a repository.
+// that job's reports. It remembers only the recent requests of webhooks, and never contacts a repository.
 package gitstacks
 
 import (
@@ -27,6 +27,7 @@ type Server struct {
 	state    txn.State
 	services api.ControlServer
 	random   io.Reader
+	wakes    wakeThrottle
 }
 
 // New returns a Server that manages its jobs through services, and takes IDs and keys from random.

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/certs"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -111,6 +112,7 @@ func (h *Server) putUI(tx *store.Tx, ui *skepv1.UISettings) (warnings []string, 
 		if warnings, err = h.endSessions(tx, former); err != nil {
 			return nil, err
 		}
+		warnings = append(warnings, hookWarnings(tx.Snapshot(), former)...)
 	}
 	settings.Ui = ui
 	return warnings, routes.Settings().Put(tx, h.random, settings)
@@ -137,6 +139,21 @@ func (h *Server) endSessions(tx *store.Tx, host string) (warnings []string, _ er
 			host, len(links), health.FewOf(links)))
 	}
 	return warnings, nil
+}
+
+// hookWarnings names the stacks whose webhooks are at a former name of the web UI.
+func hookWarnings(s *store.Snapshot, host string) []string {
+	var stacks []string
+	for _, r := range gitsource.Records().List(s, "") {
+		if r.GetHookDigest() != "" {
+			stacks = append(stacks, r.GetSource().GetStack())
+		}
+	}
+	if len(stacks) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the webhooks at %s no longer work, so these stacks only poll until `skep git hook` creates others: %s",
+		host, health.FewOf(stacks))}
 }
 
 // checkUI returns why the managers cannot serve the web UI at a name, or nil.

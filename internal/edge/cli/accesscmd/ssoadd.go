@@ -148,14 +148,18 @@ func readCAFile(path string) ([]byte, error) {
 
 func printAddedProvider(ctx context.Context, a *cmdutil.App, p *skepv1.IdentityProvider, users []string) {
 	a.Infof("Provider %s is ready for %s.", p.GetName(), describeClients(p))
+	if p.GetHasSecret() {
+		a.Infof("The provider checks the client secret only at a sign-in, so try one.")
+	}
 	if signin.ForPeople(p) {
+		a.Infof("Sign-ins request the scopes %s.", strings.Join(append([]string{"openid", "email", "profile"}, p.GetScopes()...), ", "))
 		a.Infof("For skep login, its client needs the redirect URI %s", signin.LoopbackURI(p))
 		if origin := signInOrigin(ctx, a); origin != "" {
 			a.Infof("For the web UI, it needs the redirect URI %s%s", origin, signin.CallbackPath(p))
 		}
 	}
 	if len(users) > 0 {
-		a.Infof("These users need new login files from `skep user renew NAME`: %s", strings.Join(users, ", "))
+		a.Infof("These users need new login files from `skep user renew NAME -o NEW-FILE`: %s", strings.Join(users, ", "))
 	} else {
 		a.Infof("To grant access: skep user add NAME --role operator --stack STACK --sso %s --claim NAME=VALUE", p.GetName())
 	}

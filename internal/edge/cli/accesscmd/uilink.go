@@ -199,7 +199,7 @@ func uiLinkRmCommand(a *cmdutil.App) *cobra.Command {
 		}
 		for _, info := range answer.GetUsers() {
 			if name := info.GetUser().GetName(); slices.Contains(given, name) && users.LinkOf(info.GetUser()) == nil {
-				return fmt.Errorf("%s has no link, but a file for docker: `skep user rm %s` revokes that", name, name)
+				return fmt.Errorf("user %s has no link, but a file or single sign-on: `skep user rm %[1]s` removes that user", name)
 			}
 		}
 		return remove(c, given)

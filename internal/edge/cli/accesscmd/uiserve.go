@@ -18,7 +18,7 @@ import (
 
 func uiServeCommand(a *cmdutil.App) *cobra.Command {
 	var allow []string
-	var off bool
+	var off, hooksOnly bool
 	c := &cobra.Command{
 		Use:   "serve [NAME]",
 		Short: "Serve the web UI at a host name",
@@ -35,10 +35,10 @@ Settings that you omit keep their values. Without a name or a flag, the command 
   skep ui serve --off`,
 		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, names []string) error {
-			setsAllow := c.Flags().Changed("allow")
-			changes := len(names) > 0 || setsAllow
+			setsAllow, setsHooksOnly := c.Flags().Changed("allow"), c.Flags().Changed("hooks-only")
+			changes := len(names) > 0 || setsAllow || setsHooksOnly
 			if off && changes {
-				return errors.New("--off takes no name and no --allow")
+				return errors.New("--off takes no name and no other setting")
 			}
 			request := func(api *skepclient.Client, ctx context.Context) (*skepv1.ServeUIResponse, error) {
 				if off {
@@ -58,13 +58,17 @@ Settings that you omit keep their values. Without a name or a flag, the command 
 				if setsAllow {
 					ui.Allow = allow
 				}
+				if setsHooksOnly {
+					ui.HooksOnly = hooksOnly
+				}
 				return api.ServeUI(ctx, &skepv1.ServeUIRequest{Ui: ui})
 			}
 			return cmdutil.Show(c.Context(), a, request, func(r *skepv1.ServeUIResponse) error { return printServedUI(c.Context(), a, r) })
 		},
 	}
 	c.Flags().StringSliceVar(&allow, "allow", nil, "admit only clients in this address `range`; repeatable; \"\" admits all")
-	c.Flags().BoolVar(&off, "off", false, "stop serving the web UI, end its sessions and discard its certificate")
+	c.Flags().BoolVar(&hooksOnly, "hooks-only", false, "serve only the webhooks of skep git hook; --hooks-only=false adds the pages")
+	c.Flags().BoolVar(&off, "off", false, "stop serving the name, end its sessions, and discard its certificate and settings")
 	return c
 }
 
@@ -75,9 +79,15 @@ func printServedUI(ctx context.Context, a *cmdutil.App, r *skepv1.ServeUIRespons
 	if r.GetUrl() != "" {
 		certificate := r.GetCertificate()
 		a.Infof("URL:          %s", r.GetUrl())
-		a.Infof("Clients:      %s", cmp.Or(strings.Join(r.GetUi().GetAllow(), ", "), "all"))
+		clients := cmp.Or(strings.Join(r.GetUi().GetAllow(), ", "), "all")
+		if r.GetUi().GetHooksOnly() {
+			clients = "only the webhooks of skep git hook"
+		}
+		a.Infof("Clients:      %s", clients)
 		a.Infof("Certificate:  %s (%s): %s", certificate.GetState(), certificate.GetSource(), strings.Join(certificate.GetNotes(), "; "))
 		printUIRecords(a, r)
+	}
+	if r.GetUrl() != "" && !r.GetUi().GetHooksOnly() {
 		if err := printRedirectURIs(ctx, a, r.GetUrl()); err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -99,7 +98,7 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		if r.GetCurrent() {
 			number += " *"
 		}
-		changes := changeTexts(r.GetChanges())
+		changes := planfmt.RevisionChanges(r.GetChanges(), r.GetMessage())
 		switch {
 		case changes != "":
 		case r.GetNumber() == 1:
@@ -116,14 +115,14 @@ func printHistory(a *cmdutil.App, service string, list []*skepv1.RevisionInfo) e
 		if r.GetAt() != nil {
 			when = cmdutil.Ago(r.GetAt().AsTime())
 		}
-		rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), r.GetMessage(), planfmt.ShortDigests(changes)})
+		rows = append(rows, []string{number, r.GetMessage(), when, cmdutil.OrDash(model.CallerName(r.GetWho())), changes})
 	}
 	return printRevisions(a, rows)
 }
 
 // printRevisions prints a table of revisions. It leaves out the column of messages if that is empty.
 func printRevisions(a *cmdutil.App, rows [][]string) error {
-	header := []string{"REVISION", "CHANGED", "BY", "MESSAGE", "WHAT"}
+	header := []string{"REVISION", "MESSAGE", "CHANGED", "BY", "WHAT"}
 	at := slices.Index(header, "MESSAGE")
 	empty := !slices.ContainsFunc(rows, func(row []string) bool { return row[at] != "" })
 	for i, row := range rows {
@@ -135,12 +134,4 @@ func printRevisions(a *cmdutil.App, rows [][]string) error {
 		header = slices.Delete(header, at, at+1)
 	}
 	return a.Table(header, rows)
-}
-
-func changeTexts(changes []*skepv1.SettingChange) string {
-	texts := make([]string, len(changes))
-	for i, c := range changes {
-		texts[i] = planfmt.Change(c)
-	}
-	return strings.Join(texts, "; ")
 }

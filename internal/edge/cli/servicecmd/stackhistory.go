@@ -27,11 +27,11 @@ func stackHistory(ctx context.Context, a *cmdutil.App, stack string) error {
 			if r.GetAt() != nil {
 				when = cmdutil.Ago(r.GetAt().AsTime())
 			}
-			what := cmdutil.OrDash(planfmt.ShortDigests(planfmt.Steps(r.GetSteps())))
+			what := cmdutil.OrDash(planfmt.RevisionSteps(r.GetSteps(), r.GetMessage()))
 			if r.GetIncomplete() && !r.GetCurrent() {
 				what += " (did not complete)"
 			}
-			rows = append(rows, []string{number, when, cmdutil.OrDash(model.CallerName(r.GetWho())), r.GetMessage(), what})
+			rows = append(rows, []string{number, r.GetMessage(), when, cmdutil.OrDash(model.CallerName(r.GetWho())), what})
 		}
 		return printRevisions(a, rows)
 	})

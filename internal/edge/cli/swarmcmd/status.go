@@ -351,7 +351,11 @@ func origin(p *skepv1.Problem) (lines string) {
 	if c == nil {
 		return lines
 	}
-	lines += fmt.Sprintf("\nlikely cause: revision %d of %s%s, %s: %s", c.GetRevision(), c.GetService(),
+	message := c.GetMessage()
+	if message != "" {
+		message += ", in "
+	}
+	lines += fmt.Sprintf("\nlikely cause: %srevision %d of %s%s, %s: %s", message, c.GetRevision(), c.GetService(),
 		cmdutil.Prefixed(" by ", model.CallerName(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
 	if c.GetRollbackTo() != 0 {
 		lines += fmt.Sprintf("\nto undo it, run `skep rollback %s %d`", c.GetService(), c.GetRollbackTo())
