@@ -203,7 +203,13 @@ type DeploymentSummary struct {
 	LogNodeId string `protobuf:"bytes,20,opt,name=log_node_id,json=logNodeId,proto3" json:"log_node_id,omitempty"`
 	LogError  string `protobuf:"bytes,21,opt,name=log_error,json=logError,proto3" json:"log_error,omitempty"`
 	// The AES-256 key of the log. No API returns it.
-	LogKey        []byte `protobuf:"bytes,22,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`
+	LogKey []byte `protobuf:"bytes,22,opt,name=log_key,json=logKey,proto3" json:"log_key,omitempty"`
+	// The revisions that it has made before the last one, if other changes came in between.
+	EarlierRevisions []uint64 `protobuf:"varint,23,rep,packed,name=earlier_revisions,json=earlierRevisions,proto3" json:"earlier_revisions,omitempty"`
+	// True if canaries were waiting for their promotion when it ended.
+	HasCanaries bool `protobuf:"varint,24,opt,name=has_canaries,json=hasCanaries,proto3" json:"has_canaries,omitempty"`
+	// True if it has succeeded after the previous verdict of its stack was a failure.
+	EndsFailure   bool `protobuf:"varint,25,opt,name=ends_failure,json=endsFailure,proto3" json:"ends_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +396,27 @@ func (x *DeploymentSummary) GetLogKey() []byte {
 		return x.LogKey
 	}
 	return nil
+}
+
+func (x *DeploymentSummary) GetEarlierRevisions() []uint64 {
+	if x != nil {
+		return x.EarlierRevisions
+	}
+	return nil
+}
+
+func (x *DeploymentSummary) GetHasCanaries() bool {
+	if x != nil {
+		return x.HasCanaries
+	}
+	return false
+}
+
+func (x *DeploymentSummary) GetEndsFailure() bool {
+	if x != nil {
+		return x.EndsFailure
+	}
+	return false
 }
 
 // KeptService is a service that keeps the version of a failed deployment.
@@ -943,7 +970,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\x8b\b\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xfe\b\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -969,7 +996,10 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\aattempt\x18\x13 \x01(\tR\aattempt\x12\x1e\n" +
 	"\vlog_node_id\x18\x14 \x01(\tR\tlogNodeId\x12\x1b\n" +
 	"\tlog_error\x18\x15 \x01(\tR\blogError\x12\x1c\n" +
-	"\alog_key\x18\x16 \x01(\fB\x03\x80\x01\x01R\x06logKey\"\xe6\x01\n" +
+	"\alog_key\x18\x16 \x01(\fB\x03\x80\x01\x01R\x06logKey\x12+\n" +
+	"\x11earlier_revisions\x18\x17 \x03(\x04R\x10earlierRevisions\x12!\n" +
+	"\fhas_canaries\x18\x18 \x01(\bR\vhasCanaries\x12!\n" +
+	"\fends_failure\x18\x19 \x01(\bR\vendsFailure\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +

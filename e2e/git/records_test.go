@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
@@ -81,4 +82,32 @@ func TestRecordsOfCommands(t *testing.T) {
 	if took := time.Since(began); took < 40*time.Second || took > 90*time.Second {
 		t.Errorf("it counts as interrupted after %s", took)
 	}
+}
+
+// TestRecordsOfUnusualRollouts: a refused route, canaries and a user's pause are neither a plain success nor a failure to undo.
+func TestRecordsOfUnusualRollouts(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	f := emptyForge(t, 1)
+	url, credentials := f.ServeHTTPS(t)
+	push := func(subject, deploy string) string {
+		return f.Push(t, subject, "compose.yaml", `
+services:
+  web: {image: IMAGE, entrypoint: [sleep, "9999"], stop_signal: SIGKILL, hostname: `+subject+`, deploy: {replicas: 2, `+deploy+`}}`)
+	}
+	const quick, slow = "update_config: {monitor: 1s}", "update_config: {monitor: 1s, delay: 1h}"
+	push("first", quick)
+	f.Sh(t, "skep https enable; skep git add shop --every 24h "+url+credentials)
+
+	commit := push("paused", slow)
+	f.Sh(t, "skep git sync --detach shop; until skep history shop | grep paused; do sleep 0.3; done; skep pause shop_web")
+	f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_CANCELED)
+	f.Want(t, "docker service inspect shop_web --format '{{.Spec.TaskTemplate.ContainerSpec.Hostname}}'", "paused")
+
+	push("canary", quick+`, labels: {skep.canary: "1"}`)
+	f.Want(t, "skep git sync shop; skep deployments shop", "canaries ready")
+
+	commit = push("refused", quick+`, labels: {skep.https: shop.localhost=80, skep.https.auth: "absent:80/check"}`)
+	f.WantFailure(t, "skep git sync shop", "absent")
+	f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_ROLLED_BACK)
 }

@@ -32,15 +32,18 @@ func By(d *skepv1.DeploymentSummary) string {
 	return strings.TrimPrefix(model.CallerName(d.GetWho()), "user ")
 }
 
-// ChangedNothing reports whether a deployment has succeeded without changing a service.
+// ChangedNothing reports whether a deployment has succeeded without changing a service, and without ending a failure.
 func ChangedNothing(d *skepv1.DeploymentSummary) bool {
-	return d.GetState() == Deployed && d.GetRevision() == 0 && d.GetDeploymentId() != "" && !d.GetJoined()
+	return d.GetState() == Deployed && d.GetRevision() == 0 && d.GetDeploymentId() != "" && !d.GetJoined() && !d.GetEndsFailure()
 }
 
 // StateText returns the state of a deployment in one or two words.
 func StateText(d *skepv1.DeploymentSummary) string {
-	if ChangedNothing(d) {
+	switch {
+	case ChangedNothing(d):
 		return "unchanged"
+	case d.GetState() == Deployed && d.GetHasCanaries():
+		return "canaries ready"
 	}
 	return StateName(d.GetState())
 }

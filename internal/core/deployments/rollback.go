@@ -14,7 +14,7 @@ import (
 // RollbackOf divides the services that still have the specs of a failed deployment into those that may return to their
 // previous specs, and those that must not.
 func RollbackOf(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) (back []*api.Service, kept []*skepv1.KeptService) {
-	for _, change := range history.ChangesOf(s, d.GetStack(), d.GetRevision()) {
+	for _, change := range history.ChangesOf(s, d.GetStack(), Revisions(d)) {
 		if reason := whyKept(change, run); reason != "" {
 			kept = append(kept, &skepv1.KeptService{Name: change.Name, Reason: reason})
 		} else {

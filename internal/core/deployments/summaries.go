@@ -91,8 +91,17 @@ func newSummary(tx *store.Tx, random io.Reader, stack, id, who string) (*skepv1.
 
 // PutSummary stores a summary, unless it is unchanged. A new one displaces the oldest that has ended.
 func PutSummary(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary) error {
+	return putSummaryInto(tx, random, Summaries(tx.Snapshot(), d.GetStack()), d)
+}
+
+// putAsNewest is PutSummary, but also moves an existing summary to the front.
+func putAsNewest(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary) error {
+	isSame := func(other *skepv1.DeploymentSummary) bool { return other.GetId() == d.GetId() }
+	return putSummaryInto(tx, random, slices.DeleteFunc(Summaries(tx.Snapshot(), d.GetStack()), isSame), d)
+}
+
+func putSummaryInto(tx *store.Tx, random io.Reader, list []*skepv1.DeploymentSummary, d *skepv1.DeploymentSummary) error {
 	fit(d)
-	list := Summaries(tx.Snapshot(), d.GetStack())
 	switch at := indexOf(list, d.GetId()); {
 	case at < 0:
 		list = slices.Insert(list, 0, d)
@@ -184,6 +193,9 @@ func NoteRevision(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
 	revision := history.RevisionOfDeployment(tx, d.GetStack(), d.GetDigest())
 	for _, summary := range Summaries(tx.Snapshot(), d.GetStack()) {
 		if summary.GetDeploymentId() == d.GetId() && revision != 0 {
+			if was := summary.GetRevision(); was != 0 && was != revision && len(summary.GetEarlierRevisions()) < history.Kept {
+				summary.EarlierRevisions = append(summary.EarlierRevisions, was)
+			}
 			summary.Revision = revision
 			if err := PutSummary(tx, random, summary); err != nil {
 				return err
@@ -191,4 +203,12 @@ func NoteRevision(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
 		}
 	}
 	return nil
+}
+
+// Revisions returns all revisions of its stack that a deployment has made.
+func Revisions(d *skepv1.DeploymentSummary) []uint64 {
+	if d.GetRevision() == 0 {
+		return nil
+	}
+	return append(slices.Clone(d.GetEarlierRevisions()), d.GetRevision())
 }

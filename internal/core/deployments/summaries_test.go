@@ -86,3 +86,30 @@ func TestRetriesShareASummary(t *testing.T) {
 		t.Error("another user changes the summary")
 	}
 }
+
+func TestSubmittedSummary(t *testing.T) {
+	const who = "user anna"
+	state := newState(t)
+	for _, id := range []string{"slow", "fast"} {
+		if _, err := report(t, state, who, &skepv1.ReportDeploymentRequest{Stack: "shop", Id: id, Attempt: "a"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		if _, err := deployments.Submit(tx, rand.Reader, "slow", who, "", &skepv1.Deployment{Stack: "shop", Id: "run"}, false); err != nil {
+			return err
+		}
+		d := deployments.SummaryOf(tx.Snapshot(), "shop", "slow")
+		deployments.End(tx, d, deployments.Interrupted, "no quorum")
+		return deployments.PutSummary(tx, rand.Reader, d)
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if list := deployments.Summaries(state.View(), "shop"); len(list) != 2 || list[0].GetId() != "slow" {
+		t.Errorf("the one that the leader received last is not the newest: %v", list)
+	}
+	d, err := report(t, state, who, &skepv1.ReportDeploymentRequest{Stack: "shop", Id: "slow", Attempt: "a", State: deployments.Failed})
+	if d.GetState() != deployments.Interrupted {
+		t.Errorf("the client has overwritten the leader's verdict: %v, %v", d, err)
+	}
+}

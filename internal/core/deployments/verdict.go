@@ -75,7 +75,8 @@ func AfterReport(
 	}
 	isRetry := d.GetAttempt() != "" && d.GetAttempt() != req.GetAttempt()
 	// The leader continues a deployment whose client has been restarted. One that was only cut off may return.
-	if isRetry && d.GetState() != Deploying || d.GetState() == Interrupted && req.GetState() != Interrupted {
+	hasReturned := d.GetState() == Interrupted && d.GetDeploymentId() == "" && req.GetState() != Interrupted
+	if isRetry && d.GetState() != Deploying || hasReturned {
 		reopen(d, Preparing)
 		d.WarningCount, d.Warnings, d.DeploymentId = 0, nil, ""
 	}
@@ -140,15 +141,26 @@ func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1
 		return other.GetId() != id && other.GetDeploymentId() == run.GetId() && !other.GetJoined()
 	}))
 	d.DeploymentId, d.Message = run.GetId(), cmp.Or(message, d.GetMessage())
-	return id, PutSummary(tx, random, d)
+	return id, putAsNewest(tx, random, d) // it may have been built for longer than a later one
 }
 
 // End gives a summary its verdict. The caller stores it.
 func End(tx *store.Tx, d *skepv1.DeploymentSummary, state State, reason string) {
 	d.State, d.Error, d.Ended = state, printable.Text(reason), timestamppb.New(tx.Now())
 	if d.GetVerdict() != state {
+		d.EndsFailure = state == Deployed && IsFailure(previousVerdict(tx.Snapshot(), d))
 		d.Verdict, d.VerdictAt = state, d.GetEnded()
 	}
+}
+
+// previousVerdict returns that of a summary's previous attempt, or else the last one of its stack.
+func previousVerdict(s *store.Snapshot, d *skepv1.DeploymentSummary) State {
+	for _, other := range append([]*skepv1.DeploymentSummary{d}, Summaries(s, d.GetStack())...) {
+		if other.GetVerdict() == Deployed || IsFailure(other.GetVerdict()) {
+			return other.GetVerdict()
+		}
+	}
+	return skepv1.DeploymentSummary_STATE_UNSPECIFIED
 }
 
 // IsNewest reports whether the leader has received no deployment of a summary's stack after its own.

@@ -82,8 +82,9 @@ func (e *evaluation) isCausedBy(p *skepv1.Problem, d *skepv1.DeploymentSummary) 
 	if d.GetEnded() != nil {
 		ended = timeOf(d.GetEnded())
 	}
-	isLater := timeOf(p.GetSince()).After(ended.Add(failureLag))
-	if p.GetKind() != OfServices || len(p.GetNames()) == 0 || len(p.GetRemedies()) > 0 || isLater {
+	since := timeOf(p.GetSince())
+	isOfOtherTime := !since.IsZero() && (since.Before(began) || since.After(ended.Add(failureLag)))
+	if p.GetKind() != OfServices || len(p.GetNames()) == 0 || len(p.GetRemedies()) > 0 || isOfOtherTime {
 		return false
 	}
 	for _, name := range p.GetNames() {

@@ -20,11 +20,11 @@ type Change struct {
 	IsNew bool
 }
 
-// ChangesOf returns the changes of a stack revision that no later one has superseded, by name.
-func ChangesOf(s *store.Snapshot, stack string, revision uint64) (list []Change) {
+// ChangesOf returns the changes of some stack revisions that no later one has superseded, by name.
+func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Change) {
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
-		if known := Of(s, m.GetServiceId()); revision != 0 && len(known) > 0 && known[0].stack == revision {
+		if known := Of(s, m.GetServiceId()); len(known) > 0 && slices.Contains(revisions, known[0].stack) {
 			list = append(list, Change{
 				Name: known[0].Spec.GetAnnotations().GetName(), Service: s.Service(m.GetServiceId()), IsNew: known[0].Number == 1,
 			})
@@ -34,11 +34,12 @@ func ChangesOf(s *store.Snapshot, stack string, revision uint64) (list []Change)
 	return list
 }
 
-// RolledBackFrom returns the names of the services whose changes in a stack revision were rolled back automatically, sorted.
-func RolledBackFrom(s *store.Snapshot, stack string, revision uint64) (names []string) {
+// RolledBackFrom returns the names of the services whose changes in some stack revisions were rolled back automatically, sorted.
+func RolledBackFrom(s *store.Snapshot, stack string, revisions []uint64) (names []string) {
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
-		if known := Of(s, m.GetServiceId()); revision != 0 && len(known) > 1 && known[0].Who == AutomaticRollback && known[1].stack == revision {
+		known := Of(s, m.GetServiceId())
+		if len(known) > 1 && known[0].Who == AutomaticRollback && slices.Contains(revisions, known[1].stack) {
 			names = append(names, known[0].Spec.GetAnnotations().GetName())
 		}
 	}

@@ -93,13 +93,35 @@ func repeatsVerdict(s *store.Snapshot, p *skepv1.Problem) bool {
 	if !isAboutDeployment(p.GetCode()) || p.GetSeverity() == skepv1.Severity_SEVERITY_DOWN {
 		return false
 	}
-	hasNoRecord := func(name string) bool {
+	isUnannounced := func(name string) bool {
 		if p.GetCode() == problemcode.DeploymentFailed {
 			return len(deployments.Summaries(s, name)) == 0
 		}
-		return gitsource.Records().Get(s, strings.TrimPrefix(name, model.GitJobPrefix)).GetStatus().GetSummaryId() == "" // as on an old node
+		stack := strings.TrimPrefix(name, model.GitJobPrefix)
+		d := deployments.SummaryOf(s, stack, gitsource.Records().Get(s, stack).GetStatus().GetSummaryId()) // nil on an old node
+		return !deployments.IsFailure(d.GetVerdict()) && d.GetVerdict() != deployments.Held && !deployments.IsOpen(d)
 	}
-	return !slices.ContainsFunc(p.GetNames(), hasNoRecord)
+	return !slices.ContainsFunc(p.GetNames(), isUnannounced)
+}
+
+// absorbed returns the problems that have become consequences of failed deployments. They are not news, but neither have they
+// ended.
+func absorbed(problems []*skepv1.Problem) (list []Finding) {
+	for _, p := range problems {
+		if !isAboutDeployment(p.GetCode()) {
+			continue
+		}
+		f := Finding{Dormant: true, Subjects: map[string]string{}}
+		for _, c := range p.GetConsequences() {
+			for _, name := range c.GetNames() {
+				f.Subjects[problemcode.Key(c, name)] = name
+			}
+		}
+		if len(f.Subjects) > 0 {
+			list = append(list, f)
+		}
+	}
+	return list
 }
 
 // isOfDeployment reports whether a rollout is an automatic rollback that the verdict of a deployment covers.

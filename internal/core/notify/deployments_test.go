@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -53,14 +54,40 @@ func TestVerdictsAreAnnouncedOnce(t *testing.T) {
 		{deployments.BuildFailed, 0, "stack shop: 3f2a91c Add search, by Test Author: build failed after"},
 		{deployments.Preparing, 0, ""},
 		{deployments.BuildFailed, 0, ""},
-		{deployments.Deployed, 0, ""},
+		{deployments.Deployed, 0, "deployed after"}, // it changes nothing, but ends a failure
 		{deployments.Failed, 7, "https://admin.example/skep/v1/ui/deployment?id=d1&name=shop"},
 		{deployments.Deployed, 7, "deployed after"},
+		{deployments.Waiting, 0, ""},
+		{deployments.Deployed, 0, ""},
 	} {
 		d.Revision = c.revision
 		got := step(c.state)
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || strings.Contains(got, "output") || strings.Contains(got, "\n") {
 			t.Errorf("step %d, %s: got %q, want %q", i, c.state, got, c.want)
 		}
+	}
+}
+
+// TestConsequenceIsNotResolved: a problem that was announced before the deployment had its verdict has not ended.
+func TestConsequenceIsNotResolved(t *testing.T) {
+	s, target := fixture.NewState(t).View(), &skepv1.NotifyTarget{Name: "ops"}
+	crash := &skepv1.Problem{Code: problemcode.UpdatePaused, Kind: "service", Names: []string{"shop_web"}, Text: "paused"}
+	failed := &skepv1.Problem{
+		Code: problemcode.DeploymentFailed, Kind: "swarm", Names: []string{"shop"}, Text: "failed", Consequences: []*skepv1.Problem{crash},
+	}
+	plan, now := notify.Plan{Record: notify.NewRecord(target, nil)}, time.Now()
+	var got []string
+	for _, p := range []*skepv1.Problem{crash, crash, failed, failed, failed} {
+		now = now.Add(2 * notify.Delay)
+		findings := notify.Findings(s, target, []*skepv1.Problem{p})
+		plan = notify.Decide(notify.View{Record: plan.Record, Since: plan.Since, Findings: findings, NewID: rand.Text}, now)
+	}
+	for _, message := range plan.Record.GetQueue() {
+		for _, item := range message.GetItems() {
+			got = append(got, item.GetStatus()+" "+item.GetCode())
+		}
+	}
+	if strings.Join(got, ", ") != "problem update-paused, problem deployment-failed" {
+		t.Errorf("got %q", got)
 	}
 }

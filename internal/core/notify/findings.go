@@ -39,7 +39,7 @@ type Finding struct {
 	URL      string
 	// Event is set for something that has happened and is not resolved. Urgent is set if it is announced at once.
 	Event, Urgent bool
-	// Dormant is set for an event that is not true at the moment, and must not be announced again when it is.
+	// Dormant is set for what is not announced now, and must be neither resolved nor announced again if it was.
 	Dormant bool
 	// OfDeployment is set for an event that the verdict of a deployment covers. Targets that get those do not get the event.
 	OfDeployment bool
@@ -48,6 +48,7 @@ type Finding struct {
 // Findings returns what a target should know, given the problems in a snapshot. For a target that is limited to
 // stacks, both must be limited to these. The problems must not quote the output of containers.
 func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1.Problem) []Finding {
+	list := absorbed(problems)
 	if target.GetDeployments() {
 		problems = slices.DeleteFunc(slices.Clone(problems), func(p *skepv1.Problem) bool { return repeatsVerdict(s, p) })
 	}
@@ -58,7 +59,6 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 		}
 		problems = slices.DeleteFunc(own, func(p *skepv1.Problem) bool { return p.GetKind() != "service" || len(p.GetNames()) == 0 })
 	}
-	var list []Finding
 	for _, p := range problems {
 		if p.GetCode() == problemcode.NotifyFailing && slices.Contains(p.GetNames(), target.GetName()) {
 			continue // it would arrive when it is no longer true

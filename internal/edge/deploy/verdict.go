@@ -11,6 +11,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -28,10 +30,23 @@ type buildError struct{ error }
 // Unwrap returns the cause.
 func (e buildError) Unwrap() error { return e.error }
 
-// WaitForRecord is Deployment.Wait for a deployment that the leader has completed. It returns the warnings about its tasks.
+// userPauseError is the error of a rollout that a user has paused.
+type userPauseError struct{ error }
+
+// Outcome has what a wait has found besides its error.
+type Outcome struct {
+	// Warnings are about the tasks.
+	Warnings []string
+	// HasCanaries is set if the canaries of a service wait for their promotion.
+	HasCanaries bool
+	// IsFailureElsewhere is set if only services have failed that the deployment has not changed.
+	IsFailureElsewhere bool
+}
+
+// WaitForRecord is Deployment.Wait, and the check of the routes, for a deployment that the leader has completed.
 func WaitForRecord(
 	ctx context.Context, docker *client.Client, skep *skepclient.Client, record *skepv1.Deployment, show Progress,
-) (warnings []string, _ error) {
+) (Outcome, error) {
 	p := New(docker, skep, &compose.Stack{Name: record.GetStack()},
 		Options{Timeout: record.GetOptions().GetTimeout().AsDuration(), NewProgress: func() Progress { return show }})
 	p.ready = map[string]*readyService{}
@@ -42,16 +57,42 @@ func WaitForRecord(
 	}
 	p.adopt(record)
 	err := p.Wait(ctx)
-	return warning.Texts(p.warned), err
+	outcome, hasOwnFailure := Outcome{Warnings: warning.Texts(p.warned)}, false
+	for i, w := range p.waited {
+		outcome.HasCanaries = outcome.HasCanaries || rollout.HasCanaries(w.result)
+		hasOwnFailure = hasOwnFailure || w.failed && !p.ready[p.order[i]].skipped
+	}
+	if err != nil {
+		outcome.IsFailureElsewhere = !hasOwnFailure
+		return outcome, err
+	}
+	return outcome, p.checkRoutes(ctx)
+}
+
+// checkRoutes returns Routes.Refusal for services of which only the names are known.
+func (p *Deployment) checkRoutes(ctx context.Context) error {
+	routed, _ := p.docker.ServiceList(ctx, client.ServiceListOptions{ // as in RoutesOf
+		Filters: StackFilter(p.stack.Name).Add("label", routes.AuthLabel),
+	})
+	stack := &compose.Stack{Name: p.stack.Name}
+	for _, s := range routed.Items {
+		if p.ready[s.Spec.Name] != nil {
+			stack.Services = append(stack.Services, compose.Service{Spec: s.Spec})
+		}
+	}
+	return RoutesOf(ctx, p.skep, stack).Refusal
 }
 
 // StateOf returns the verdict for the result of updating services, or of waiting for them.
 func StateOf(err error) deployments.State {
 	response, _ := errors.AsType[*skepclient.Error](err)
 	isRemoved := errdefs.IsNotFound(err) || response != nil && response.StatusCode == http.StatusNotFound
+	_, isPausedByUser := errors.AsType[userPauseError](err)
 	switch {
 	case err == nil:
 		return deployments.Deployed
+	case isPausedByUser:
+		return deployments.Stopped
 	case errors.Is(err, errReplaced), isRemoved:
 		return deployments.Replaced
 	case errors.Is(err, errTimedOut):

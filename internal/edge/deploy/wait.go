@@ -94,7 +94,8 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 				w.loseContact()
 			}
 			err := w.evaluate(ctx, readings[i])
-			if err != nil && w.progress.name == "" {
+			w.failed = err != nil
+			if w.failed && w.progress.name == "" {
 				return err
 			}
 			shown := w.progress

@@ -70,7 +70,7 @@ type watch struct {
 	choiceSince        time.Time // when a task began to wait for a user's choice; zero if none does
 	canariesSince      time.Time // when its canaries became ready; zero unless they are
 	deadline           time.Time // of the wait; zero for none
-	done               bool
+	done, failed       bool
 }
 
 func newWatch(serviceID string, g goal) *watch {
@@ -211,7 +211,11 @@ func pausedError(name string, r *skepv1.Rollout) error {
 	case c.GetCode() == skepv1.RolloutCause_CODE_ROUTE_FAILED:
 		text = c.GetDetail()
 	}
-	return fmt.Errorf("service %s: the %s is paused: %s", name, rollout.Noun(r), withCause(text, r.GetCause()))
+	err := fmt.Errorf("service %s: the %s is paused: %s", name, rollout.Noun(r), withCause(text, r.GetCause()))
+	if !rollout.PausedByFailure(r) && !rollout.IsRollback(r) {
+		return userPauseError{err}
+	}
+	return err
 }
 
 // withCause adds the error of the task that failed to the message of a rollout, if its cause does not quote it.

@@ -114,12 +114,12 @@ type verdict struct {
 	// run is the leader's deployment, if it is known, and progress the last progress of its rollouts.
 	run      *skepv1.Deployment
 	progress []string
-	warnings []string
+	outcome  deploy.Outcome
 }
 
 // settle ends a phase, unless ctx ends first.
 func (d Deployer) settle(ctx context.Context, p phase) {
-	v := verdict{state: deployments.Interrupted, reason: "the client has stopped reporting before it changed any service"}
+	v := verdict{state: deployments.Interrupted, reason: "the client has stopped reporting before the leader had the deployment"}
 	if p.state == deployments.Preparing {
 		d.awaitSilence(ctx, p)
 	} else {
@@ -169,7 +169,7 @@ func (d Deployer) awaitRollouts(ctx context.Context, run *skepv1.Deployment) ver
 	v := verdict{run: run}
 	docker, skep, err := d.clients(run)
 	if err == nil {
-		v.warnings, err = deploy.WaitForRecord(ctx, docker, skep, run, func(lines []string) { v.progress = lines })
+		v.outcome, err = deploy.WaitForRecord(ctx, docker, skep, run, func(lines []string) { v.progress = lines })
 	}
 	if v.state = deploy.StateOf(err); err != nil {
 		v.reason = err.Error()
@@ -190,21 +190,23 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) error {
 			warnings = append(warnings, mask.Text(m.GetText()))
 		}
 	}
-	for _, text := range v.warnings {
+	for _, text := range v.outcome.Warnings {
 		warnings = append(warnings, mask.Text(text))
 	}
 	var refusal error
 	end := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
-		if v.state == deployments.Failed && rollsBack(tx.Snapshot(), summary) {
+		if v.state == deployments.Failed && !v.outcome.IsFailureElsewhere && rollsBack(tx.Snapshot(), summary) {
 			if err := stackrollback.Undo(ctx, tx, summary, v.run, refusal); err != nil {
 				refusal = err
 				return err
 			}
 		}
 		state := v.state
-		if summary.RolledBack = history.RolledBackFrom(tx.Snapshot(), p.stack, summary.GetRevision()); len(summary.GetRolledBack()) > 0 {
+		summary.RolledBack = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
+		if len(summary.GetRolledBack()) > 0 {
 			state = deployments.RolledBack
 		}
+		summary.HasCanaries = v.outcome.HasCanaries
 		deployments.AddWarnings(summary, warnings)
 		deployments.End(tx, summary, state, v.reason)
 		return nil
@@ -263,7 +265,7 @@ func (v verdict) log() string {
 	for _, m := range v.run.GetMessages() {
 		fmt.Fprintln(&text, m.GetText())
 	}
-	for _, line := range slices.Concat(v.progress, v.warnings, []string{v.reason}) {
+	for _, line := range slices.Concat(v.progress, v.outcome.Warnings, []string{v.reason}) {
 		if line != "" {
 			fmt.Fprintln(&text, line)
 		}

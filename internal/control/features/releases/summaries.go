@@ -82,6 +82,10 @@ func (d *Deployments) report(
 		if summary, err = deployments.AfterReport(tx, d.random, req, person.GetWho(), commit); err != nil {
 			return err
 		}
+		isUnjudged := summary.GetState() == deployments.Failed && summary.GetDeploymentId() == "" && commit != nil
+		if isUnjudged && gitsource.Records().Get(tx.Snapshot(), req.GetStack()).GetRollsBack() {
+			summary.Kept = []*skepv1.KeptService{{Name: "all services", Reason: "the stack is too large for an automatic rollback"}}
+		}
 		d.Logs.Claim(summary, logErr)
 		return deployments.PutSummary(tx, d.random, summary)
 	})

@@ -87,7 +87,7 @@ func TestUserCommands(t *testing.T) {
 		{"ui link add eve --manager swarm.example:443 --for 1h", "    https://swarm.example:443/#eve."},
 		{"ui link add eve --manager swarm.example:https", "is neither HOST nor HOST:PORT"},
 		{"ui link rm dan", "dan"},
-		{"ui link rm alice", "alice has no link, but a file for docker: `skep user rm alice`"},
+		{"ui link rm alice", "alice has no link, but a file or single sign-on: `skep user rm alice`"},
 		{"whoami", "You are user alice, operator of the stack shop.\nYour certificate is valid until 2099-01-02."},
 	} {
 		out, err := clitest.RunWithInput(t, "", host, strings.Fields(c.args)...)

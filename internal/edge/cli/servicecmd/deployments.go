@@ -26,7 +26,7 @@ func deploymentsCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "deployments [STACK [DEPLOYMENT]]",
 		Short: "List deployments, or show the log of one",
 		Long: `List the last twenty deployments of a stack with their results, or the newest one of every stack. These are
-the deployments from git, skep deploy and the web UI. docker stack deploy leaves no such record.
+the deployments from git, skep deploy and the web UI. The docker client leaves no such record.
 
 With DEPLOYMENT, show its log, including the output of builds. Name it by the beginning of its commit or
 ID, or as "last". Only operators of the stack can read logs, errors and warnings.`,

@@ -163,12 +163,12 @@ func (r *deployRun) apply(ctx context.Context) error {
 	if err != nil {
 		return r.dep.ExplainMixed(ctx, err)
 	}
-	routes := routesOf(ctx, skepclient.New(r.docker), r.stack)
-	if r.o.Waits && len(routes.refusals) > 0 {
-		return errors.Join(routes.refusals...)
+	routes := deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack)
+	if r.o.Waits && routes.Refusal != nil {
+		return routes.Refusal
 	}
 	if !r.a.JSON {
-		routes.print(r.a)
+		printRoutes(r.a, routes)
 	}
 	return nil
 }
