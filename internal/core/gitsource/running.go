@@ -75,7 +75,7 @@ func countServices(s *store.Snapshot, stack string, summaries []*skepv1.Deployme
 	for _, d := range summaries {
 		if d.GetCommit().GetId() == c.GetId() {
 			hasSummary = true
-			for _, change := range history.ChangesOf(s, stack, d.GetRevision()) {
+			for _, change := range history.ChangesOf(s, stack, deployments.Revisions(d)) {
 				changed[change.Service.GetId()] = true
 			}
 		}
