@@ -16,8 +16,9 @@ func hookCommand(a *cmdutil.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "hook STACK",
 		Short: "Create a webhook, so that a push is deployed at once",
-		Long: `Print a secret URL to add as a push webhook at the git host. A POST request to it makes the stack check its
-branch, at most every five seconds. It cannot choose a commit or retry a failed one. The regular checks continue.
+		Long: `Print a secret URL to add as a push webhook at the git host. A POST request to it makes the stack
+check its branch, at most every five seconds. It cannot choose a commit or retry a failed one. The regular
+checks continue.
 
 The URL is at the name of skep ui serve. It is shown only once, and replaces the stack's previous URL.`,
 		Example: `  skep git hook shop
