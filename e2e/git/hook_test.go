@@ -113,7 +113,7 @@ func TestWebhook(t *testing.T) {
 	g.Sh(t, "skep ui serve --allow 203.0.113.0/24; skep https root >"+g.ServerDir+"/root.pem")
 	curl := g.outside(fmt.Sprintf("curl -s -w ' %%{http_code}' --cacert %s/root.pem --resolve %s:443:%s ",
 		g.ServerDir, hookHost, g.Node(t, "m1").Addr))
-	g.Want(t, "for _ in {1..100}; do "+curl+url+" | grep 405 && break; sleep 0.3; done", "only POST")
+	g.Want(t, "for _ in {1..100}; do "+curl+url+" | grep 405 && break; sleep 0.3; done", " 405")
 	g.Want(t, curl+"-d '' "+url+"x", " 404")
 	g.Want(t, curl+"https://"+hookHost, " 421")
 
@@ -128,8 +128,9 @@ func TestWebhook(t *testing.T) {
 	wantMessage(bad+" Migrate", "failed")
 	g.await(t, "m1", "shop", "commit "+bad)
 	status := g.Want(t, "skep status || true", bad, "runs "+second, "skep deployments shop "+d.GetId()[:8])
-	if _, problems, _ := strings.Cut(status, "Problems:"); strings.Count(problems, "\n  - ") != 1 {
-		t.Error("the failure is not one problem")
+	_, problems, _ := strings.Cut(status, "Problems:")
+	if strings.Count(problems, "\n  - ") != 1 || strings.Contains(problems, "rollback") {
+		t.Error("the failure is not one problem, or advises running the previous migration")
 	}
 	g.Want(t, "skep deployments shop "+d.GetId()[:8], "no such column")
 

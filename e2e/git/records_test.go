@@ -107,7 +107,7 @@ services:
 	push("canary", quick+`, labels: {skep.canary: "1"}`)
 	f.Want(t, "skep git sync shop; skep deployments shop", "canaries ready")
 
-	commit = push("refused", quick+`, labels: {skep.https: shop.localhost=80, skep.https.auth: "absent:80/check"}`)
+	commit = push("refused", quick+`, labels: {skep.https: shop.localhost=80, skep.https.auth: absent.localhost/check}`)
 	f.WantFailure(t, "skep git sync shop", "absent")
 	f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_ROLLED_BACK)
 }

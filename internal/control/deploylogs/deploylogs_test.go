@@ -64,8 +64,11 @@ func TestPrune(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, c := range []struct{ limit, want int }{{maxBytes, 2}, {1500, 1}} {
-		err := s.prune(state.View, int64(c.limit))
+	for _, c := range []struct {
+		limit, want int
+		isCurrent   bool
+	}{{maxBytes, 4, false}, {maxBytes, 2, true}, {1500, 1, true}} {
+		err := s.prune(state.View, int64(c.limit), c.isCurrent)
 		_, readErr := s.Read(t.Context(), newest)
 		if files, _ := os.ReadDir(s.Dir); len(files) != c.want || err != nil || readErr != nil {
 			t.Errorf("%d bytes leave %d files: %v, %v", c.limit, len(files), err, readErr)

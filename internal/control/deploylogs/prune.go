@@ -16,14 +16,19 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// maxBytes bounds the logs of a manager. The oldest are deleted first.
-const maxBytes = 256 << 20
+const (
+	// maxBytes bounds the logs of a manager. The oldest are deleted first.
+	maxBytes = 256 << 20
+	// replayTime is how long the state of a manager that has started may lack summaries, because it replays its raft log.
+	replayTime = 10 * time.Minute
+)
 
-// Run deletes the logs that are no longer needed whenever a summary changes, until ctx ends. state must have been loaded.
+// Run deletes the logs that are no longer needed whenever a summary changes, until ctx ends.
 func (s *Store) Run(ctx context.Context, state replica.State, log *slog.Logger) {
+	began := time.Now()
 	for at, isDue := state.Follow(), true; ; {
 		if isDue {
-			if err := s.prune(state.View, maxBytes); err != nil {
+			if err := s.prune(state.View, maxBytes, time.Since(began) > replayTime); err != nil {
 				log.Warn("cannot delete old logs of deployments", slog.Any("error", err))
 			}
 		}
@@ -35,8 +40,8 @@ func (s *Store) Run(ctx context.Context, state replica.State, log *slog.Logger) 
 	}
 }
 
-// prune deletes the logs that no summary places on this manager, and the oldest beyond a size.
-func (s *Store) prune(view func() *store.Snapshot, limit int64) error {
+// prune deletes the oldest logs beyond a size. If the state is current, it also deletes those that no summary places here.
+func (s *Store) prune(view func() *store.Snapshot, limit int64, isCurrent bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.appended, func(_ string, at time.Time) bool { return time.Since(at) > time.Hour })
@@ -57,10 +62,11 @@ func (s *Store) prune(view func() *store.Snapshot, limit int64) error {
 	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	var errs []error
 	for _, f := range files {
-		if isNamed[f.Name()] {
+		isNeeded := isNamed[f.Name()] || !isCurrent
+		if isNeeded {
 			limit -= f.Size()
 		}
-		if !isNamed[f.Name()] || limit < 0 {
+		if !isNeeded || limit < 0 {
 			errs = append(errs, ignoreMissing(os.Remove(filepath.Join(s.Dir, f.Name()))))
 		}
 	}

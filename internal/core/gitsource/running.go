@@ -112,6 +112,9 @@ func runningAfterChanges(s *store.Snapshot, r *skepv1.GitRecord, summaries []*sk
 		at = slices.IndexFunc(deployed, func(revision history.StackRevision) bool { return servesSame(revision, all[i]) })
 		isMixed = isMixed || at < 0 && all[i].Message == history.RollbackMessage
 	}
+	if at < 0 && CurrentMessage(s, stack) == status.GetDeployedMessage() { // the job found the services as they are
+		return runningCommit(last)
+	}
 	if at < 0 {
 		return running{text: earlier}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -66,11 +67,16 @@ func (e *evaluation) attachToDeployment(problems []*skepv1.Problem, cause *skepv
 		switch {
 		case isOfStack && p.GetCode() == problemcode.DeploymentFailed: // it repeats the commit's error
 			cause.Severity = min(cause.GetSeverity(), p.GetSeverity())
-		case isOfStack && p.GetCode() == problemcode.StackMixedVersions, e.isCausedBy(p, d):
+		case isOfStack && p.GetCode() == problemcode.StackMixedVersions:
+			attach(cause, []*skepv1.Problem{p})
+		case !e.isCausedBy(p, d):
+			return false
+		case !slices.ContainsFunc(p.GetNames(), e.runsOnce):
 			cause.Change = cmp.Or(cause.GetChange(), p.GetChange())
 			attach(cause, []*skepv1.Problem{p})
-		default:
-			return false
+		case p.GetCode() != problemcode.UpdatePaused: // which advises a rollback, and that would run the previous migration again
+			p.Change = nil
+			attach(cause, []*skepv1.Problem{p})
 		}
 		return true
 	})
@@ -100,4 +106,10 @@ func (e *evaluation) isCausedBy(p *skepv1.Problem, d *skepv1.DeploymentSummary) 
 		}
 	}
 	return true
+}
+
+// runsOnce reports whether a service is a job or a migration.
+func (e *evaluation) runsOnce(name string) bool {
+	spec := e.serviceNamed(name).record.GetSpec()
+	return model.IsJob(spec) || workload.RunsOnce(spec)
 }

@@ -47,20 +47,20 @@ func testHook(t *testing.T) {
 	}
 
 	_, err := set("shop", digest)
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "`skep ui serve NAME`")
+	fixture.WantStatus(t, err, codes.FailedPrecondition, "the webhook of stack shop needs a host name…")
 	update(func(tx *store.Tx) error {
 		ui := &skepv1.UISettings{Host: "admin.example", HooksOnly: true}
 		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: ui})
 	})
 	_, err = set("blog", digest)
-	fixture.WantStatus(t, err, codes.NotFound, "follows no git branch")
+	fixture.WantStatus(t, err, codes.NotFound, "stack blog follows no git branch…")
 	_, err = set("shop", "secret")
-	fixture.WantStatus(t, err, codes.InvalidArgument, "SHA-256")
-	fixture.WantStatus(t, wake(""), codes.NotFound, "no such webhook")
+	fixture.WantStatus(t, err, codes.InvalidArgument, "the digest of a webhook must be…")
+	fixture.WantStatus(t, wake(""), codes.NotFound, "there is no such webhook")
 	if resp, err := set("shop", digest); err != nil || resp.GetUrl() != "https://admin.example/hook/shop/" || len(resp.GetWarnings()) > 0 {
 		t.Fatalf("got %v, %v", resp, err)
 	}
-	fixture.WantStatus(t, wake(gitsource.HookDigest("guess")), codes.NotFound, "no such webhook")
+	fixture.WantStatus(t, wake(gitsource.HookDigest("guess")), codes.NotFound, "there is no such webhook")
 	wantWakes(0)
 
 	for range 120 { // for twelve seconds
@@ -76,5 +76,5 @@ func testHook(t *testing.T) {
 	if _, err := set("shop", ""); err != nil {
 		t.Fatal(err)
 	}
-	fixture.WantStatus(t, wake(digest), codes.NotFound, "no such webhook")
+	fixture.WantStatus(t, wake(digest), codes.NotFound, "there is no such webhook")
 }
