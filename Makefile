@@ -235,7 +235,7 @@ full-standby: deps-full-standby build $(BIN)/gotestsum ## standby copies of real
 	SKEP_FULL=1 $(E2ETEST) ./e2e/standby
 	SKEP_FULL=1 $(E2ETEST) -run '^TestStandbyPowerLoss$$' ./e2e/machines
 
-full-ui: deps-e2e e2e-programs ## every view of the web UI on examples/shop; long logs and many tabs (root)
+full-ui: deps-full-ui e2e-programs ## every view of the web UI on examples/shop; deployments from Gitea; long logs and many tabs (root)
 	SKEP_FULL=1 $(E2ETEST) -skip 'TestSignIn' ./e2e/ui
 
 full-faults: deps-swarm build $(BIN)/gotestsum ## five minutes each of manager crashes and network chaos; a node with a full, stalled or failed disk (root)

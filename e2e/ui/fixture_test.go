@@ -45,6 +45,8 @@ type pages struct {
 	// away makes the manager refuse requests.
 	away   atomic.Bool
 	server *httptest.Server
+	// router also serves the API, to which tests add routes.
+	router *httpapi.Router
 }
 
 // noMembers is a swarm that reports no connections between managers.
@@ -83,7 +85,7 @@ func newPages(t *testing.T) *pages {
 	server := httptest.NewServer(router)
 	t.Cleanup(server.Close)
 	t.Cleanup(server.CloseClientConnections)
-	p.server, p.url = server, server.URL+"/skep/v1/ui/"
+	p.router, p.server, p.url = router, server, server.URL+"/skep/v1/ui/"
 	return p
 }
 

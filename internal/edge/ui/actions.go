@@ -58,6 +58,7 @@ func actions() []action {
 	const (
 		update, updateNode = "POST /services/{id}/update", "POST /nodes/{id}/update"
 		pause, resume      = "POST /skep/v1/services/{id}/pause", "POST /skep/v1/services/{id}/resume"
+		controlGit         = "POST /skep/v1/git/{name}/control"
 	)
 	return []action{
 		{"scale", "Scale", normal, update, planScale},
@@ -81,6 +82,9 @@ func actions() []action {
 		{"stackback", "Roll back", normal, "POST /skep/v1/stacks/{name}/return", planStackBack},
 		{"deploy", "Deploy a stack", primary, "POST /skep/v1/plan", planDeploy},
 		{"edit", "Edit", primary, update, planEdit},
+		{"sync", "Deploy", primary, controlGit, planSync},
+		{"accept", "Accept", danger, controlGit, planAccept},
+		{"variables", "Variables", normal, "POST /skep/v1/variables/{name}", planVariables},
 		{"removestack", "Remove", danger, "DELETE /services/{id}", planRemoveStack},
 		{"lines", "Last lines", normal, "GET /tasks/{id}/logs", showLines},
 		{"exec", "Run a command", normal, "POST /containers/{name...}/exec", planExec},
@@ -114,6 +118,8 @@ func actions() []action {
 // plan is what an action would do.
 type plan struct {
 	Title string
+	// Notes precede the fields.
+	Notes []cell
 	// Fields are the user's inputs. Their values are in the form.
 	Fields []field
 	// Text is the output of a read-only action.
@@ -123,13 +129,31 @@ type plan struct {
 	Command string
 	// Warning says what the user may regret. It makes the action look destructive.
 	Warning string
+	// Consent is a checkbox below the warning, for a plan that has no Apply until the user has selected it.
+	Consent *consent
 	// Seen is a fingerprint of the state that the plan is valid for.
 	Seen string
 	// Back is the page to return to.
 	Back string
 	// Apply performs the plan; nil if there is nothing to do. Any text that it returns is shown once and not stored.
 	Apply func(ctx context.Context) (text string, err error)
+	// Verb is the label of the button that applies the plan, if that is not "Apply". Buttons precede it.
+	Verb    string
+	Buttons []planButton
 }
+
+// The fields that a form has from its last plan or submission, and that the next one does not inherit.
+const seenField, consentField, buttonField = "seen", "consent", "button"
+
+// consent is the user's agreement to a plan. The form has Subject as its consentField once that is Given.
+type consent struct {
+	Label, Subject string
+	Given          bool
+}
+
+// planButton is a further button of a plan. It posts the form to Action, "plan" or "apply", with Value as its
+// buttonField.
+type planButton struct{ Value, Label, Action string }
 
 // field is an input of a plan's form.
 type field struct {
@@ -218,7 +242,7 @@ func (u *UI) apply(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return u.answer(w, r, a, form, p, err, "")
 		}
-		if p.Seen != form.Get("seen") || p.Apply == nil {
+		if p.Seen != form.Get(seenField) || p.Apply == nil {
 			err := model.Errorf(model.Conflict, "Nothing was changed: the swarm has changed since you saw the plan. Review the current plan below.")
 			return u.answer(w, r, a, form, p, err, "")
 		}
@@ -274,13 +298,14 @@ func (u *UI) answer(w http.ResponseWriter, r *http.Request, a action, form url.V
 		data.plan = &plan{Title: a.Label, Back: "overview"}
 	}
 	if text != "" {
-		data.Text, data.Apply = text, nil
+		data.Text, data.Apply, data.Buttons = text, nil, nil
 	}
 	if failed != nil {
 		data.Error = plain(failed)
 	}
 	for _, key := range slices.Sorted(maps.Keys(form)) {
-		if key != "seen" && !slices.ContainsFunc(data.Fields, func(f field) bool { return f.Name == key }) {
+		isField := slices.ContainsFunc(data.Fields, func(f field) bool { return f.Name == key })
+		if !isField && !slices.Contains([]string{seenField, consentField, buttonField}, key) {
 			data.Hidden = append(data.Hidden, pair{key, form.Get(key)})
 		}
 	}

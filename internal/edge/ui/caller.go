@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"context"
 	"fmt"
 	"mime/multipart"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
 )
 
@@ -23,6 +25,16 @@ type caller struct {
 	files        []*multipart.FileHeader // that came with the form
 
 	follow func() (*replica.Cursor, error)
+	seen   func(ctx context.Context, whole *store.Snapshot) (*store.Snapshot, error)
+}
+
+// snapshot returns the user's part of this manager's state.
+func (c *caller) snapshot(ctx context.Context) (*store.Snapshot, error) {
+	at, err := c.follow()
+	if err != nil {
+		return nil, err
+	}
+	return c.seen(ctx, at.Snapshot())
 }
 
 // as returns a caller that acts as the user of r.
@@ -34,7 +46,7 @@ func (u *UI) as(r *http.Request) *caller {
 	}
 	out := &caller{
 		Client: c, transport: h.Transport, skep: skepclient.NewWithTransport("this manager", h.Transport),
-		parseCompose: u.cfg.LoadCompose, follow: u.cfg.Follow,
+		parseCompose: u.cfg.LoadCompose, follow: u.cfg.Follow, seen: u.cfg.Seen,
 	}
 	if r.MultipartForm != nil {
 		out.files = r.MultipartForm.File[filesField]

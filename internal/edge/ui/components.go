@@ -38,6 +38,8 @@ func dim(s string) span  { return span{Kind: "dim", Text: s} }
 func code(s string) span { return span{Kind: "code", Text: s} }
 func tag(s string) span  { return span{Kind: "tag", Text: s} }
 
+func strong(s string) span { return span{Kind: "strong", Text: s} }
+
 // output shows the output of a program.
 func output(s string) span { return span{Kind: "output", Text: strings.TrimRight(s, "\n")} }
 
@@ -103,6 +105,9 @@ func ago(at time.Time) span {
 	}
 	return s
 }
+
+// elapsed shows the seconds since a time, which the browser counts.
+func elapsed(since time.Time) span { return span{Kind: "elapsed", At: since} }
 
 // joined separates spans with a text. Without spans it returns none.
 func joined(separator string, list []span) cell {

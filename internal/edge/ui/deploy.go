@@ -75,7 +75,10 @@ func planDeploy(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if p.Command = "skep deploy --name " + loaded.Name + " compose.yaml"; prune.checked() {
 		p.Command += " --prune"
 	}
-	return p, c.planStack(ctx, p, loaded, uploads, deploy.Options{Prune: prune.checked()})
+	if err := c.planStack(ctx, p, loaded, uploads, deploy.Options{Prune: prune.checked()}); err != nil {
+		return p, err
+	}
+	return p, c.guardBranch(ctx, p, loaded.Name, form)
 }
 
 // planStack completes the plan that deploys a loaded stack.

@@ -4,7 +4,7 @@
 // builds from the components of components.go. So pages work without a leader. What only nodes or the leader know is
 // fetched in the background (remote.go). While a page is open, one event stream sends the blocks that changed: always
 // the latest state, never a backlog. Templates render all text; the single script replaces blocks and preserves the
-// elements that the user expanded. Pages are readable without it.
+// elements that the user expanded. Pages are readable without it. Logs are not blocks: their own scripts fetch them.
 //
 // What is healthy, and what caused a problem, is decided by core/health alone.
 package ui

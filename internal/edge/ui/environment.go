@@ -7,7 +7,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
 // planEnvironment shows the environment variables of a service with their values, and changes them.
@@ -19,6 +21,17 @@ func planEnvironment(ctx context.Context, c *caller, form url.Values) (*plan, er
 	container := s.Spec.TaskTemplate.ContainerSpec
 	if container == nil {
 		return p, model.Errorf(model.Invalid, "%s runs no containers", s.Spec.Name)
+	}
+	stack := s.Spec.Labels[stackname.Label]
+	info, err := c.connection(ctx, stack)
+	if err != nil {
+		return p, err
+	}
+	if info != nil {
+		p.Notes = []cell{{
+			text(capitalized(gitsource.Follows(info.GetSource())) + ", so the next push undoes this edit. To keep a change, select "),
+			link("Variables on the stack's page", address("stack", "name", stack)), text(", or edit the compose file."),
+		}}
 	}
 	if !form.Has("base") {
 		form.Set("base", formatVariables(container.Env))

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -54,6 +56,8 @@ func (v *view) recentEvents(q timeline.Query) section {
 	var list []event
 	var order strings.Builder
 	for _, e := range timeline.List(v.s, q) {
+		e = proto.CloneOf(e)
+		e.Text = withoutDigests(e.GetText(), "another image") // the page of events has them
 		at := cell{ago(e.GetTime().AsTime())}
 		if e.GetWho() != "" {
 			at = append(at, text(" · "+model.CallerName(e.GetWho())))

@@ -74,7 +74,7 @@ func (v *view) runsCard(s *api.Service) section {
 			took = text(runs.Duration(run).String())
 		}
 		t.add(fmt.Sprint(run.GetNumber()), cell{number(run.GetNumber())}, cell{badge(states[run.GetState()], capitalized(runs.StateName(run)))},
-			author(whenStamp(run.GetStarted()), run.GetRequestedBy(), ""), cell{took}, prose(capitalized(strings.TrimSpace(run.GetReason()))))
+			author(whenStamp(run.GetStarted()), run.GetRequestedBy()), cell{took}, prose(capitalized(strings.TrimSpace(run.GetReason()))))
 	}
 	return card("runs-card", "Runs", t.block("runs"))
 }

@@ -12,12 +12,20 @@ import (
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
 
-// lines serves log lines to the logs page. It rejects cross-origin requests.
+// lines serves log lines to the logs page.
 func (u *UI) lines(w http.ResponseWriter, r *http.Request) error {
+	if err := checkLogOrigin(r); err != nil {
+		return err
+	}
+	return u.cfg.Lines(w, r)
+}
+
+// checkLogOrigin rejects a cross-origin request for a log.
+func checkLogOrigin(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" && site != "same-origin" {
 		return model.Errorf(model.Denied, "cross-origin requests may not read the logs of this swarm")
 	}
-	return u.cfg.Lines(w, r)
+	return nil
 }
 
 // logsPage shows the logs of a service, stack, task or node. Its script fetches the lines.

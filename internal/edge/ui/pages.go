@@ -53,6 +53,7 @@ func allPages() []page {
 		{ID: "search", Name: "Search", Parent: "overview", Make: searchPage},
 		{ID: "load", Name: "Resource usage", Parent: "nodes", Make: usagePage},
 		{ID: "stack", Parent: "stacks", Make: stackPage},
+		{ID: "deployment", Parent: "stacks", Make: deploymentPage},
 		{ID: "service", Parent: "services", Make: servicePage},
 		{ID: "compare", Parent: "services", Make: comparePage},
 		{ID: "node", Parent: "nodes", Make: nodePage},

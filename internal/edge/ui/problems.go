@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/remedy"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
-	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // openProblems is the number of problems that are shown without a click.
@@ -88,8 +86,8 @@ func (v *view) nodesOf(p *skepv1.Problem) (list []*api.Node) {
 	return list
 }
 
-// advice matches the next step that the health model appends to an error.
-var advice = regexp.MustCompile("; [^;]*`(skep|docker) [^;]*$")
+// advice matches what the health model appends to an error: the next step, or what a stack runs after a failed deployment.
+var advice = regexp.MustCompile("; [^;]*`(skep|docker) [^;]*$|(; not deployed: |\\. The (stack runs|last successful deployment) ).*$")
 
 // splitLog separates an error from the log lines that it quotes.
 func splitLog(failure string) (sentence, log string) {
@@ -103,7 +101,7 @@ func splitLog(failure string) (sentence, log string) {
 
 // describe formats the text of a problem, with links to its objects instead of their IDs.
 func (v *view) describe(p *skepv1.Problem) cell {
-	sentence, rest := splitLog(cmp.Or(p.GetSummary(), p.GetCause(), p.GetText()))
+	sentence, rest := splitLog(cmp.Or(v.withoutError(p), p.GetSummary(), p.GetCause(), p.GetText()))
 	var links []span
 	for _, n := range v.nodesOf(p) {
 		sentence = strings.ReplaceAll(sentence, " ("+n.GetId()+")", "")
@@ -144,23 +142,18 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 	if p.GetSince() != nil {
 		out.Lines = append(out.Lines, sinceLine(p.GetSince().AsTime()))
 	}
+	out.Toolbar = v.deploymentButtons(p)
+	isOfDeployment := len(out.Toolbar) > 0
 	if c != nil {
-		l := cell{text("Likely cause: revision " + strconv.FormatUint(c.GetRevision(), 10) + " of "), v.serviceLink(c.GetService())}
-		if c.GetWho() != "" {
-			l = append(l, text(", by "+model.CallerName(c.GetWho())))
-		}
-		l = append(l, text(", "), ago(c.GetTime().AsTime()), text(": "+planfmt.ShortDigests(strings.Join(c.GetChanges(), "; "))))
-		if out.Lines = append(out.Lines, l); c.GetRollbackTo() != 0 {
-			to := strconv.FormatUint(c.GetRollbackTo(), 10)
-			out.Toolbar = toolbar{v.button("back", "service", c.GetService(), "revision", to).as("Roll back to revision "+to, "problem")}
-		}
+		v.addLikelyCause(&out, c)
 	}
 	nodes := v.nodesOf(p)
 	if len(nodes) == 1 && v.page.ID != "node" {
 		out.Toolbar = append(out.Toolbar, linkButton("View node", v.nodeLink(nodes[0].GetId(), "").Href))
 	}
 	names := p.GetNames()
-	if len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil && v.page.ID != "service" {
+	isOfService := len(names) == 1 && p.GetKind() == health.OfServices && v.serviceNamed(names[0]) != nil
+	if isOfService && !isOfDeployment && v.page.ID != "service" {
 		out.Toolbar = append(out.Toolbar,
 			linkButton("View service", address("service", "name", names[0])), linkButton("Logs", address("logs", "name", names[0])))
 	}

@@ -2,10 +2,13 @@ package ui
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -39,9 +42,43 @@ func diffLine(what, from, to string) span {
 	return line(out...)
 }
 
-func (v *view) diff(from, to *api.ServiceSpec) (lines cell) {
+// digestChange matches a change of an image's digest, with the names of both images.
+var digestChange = regexp.MustCompile(`image (\S*)sha256:\w+ → (\S*)sha256:\w+`)
+
+// withoutDigests replaces each change between two digests of one image in a text.
+func withoutDigests(text, replacement string) string {
+	return digestChange.ReplaceAllStringFunc(text, func(change string) string {
+		if names := digestChange.FindStringSubmatch(change); names[1] != names[2] {
+			return change
+		}
+		return replacement
+	})
+}
+
+// revisionMessage returns the commit or the message of a revision, or "".
+func revisionMessage(message, who string) string {
+	if message == "" && who == history.AutomaticRollback {
+		return history.RollbackMessage
+	}
+	return message
+}
+
+// revisionLine shows a change of a revision, after a prefix. The revision's message, if any, says more than digests do.
+func revisionLine(prefix string, c *skepv1.SettingChange, message string) span {
+	short := "new image"
+	if message == history.RollbackMessage {
+		short = "earlier image"
+	}
+	if message != "" && withoutDigests(c.GetWhat()+" "+c.GetFrom()+" → "+c.GetTo(), short) == short {
+		return line(text(prefix + short))
+	}
+	return diffLine(prefix+c.GetWhat(), c.GetFrom(), c.GetTo())
+}
+
+// diff shows the changes between two specs. message is that of revisionLine.
+func (v *view) diff(from, to *api.ServiceSpec, message string) (lines cell) {
 	for _, d := range history.Changes(v.s, from, to) {
-		lines = append(lines, diffLine(d.What, d.From, d.To))
+		lines = append(lines, revisionLine("", &skepv1.SettingChange{What: d.What, From: d.From, To: d.To}, message))
 	}
 	for _, d := range versions.Changes(v.s, from, to) {
 		lines = append(lines, diffLine(d.GetWhat(), d.GetFrom(), d.GetTo()))
@@ -50,18 +87,42 @@ func (v *view) diff(from, to *api.ServiceSpec) (lines cell) {
 }
 
 func revisionColumns() []column {
-	return []column{{Name: "Revision"}, {"Changed", names}, {"Changes", prosaic}, {"Actions", buttons}}
+	return []column{{"Revision", names}, {"Changes", prosaic}, {"Actions", buttons}}
 }
 
-// author shows when and by whom a revision was made, and its message.
-func author(at span, who, message string) cell {
-	out := cell{at}
-	for _, line := range []string{model.CallerName(who), message} {
-		if line != "" {
-			out = append(out, detail(text(line)))
-		}
+// revisionName names a revision by its commit or message, and then by its number, author and time. It belongs in a
+// table's first column, which keeps its details at every width.
+func revisionName(number, message, who string, at span, tags []string) cell {
+	out, details := cell{strong("Revision " + number)}, []span{}
+	if message == history.RollbackMessage {
+		message = "Rollback"
 	}
-	return out
+	if message != "" {
+		out, details = cell{strong(message)}, []span{text("Revision " + number)}
+	}
+	for _, name := range tags {
+		out = append(out, text(" "), tag(name))
+	}
+	if who != "" {
+		details = append(details, text("by "+authorName(who)))
+	}
+	return append(out, detail(joined(", ", append(details, at))...))
+}
+
+// authorName returns the name of a caller. A stack's git job is "git", as in the list of deployments.
+func authorName(who string) string {
+	if strings.HasPrefix(who, "task "+model.GitJobPrefix) {
+		return "git"
+	}
+	return model.CallerName(who)
+}
+
+// author shows when and by whom something was done.
+func author(at span, who string) cell {
+	if who == "" {
+		return cell{at}
+	}
+	return cell{at, detail(text(authorName(who)))}
 }
 
 func (v *view) revisionsCard(s *api.Service) section {
@@ -69,11 +130,11 @@ func (v *view) revisionsCard(s *api.Service) section {
 	current := history.Current(s, list)
 	t := table{Columns: revisionColumns(), Empty: nothing("No revisions", "The history starts with the next change.")}
 	for i, r := range list {
-		n := strconv.FormatUint(r.Number, 10)
-		first, changes, action := cell{text(n)}, cell{dim("Oldest retained revision")}, cell{}
+		n, message := strconv.FormatUint(r.Number, 10), revisionMessage(r.Message, r.Who)
+		tags, changes, action := []string{}, cell{dim("Oldest retained revision")}, cell{}
 		switch {
 		case i+1 < len(list):
-			if changes = v.diff(list[i+1].Spec, r.Spec); len(changes) > maxChanges {
+			if changes = v.diff(list[i+1].Spec, r.Spec, message); len(changes) > maxChanges {
 				all := address("compare", "name", name, "from", strconv.FormatUint(list[i+1].Number, 10), "to", n)
 				changes = append(changes[:maxChanges:maxChanges], line(link(countMore(len(changes)-maxChanges), all)))
 			}
@@ -81,17 +142,17 @@ func (v *view) revisionsCard(s *api.Service) section {
 			changes = cell{dim("Created")}
 		}
 		if i == current {
-			first = append(first, text(" "), tag("current"))
+			tags = append(tags, "current")
 		} else {
 			action = cell{v.button("back", "service", name, "revision", n)}
 		}
-		if r.Restores {
+		if r.Restores && message != history.RollbackMessage {
 			changes = append(cell{detail(text("Rollback"))}, changes...)
 		}
 		if r.Incomplete {
-			first = append(first, text(" "), tag("incomplete"))
+			tags = append(tags, "incomplete")
 		}
-		t.add(n, first, author(whenStamp(r.At), r.Who, r.Message), changes, action)
+		t.add(n, revisionName(n, message, r.Who, whenStamp(r.At), tags), changes, action)
 	}
 	out := card("revisions-card", "Revisions", t.block("revisions"))
 	if len(list) > 1 {
@@ -126,7 +187,7 @@ func comparePage(v *view) []section {
 	}
 	if from >= 0 && to >= 0 {
 		t.Empty = nothing("The revisions are the same", "")
-		for _, l := range v.diff(list[from].Spec, list[to].Spec) {
+		for _, l := range v.diff(list[from].Spec, list[to].Spec, "") {
 			t.add(l.Children[0].Text, cell{l})
 		}
 	}

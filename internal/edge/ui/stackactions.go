@@ -53,7 +53,10 @@ func planEdit(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err := current.Merge(base, edited); err != nil {
 		return p, err
 	}
-	return p, c.planStack(ctx, p, edited, uploads, deploy.Options{Prune: prune.checked(), KeepImages: true})
+	if err := c.planStack(ctx, p, edited, uploads, deploy.Options{Prune: prune.checked(), KeepImages: true}); err != nil {
+		return p, err
+	}
+	return p, c.guardBranch(ctx, p, name, form)
 }
 
 // runningStack returns the services of a stack that the caller can see, without one-off runs.

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/releases"
@@ -12,7 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/timeline"
@@ -50,7 +49,7 @@ func (v *view) stackBadge(name string, s stack) span {
 	list := append(v.gitBadges(name), healthBadge(health.Idle))
 	if d := deployments.Of(v.s, name); d != nil && d.Error != "" {
 		list = append(list, badge(Warning, "Deployment failed"))
-	} else if d != nil {
+	} else if d != nil || slices.ContainsFunc(v.summaries(name), deployments.IsOpen) {
 		list = append(list, badge(Changing, "Deploying"))
 	}
 	for _, o := range s {
@@ -83,7 +82,10 @@ func stacksPage(v *view) []section {
 	for _, name := range list {
 		changed := cell{none()}
 		if revisions := history.OfStack(v.s, name); len(revisions) > 0 {
-			changed = author(whenStamp(revisions[0].At), revisions[0].Who, revisions[0].Message)
+			changed = author(whenStamp(revisions[0].At), revisions[0].Who)
+			if message := revisions[0].Message; message != "" {
+				changed = append(cell{line(text(message))}, changed...)
+			}
 		}
 		s := all[name]
 		t.add(name, cell{linkTo("stack", name)}, cell{v.stackBadge(name, s)}, cell{number(len(s))}, v.routeLinks(s.names()...),
@@ -99,15 +101,10 @@ func stackPage(v *view) []section {
 	name := v.name()
 	s, exists := v.stacks()[name]
 	if !exists {
-		return v.notFound("stack")
+		return append(v.notFound("stack"), v.deploymentsCard(name)) // its first one may be building, or have failed
 	}
-	head := summary{
-		Status: cell{v.stackBadge(name, s)},
-		Toolbar: toolbar{
-			v.button("edit", "stack", name), v.button("deploy", "name", name).as("Deploy a file", "").styled(normal),
-			linkButton("Logs", address("logs", "name", name)), v.button("removestack", "stack", name),
-		},
-	}
+	head := summary{Status: cell{v.stackBadge(name, s)}, Toolbar: v.stackButtons(name)}
+	v.addGitFacts(&head, name)
 	head.Facts.add("Routes", v.routeLinks(s.names()...)...)
 	head.Facts.add("Ports", joined(", ", v.stackPorts(s))...)
 	var nodes []string
@@ -125,7 +122,6 @@ func stackPage(v *view) []section {
 	if team := teams.Of(v.s).TeamOfStack(name); team != nil {
 		head.Facts.add("Team", link(team.GetName(), "teams"))
 	}
-	v.addGitFacts(&head, name)
 	list, pager := paged(v, "page", s)
 	services := v.serviceTable(list, v.usage())
 	services.Pager = pager
@@ -135,44 +131,43 @@ func stackPage(v *view) []section {
 	}
 	return slices.Concat(
 		[]section{
-			head.section(), v.problemsOf(ofServices(append(s.names(), gitsource.JobName(name))...)),
-			notices("deployment", v.deploymentNotice(name)...), notices("releases", v.releaseNotices(list)...),
+			head.section(), v.problemsOf(ofStack(name, s)),
+			notices("deployment", v.deploymentNotice(name)...), notices("releases", v.releaseNotices(list)...), v.deploymentsCard(name),
 		},
 		in(mainColumn, card("services-card", "Services", services.block("services")), data, v.stackRevisions(name)),
 		in(sideColumn, v.recentEvents(timeline.Query{Stack: name})))
 }
 
-// deploymentNotice describes a stack's deployment while it waits for dependencies, and after it has failed.
-func (v *view) deploymentNotice(name string) []notice {
-	d := deployments.Of(v.s, name)
-	if d == nil {
-		return nil
+// stackButtons returns the actions of a stack. Editing is the main one, unless the stack follows a branch.
+func (v *view) stackButtons(name string) toolbar {
+	list, edit := v.gitButtons(name), v.button("edit", "stack", name)
+	if len(list) > 0 {
+		edit = edit.styled(normal)
 	}
-	n := notice{State: Changing, Title: "Deployment in progress"}
-	if d.Error != "" {
-		n.State, n.Title, n.Lines = Warning, "Deployment failed", []cell{prose(capitalized(d.Error))}
-	} else if d.Waiting != "" {
-		n.Lines = []cell{prose("Waiting for " + d.Waiting)}
+	return append(list, edit, v.button("deploy", "name", name).as("Deploy a file", "").styled(normal), v.button("variables", "stack", name),
+		linkButton("Logs", address("logs", "name", name)), v.button("removestack", "stack", name))
+}
+
+// ofStack matches the problems of a stack's services, branch and deployment.
+func ofStack(name string, s stack) func(*skepv1.Problem) bool {
+	ofItsServices := ofServices(append(s.names(), gitsource.JobName(name))...)
+	return func(p *skepv1.Problem) bool {
+		return ofItsServices(p) || p.GetCode() == problemcode.DeploymentFailed && slices.Contains(p.GetNames(), name)
 	}
-	if len(d.Remaining) > 0 {
-		n.Lines = append(n.Lines, cell{text("Not deployed yet: " + strings.Join(d.Remaining, ", "))})
-	}
-	n.Lines = append(n.Lines, cell{text("Started "), ago(d.Started), text(" by " + model.CallerName(d.Who) + ".")})
-	return []notice{n}
 }
 
 func (v *view) stackRevisions(name string) section {
 	revisions, _ := releases.StackRevisions(v.s, name) // it has none before its first service
 	t := table{Columns: revisionColumns(), Empty: nothing("No revisions", "The history starts with the next change.")}
 	for _, r := range revisions {
-		n := strconv.FormatUint(r.GetNumber(), 10)
+		n, message := strconv.FormatUint(r.GetNumber(), 10), revisionMessage(r.GetMessage(), r.GetWho())
 		var changes cell
 		for _, step := range r.GetSteps() {
 			if len(step.GetChanges()) == 0 {
 				changes = append(changes, line(text(step.GetAction()+" "+step.GetName())))
 			}
 			for _, c := range step.GetChanges() {
-				changes = append(changes, diffLine(step.GetName()+": "+c.GetWhat(), c.GetFrom(), c.GetTo()))
+				changes = append(changes, revisionLine(step.GetName()+": ", c, message))
 			}
 		}
 		if len(changes) == 0 {
@@ -184,14 +179,14 @@ func (v *view) stackRevisions(name string) section {
 		if more := len(changes) - 2*maxChanges; more > 0 {
 			changes = append(changes[:2*maxChanges:2*maxChanges], detail(text(countMore(more))))
 		}
-		first, action := cell{text(n), text(" "), tag("current")}, cell{}
+		tags, action := []string{"current"}, cell{}
 		if !r.GetCurrent() {
-			first, action = cell{text(n)}, cell{v.button("stackback", "stack", name, "revision", n)}
-			if r.GetIncomplete() {
-				first = append(first, text(" "), tag("incomplete"))
-			}
+			tags, action = nil, cell{v.button("stackback", "stack", name, "revision", n)}
 		}
-		t.add(n, first, author(whenStamp(r.GetAt()), r.GetWho(), r.GetMessage()), changes, action)
+		if r.GetIncomplete() {
+			tags = append(tags, "incomplete")
+		}
+		t.add(n, revisionName(n, message, r.GetWho(), whenStamp(r.GetAt()), tags), changes, action)
 	}
 	return card("revisions-card", "Revisions", t.block("revisions"))
 }

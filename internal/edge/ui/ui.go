@@ -80,6 +80,7 @@ func (u *UI) Routes() []httpapi.Route {
 		route("POST /skep/v1/ui/plan", u.plan),
 		route("POST /skep/v1/ui/apply", u.apply),
 		route("GET /skep/v1/ui/lines", u.lines),
+		route("GET /skep/v1/ui/deploymentlog", u.deploymentLog),
 	}
 }
 

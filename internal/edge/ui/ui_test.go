@@ -46,6 +46,9 @@ type bench struct {
 	*httptest.Server
 
 	leader string
+	// router also serves the API, to which tests add routes. needs is what the user lacks to call it.
+	router *httpapi.Router
+	needs  string
 }
 
 func newBench(t testing.TB, objects ...model.Object) *bench {
@@ -68,12 +71,13 @@ func newHandler(t testing.TB, objects ...model.Object) *bench {
 		return nil
 	})
 	router := httpapi.NewRouter(httpapi.Config{Log: slog.New(slog.DiscardHandler)})
+	b.router = router
 	router.Add(ui.New(ui.Config{
 		API: router, Summary: func(string) string { return "" },
 		Follow: func() (*replica.Cursor, error) { return b.Follow(), nil }, Leader: func() string { return b.leader },
 		Explain: explainStored, Version: "1",
 		Lost: func() (time.Time, []string) { return time.Date(2026, 12, 24, 3, 12, 0, 0, time.UTC), []string{"n1"} },
-		Seen: scope.View, Load: busy, Needs: func(context.Context, string) string { return "" },
+		Seen: scope.View, Load: busy, Needs: func(context.Context, string) string { return b.needs },
 		Overview: func(ctx context.Context, s *store.Snapshot) *skepv1.OverviewResponse {
 			return insight.Overview(ctx, s, alone{}, nil)
 		},
@@ -144,7 +148,7 @@ func TestNames(t *testing.T) {
 	for _, m := range regexp.MustCompile(`<a href="([a-z]+)"`).FindAllStringSubmatch(b.page(t, "overview"), -1) {
 		paths = append(paths, m[1])
 	}
-	for _, page := range []string{"service", "stack", "node", "config", "volume", "compare", "logs"} {
+	for _, page := range []string{"service", "stack", "node", "config", "volume", "compare", "logs", "deployment"} {
 		paths = append(paths, page+"?name=")
 	}
 	for _, path := range paths {

@@ -3,7 +3,7 @@
   const dialog = document.createElement('dialog');
   dialog.id = 'plan-dialog';
   document.body.append(dialog);
-  let newest = 0, opener;
+  let newest = 0, opener, typing;
 
   // The swarm has accepted the change. Whether it succeeds is for the page to show.
   const confirmApplied = () => {
@@ -28,13 +28,15 @@
   dialog.addEventListener('cancel', (e) => { if (e.target === dialog) dismiss(e); }); // file inputs fire it too
   addEventListener('beforeunload', (e) => { if (unsaved()) e.preventDefault(); });
 
-  const send = async (form, to, put) => {
+  const disableApply = () => dialog.querySelectorAll('[formaction=apply]').forEach((b) => { b.disabled = true; });
+  const send = async (form, to, put, button) => {
     const mine = ++newest;
-    const apply = document.getElementById('plan-apply');
-    if (apply) Object.assign(apply, { disabled: true }, to === 'apply' && { textContent: 'Applying…' });
+    disableApply();
+    if (to === 'apply') button.textContent = 'Applying…';
     let next, answer, refusal;
     try {
       const body = new FormData(form);
+      if (button?.name) body.set(button.name, button.value);
       if (body.has('files')) {
         body.delete('files');
         for (const [path, file] of await named(body.get('file'))) body.append('files', file, path);
@@ -71,7 +73,19 @@
     dialog.setAttribute('aria-labelledby', 'plan-title');
     if (!dialog.open) dialog.showModal();
   };
-  const steps = (next) => ['plan-title', 'plan-steps'].forEach((id) => document.getElementById(id).replaceWith(next.querySelector('#' + id)));
+  const steps = (next) => {
+    const focused = document.activeElement?.id;
+    ['plan-title', 'plan-notes', 'plan-steps'].forEach((id) => document.getElementById(id).replaceWith(next.querySelector('#' + id)));
+    if (focused === 'plan-consent') document.getElementById(focused)?.focus();
+  };
+  // A button has changed the fields, and they still count as typed.
+  const refill = (next) => {
+    const wasUnsaved = unsaved();
+    show(next);
+    const field = dialog.querySelector('textarea');
+    if (wasUnsaved && field) Object.assign(field, { value: field.value, defaultValue: '' });
+    field?.focus();
+  };
 
   document.addEventListener('submit', (e) => {
     const form = e.target;
@@ -79,15 +93,15 @@
     if (!form.matches('.act, #plan form')) return;
     e.preventDefault();
     if (!dialog.open) opener = e.submitter?.id;
-    send(form, e.submitter?.getAttribute('formaction') || 'plan', form.matches('.act') ? show : steps);
+    clearTimeout(typing);
+    const to = e.submitter?.getAttribute('formaction');
+    send(form, to || 'plan', form.matches('.act') ? show : to === 'plan' ? refill : steps, e.submitter);
   });
   // The plan is updated as the user types.
-  let typing;
   const follow = (form, wait) => {
     clearTimeout(typing);
     newest++;
-    const apply = document.getElementById('plan-apply');
-    if (apply) apply.disabled = true;
+    disableApply();
     typing = setTimeout(() => send(form, 'plan', steps), wait);
   };
   dialog.addEventListener('input', (e) => {

@@ -18,12 +18,17 @@
     const amount = far < 3600 ? Math.floor(far / 60) + ' min' : far < 172800 ? Math.floor(far / 3600) + ' h' : Math.floor(far / 86400) + ' days';
     return seconds > 0 ? amount + ' ago' : 'in ' + amount;
   };
+  const elapsed = (at) => {
+    const seconds = Math.max(0, Math.floor((Date.now() + skew - at) / 1000));
+    return (seconds < 60 ? '' : Math.floor(seconds / 60) + 'm') + seconds % 60 + 's';
+  };
   const times = (root, which = 'time') => root.querySelectorAll(which).forEach((t) => {
-    const at = new Date(t.dateTime), relative = t.matches('.ago'), text = (relative ? ago : date)(at);
+    const at = new Date(t.dateTime), relative = t.matches('.ago'), text = (relative ? ago : t.matches('.elapsed') ? elapsed : date)(at);
     t.title ||= relative ? date(at) : t.textContent; // which is in UTC
     if (t.textContent !== text) t.textContent = text;
   });
   setInterval(() => times(document, 'time.ago'), 10000);
+  setInterval(() => times(document, 'time.elapsed'), 1000);
 
   // Nothing moves under the pointer, and open and focused elements keep their state.
   const busy = (el) => el.matches(':hover, :focus-within') && matchMedia('(hover: hover)').matches;
