@@ -79,7 +79,8 @@ func TestFailedCommits(t *testing.T) {
 	f.await(t, "m1", "shop", "commit "+bad+" failed")
 	f.Want(t, "skep deployments shop "+bad, "compose.yaml", "refused")
 
-	bad = f.Push(t, "Bad migration", "compose.yaml", fmt.Sprintf(released, exceptions), "migration", "echo no such column; false", "release", "2")
+	bad = f.Push(t, "Bad migration", "compose.yaml", fmt.Sprintf(released, exceptions),
+		"migration", "echo no such column; false", "release", "2")
 	if info := f.await(t, "m1", "shop", "commit "+bad+" failed"); !strings.HasPrefix(info.GetRunning(), first) {
 		t.Errorf("after a failed migration, the stack runs %q", info.GetRunning())
 	}
@@ -93,7 +94,8 @@ func TestFailedCommits(t *testing.T) {
 	f.awaitReleases(t, "web=1", "worker=1", "db=3", "own=3", "added=3")
 	f.WantFailure(t, "skep env apply shop", "parts of several commits", "`skep git sync --force shop`")
 	time.Sleep(12 * time.Second) // two checks
-	f.Want(t, "echo records: $(skep deployments shop | grep -c "+bad+"); echo attempts: $(skep logs skep-git_shop | grep -c 'deploying "+bad+"')",
+	f.Want(t, "echo records: $(skep deployments shop | grep -c "+bad+"); "+
+		"echo attempts: $(skep logs skep-git_shop | grep -c 'deploying "+bad+"')",
 		"records: 1\n", "attempts: 1")
 
 	fixed := f.Push(t, "Fix", "migration", "echo runs: $(cat /log/runs).", "start", starts, "release", "4")
@@ -117,13 +119,15 @@ func TestApplyVariables(t *testing.T) {
 	second := f.Push(t, "Second", "release", "2")
 	const read = `; skep exec shop_web sh -c 'echo "$GREETING $(cat /release)."'`
 	f.Want(t, "skep git sync shop; skep rollback shop; skep git ls", first+" First")
-	f.Want(t, f.Commands(t, "docs/use/variables.md", "Applying a change")+read, "`skep env apply shop`", "updated service shop_web", "runs "+first, "hi 1.")
+	f.Want(t, f.Commands(t, "docs/use/variables.md", "Applying a change")+read,
+		"`skep env apply shop`", "updated service shop_web", "runs "+first, "hi 1.")
 	f.Want(t, "skep git sync shop"+read, "runs "+first, second+" was replaced by hand", "hi 1.")
 
 	t.Log("A bad value is rolled back. A server may also serve a commit that has left the branch.")
 	f.WantFailure(t, "skep env set shop GREETING=broken; skep env apply shop", "rolled back: shop_web")
 	f.await(t, "m1", "shop", first+" First", "applying the variables failed")
-	f.Sh(t, "skep git pause shop; git checkout -q --orphan other; git commit -qm Other; git push -qf origin other:main "+second+":refs/heads/old")
+	f.Sh(t, "skep git pause shop; git checkout -q --orphan other; git commit -qm Other; "+
+		"git push -qf origin other:main "+second+":refs/heads/old")
 	f.WantFailure(t, "skep env set shop GREETING=hey; skep env apply shop", "cannot fetch commit "+first, "`skep git sync shop`")
 	f.Want(t, "git -C "+f.ServerDir+"/shop.git config uploadpack.allowReachableSHA1InWant true; skep env apply shop"+read, "hey 1.")
 

@@ -7,7 +7,8 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// oldBranch is a stack that 1.0.0 has connected to a branch. It gets records, but rollbacks and protection only once it opts in.
+// oldBranch is a stack that 1.0.0 has connected to a branch. It gets records, but rollbacks and protection only once
+// it opts in.
 type oldBranch struct {
 	*harness.Forge
 

@@ -17,7 +17,8 @@ func RequestApply(s *store.Snapshot, r *skepv1.GitRecord) error {
 	case Requested(r) && r.GetPaused():
 		return refuse("is paused, and has not checked its branch yet", "skep git resume")
 	case Requested(r), r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING:
-		return model.Errorf(model.Precondition, "stack %s is being checked or deployed: try again once `skep git ls %[1]s` shows the result", stack)
+		return model.Errorf(model.Precondition,
+			"stack %s is being checked or deployed: try again once `skep git ls %[1]s` shows the result", stack)
 	case now.text == "":
 		return refuse("runs no commit", "skep git sync --force")
 	case now.isMixed:
@@ -37,7 +38,8 @@ func ApplyRequested(r *skepv1.GitRecord) bool {
 	return r.GetApplySync() > a.GetRequest() || a != nil && !a.GetEnded()
 }
 
-// ExpireApply withdraws the commit of a request to apply the variables once another deployment has begun, which it would undo.
+// ExpireApply withdraws the commit of a request to apply the variables once another deployment has begun, which it
+// would undo.
 func ExpireApply(r *skepv1.GitRecord) {
 	if r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
 		r.ApplyCommit = nil

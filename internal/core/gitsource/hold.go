@@ -13,7 +13,8 @@ func Acceptance(status *skepv1.GitStatus) string {
 	return fmt.Sprintf("%s/%d/%d", status.GetContent(), status.GetGeneration(), status.GetVariables())
 }
 
-// Accept records an operator's consent to the commit that is held. It fails if none is, or if its ID does not begin with seen.
+// Accept records an operator's consent to the commit that is held. It fails if none is, or if its ID does not begin
+// with seen.
 func Accept(r *skepv1.GitRecord, seen string) error {
 	if !strings.HasPrefix(r.GetStatus().GetAttempted().GetId(), seen) {
 		return model.Errorf(model.Precondition, "commit %.40s of stack %s is not held, so nothing was accepted: see `skep git ls %[2]s`",

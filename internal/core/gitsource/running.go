@@ -15,8 +15,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// This file finds the commit that a stack runs. It uses the summaries of deployments, and the messages in the history for
-// revisions that have none.
+// This file finds the commit that a stack runs. It uses the summaries of deployments, and the messages in the history
+// for revisions that have none.
 
 // earlier stands for a revision that a rollback has restored, if that cannot be identified.
 const earlier = "an earlier revision"

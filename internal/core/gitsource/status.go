@@ -113,7 +113,8 @@ func Describe(s *store.Snapshot, r *skepv1.GitRecord) *skepv1.GitInfo {
 	info := &skepv1.GitInfo{
 		Source: PublicSource(r.GetSource()), HasToken: r.GetToken() != "", Paused: r.GetPaused(), Sync: r.GetSync(),
 		Status: PublicStatus(r.GetStatus()), Job: JobName(r.GetSource().GetStack()), JobError: JobError(s, r), Running: now.text,
-		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(), HasHook: r.GetHookDigest() != "", RollsBack: r.GetRollsBack(), Protect: r.GetProtect(),
+		Hold: r.GetHold(), PlanRequest: r.GetPlanRequest(), HasHook: r.GetHookDigest() != "",
+		RollsBack: r.GetRollsBack(), Protect: r.GetProtect(),
 	}
 	info.Summary = summary(info, deployedText(s, r, now))
 	return info

@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 )
 
-// apply deploys the commit that runs with the current variables. It leaves the last attempt in the status alone, so that
-// the next check neither ends a rollback nor retries a failed commit. It fails only when ctx ends.
+// apply deploys the commit that runs with the current variables. It leaves the last attempt in the status alone, so
+// that the next check neither ends a rollback nor retries a failed commit. It fails only when ctx ends.
 func (j *job) apply(ctx context.Context) error {
 	defer j.cleanUp()
 	r, status := j.order.GetRecord(), j.status

@@ -61,8 +61,8 @@ func crash(last deployments.Result, text string) outcome {
 	return outcome{Result: last, hasCrashed: true}
 }
 
-// deployAndRecord deploys a checkout, and ends its summary. It starts again if it loses the swarm before the leader has the
-// deployment, as it does when the leader changes during a build.
+// deployAndRecord deploys a checkout, and ends its summary. It starts again if it loses the swarm before the leader
+// has the deployment, as it does when the leader changes during a build.
 func (j *job) deployAndRecord(ctx context.Context, r deployRequest) outcome {
 	isSubmitted := false
 	if submitted := r.submitted; submitted != nil {

@@ -87,8 +87,8 @@ func fetchInChild(ctx context.Context, r *skepv1.GitRecord, wanted fetchRequest)
 	return last
 }
 
-// ServeFetch reads a request, and checks out the commit that it asks for. It writes the result, and before that the one that
-// holds if this process does not survive the repository.
+// ServeFetch reads a request, and checks out the commit that it asks for. It writes the result, and before that the
+// one that holds if this process does not survive the repository.
 func ServeFetch(ctx context.Context, in io.Reader, out io.Writer) error {
 	var request fetchRequest
 	r := new(skepv1.GitRecord)

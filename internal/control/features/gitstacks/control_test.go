@@ -47,7 +47,8 @@ func TestRefusedRequests(t *testing.T) {
 		Source: &skepv1.GitSource{Stack: "shop", Url: "https://git.example/shop"}, ServiceId: "job", Hold: true,
 		Status: &skepv1.GitStatus{State: skepv1.GitStatus_HELD, Attempted: &skepv1.GitCommit{Id: "abc123"}},
 	}
-	if _, err := state.Update(t.Context(), func(tx *store.Tx) error { return gitsource.Records().Put(tx, rand.Reader, "shop", held) }); err != nil {
+	put := func(tx *store.Tx) error { return gitsource.Records().Put(tx, rand.Reader, "shop", held) }
+	if _, err := state.Update(t.Context(), put); err != nil {
 		t.Fatal(err)
 	}
 	server := gitstacks.New(state, nil, rand.Reader)
@@ -67,5 +68,6 @@ func TestRefusedRequests(t *testing.T) {
 		t.Errorf("got %v, %v", info, err)
 	}
 	_, err = server.ControlGit(t.Context(), &skepv1.ControlGitRequest{Stack: "shop", ApplyVariables: true})
-	fixture.WantStatus(t, err, codes.FailedPrecondition, "stack shop is being checked or deployed: try again once `skep git ls shop` shows the result")
+	fixture.WantStatus(t, err, codes.FailedPrecondition,
+		"stack shop is being checked or deployed: try again once `skep git ls shop` shows the result")
 }

@@ -19,8 +19,9 @@ const (
 	outageTimeout = 30 * time.Second
 )
 
-// await returns the state of a stack once its job has completed the check that requested names, and prints the log of its
-// deployment meanwhile. It fails if that was replaced. If it has ended and the next one has begun, await returns the later result.
+// await returns the state of a stack once its job has completed the check that requested names, and prints the log of
+// its deployment meanwhile. It fails if that was replaced. If it has ended and the next one has begun, await returns
+// the later result.
 func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*skepv1.GitInfo, *logFollower, error) {
 	shown, log := "", &logFollower{a: a, stack: requested.GetSource().GetStack()}
 	info, err := poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {

@@ -24,7 +24,8 @@ type logFollower struct {
 	isCurrent bool
 }
 
-// print prints what is new in the log of a deployment. The status has the result, so a log that cannot be read is no error.
+// print prints what is new in the log of a deployment. The status has the result, so a log that cannot be read is no
+// error.
 func (l *logFollower) print(ctx context.Context, id string) {
 	docker, err := l.a.ConnectSwarm(ctx)
 	if err != nil || id == "" || l.a.JSON {

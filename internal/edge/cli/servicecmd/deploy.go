@@ -168,8 +168,8 @@ func addJobFlags(c *cobra.Command, o *deployOptions) {
 	}
 }
 
-// loadStack reads the files with the stack's stored variables. Meanwhile it reads the stack's git connection, and checks that
-// the daemon is a manager. Without one it still reads the files, since their errors are reported first.
+// loadStack reads the files with the stack's stored variables. Meanwhile it reads the stack's git connection, and
+// checks that the daemon is a manager. Without one it still reads the files, since their errors are reported first.
 func (r *deployRun) loadStack(ctx context.Context, o compose.Options) (stack *compose.Stack, unreachable, err error) {
 	a := r.a
 	d, unreachable := a.ConnectSwarm(ctx)

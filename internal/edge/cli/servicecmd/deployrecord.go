@@ -68,7 +68,8 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 		reason = cmdutil.ErrorText(err.Error())
 	}
 	if commit := r.o.record.Commit; commit != nil && state == deployments.Held { // the error advises a flag of this command
-		reason = "the commit would hide data, so nothing was changed. " + gitsource.AcceptAdvice(result.Stack, &skepv1.GitStatus{Attempted: commit})
+		advice := gitsource.AcceptAdvice(result.Stack, &skepv1.GitStatus{Attempted: commit})
+		reason = "the commit would hide data, so nothing was changed. " + advice
 	}
 	if r.o.Checkout != "" {
 		reason, r.output = strings.ReplaceAll(reason, r.o.Checkout+"/", ""), r.recorder.LastLines(gitsource.MaxOutput)
