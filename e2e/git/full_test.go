@@ -37,7 +37,7 @@ func TestWebAppFromGit(t *testing.T) {
 		bad := f.Push(t, "Bad")
 		f.WantFailure(t, "skep git sync webapp", "KeyError")
 		f.await(t, "m1", "webapp", second+" Second", "commit "+bad+" failed")
-		for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, "commit "+bad+" failed"); {
+		for deadline, text := time.After(3*time.Minute), ""; !strings.Contains(text, bad+" Bad, by Test Author: rolled back"); {
 			select {
 			case text = <-messages:
 			case <-deadline:
