@@ -1000,9 +1000,11 @@ type GitOrder struct {
 	// The swarm's feature level; zero from a leader before 1.1.0.
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
 	// A job or migration of the stack that a deployment could interrupt.
-	RunningJob    string `protobuf:"bytes,6,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RunningJob string `protobuf:"bytes,6,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
+	// The services that applying the variables must leave as they are, because a later commit has changed them.
+	LaterMigrations []string `protobuf:"bytes,7,rep,name=later_migrations,json=laterMigrations,proto3" json:"later_migrations,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GitOrder) Reset() {
@@ -1075,6 +1077,13 @@ func (x *GitOrder) GetRunningJob() string {
 		return x.RunningJob
 	}
 	return ""
+}
+
+func (x *GitOrder) GetLaterMigrations() []string {
+	if x != nil {
+		return x.LaterMigrations
+	}
+	return nil
 }
 
 // GitInfo describes the connection of a stack, without its credentials.
@@ -2424,7 +2433,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12,\n" +
 	"\bwarnings\x18\x04 \x03(\v2\x10.skep.v1.WarningR\bwarnings\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12:\n" +
-	"\x0emissing_grants\x18\x06 \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"\xc8\x01\n" +
+	"\x0emissing_grants\x18\x06 \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"\xf3\x01\n" +
 	"\bGitOrder\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.skep.v1.GitRecordR\x06record\x12\x1c\n" +
 	"\tvariables\x18\x02 \x01(\x04R\tvariables\x12\x18\n" +
@@ -2432,7 +2441,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\fnode_version\x18\x04 \x01(\tR\vnodeVersion\x12\x14\n" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x1f\n" +
 	"\vrunning_job\x18\x06 \x01(\tR\n" +
-	"runningJob\"\xb7\x03\n" +
+	"runningJob\x12)\n" +
+	"\x10later_migrations\x18\a \x03(\tR\x0flaterMigrations\"\xb7\x03\n" +
 	"\aGitInfo\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x1d\n" +
 	"\n" +

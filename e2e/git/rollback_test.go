@@ -86,6 +86,8 @@ func TestFailedCommits(t *testing.T) {
 	}
 	f.Want(t, "skep deployments shop "+bad, "no such column", "shop_migrate (it is a job or a migration)")
 
+	f.Want(t, "skep env set shop GREETING=hi; skep env apply shop; skep exec shop_web env", "shop_migrate is not run again", "GREETING=hi")
+
 	withNew := fmt.Sprintf(released, exceptions+"\n  added: {<<: *app}")
 	bad = f.Push(t, "Crash", "compose.yaml", withNew, "migration", "true", "start", "sleep 1; echo no such setting; false", "release", "3")
 	f.await(t, "m1", "shop", "an incomplete rollout of "+bad+", and otherwise "+first, "commit "+bad+" failed")
@@ -98,7 +100,11 @@ func TestFailedCommits(t *testing.T) {
 		"echo attempts: $(skep logs skep-git_shop | grep -c 'deploying "+bad+"')",
 		"records: 1\n", "attempts: 1")
 
-	fixed := f.Push(t, "Fix", "migration", "echo runs: $(cat /log/runs).", "start", starts, "release", "4")
+	f.Push(t, "Unbuildable again", "build", "false")
+	f.WantFailure(t, "skep git sync shop")
+	f.WantFailure(t, "skep env apply shop", "parts of several commits")
+
+	fixed := f.Push(t, "Fix", "build", "true", "migration", "echo runs: $(cat /log/runs).", "start", starts, "release", "4")
 	f.await(t, "m1", "shop", fixed+" Fix (Test Author): deployed")
 	f.awaitReleases(t, "web=4", "db=4")
 	f.Want(t, "skep logs shop_migrate", "runs: 1234.")

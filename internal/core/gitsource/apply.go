@@ -1,8 +1,13 @@
 package gitsource
 
 import (
+	"slices"
+
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -16,7 +21,7 @@ func RequestApply(s *store.Snapshot, r *skepv1.GitRecord) error {
 	switch now := runningOf(s, r); {
 	case Requested(r) && r.GetPaused():
 		return refuse("is paused, and has not checked its branch yet", "skep git resume")
-	case Requested(r), r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING:
+	case Requested(r), ApplyRequested(r), r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING:
 		return model.Errorf(model.Precondition,
 			"stack %s is being checked or deployed: try again once `skep git ls %[1]s` shows the result", stack)
 	case now.text == "":
@@ -44,4 +49,39 @@ func ExpireApply(r *skepv1.GitRecord) {
 	if r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYING {
 		r.ApplyCommit = nil
 	}
+}
+
+// completeApply prepares an order for a request to apply the variables. It withdraws the commit if a user has replaced that
+// before the job has begun.
+func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
+	r := order.GetRecord()
+	if !ApplyRequested(r) {
+		return
+	}
+	hasBegun := r.GetStatus().GetApply().GetRequest() == r.GetApplySync()
+	if !hasBegun && runningOf(s, r).commit.GetId() != r.GetApplyCommit().GetId() {
+		r.ApplyCommit = nil
+	}
+	order.LaterMigrations = laterMigrations(s, r.GetSource().GetStack(), r.GetApplyCommit())
+}
+
+// laterMigrations returns the names of the jobs and migrations that have their specs from a later commit than one. Deploying
+// that commit again would run its migrations on the schema of the later one.
+func laterMigrations(s *store.Snapshot, stack string, commit *skepv1.GitCommit) (names []string) {
+	summaries := deployments.Summaries(s, stack)
+	isOfCommit := func(d *skepv1.DeploymentSummary) bool { return d.GetCommit().GetId() == commit.GetId() }
+	for at, d := range slices.Backward(summaries) {
+		if isOfCommit(d) {
+			summaries = summaries[:at]
+			break
+		}
+	}
+	for _, d := range slices.DeleteFunc(summaries, isOfCommit) {
+		for _, change := range history.ChangesOf(s, stack, deployments.Revisions(d)) {
+			if spec := change.Service.GetSpec(); spec != nil && !serves(spec) && !workload.Scheduled(spec) {
+				names = append(names, change.Name)
+			}
+		}
+	}
+	return names
 }

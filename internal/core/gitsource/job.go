@@ -87,6 +87,7 @@ func Order(s *store.Snapshot, stack, taskID string) (*skepv1.GitOrder, error) {
 	}
 	if HasSafeguards(order) {
 		order.RunningJob = deployments.RunningJob(s, stack)
+		completeApply(s, order)
 	}
 	return order, nil
 }

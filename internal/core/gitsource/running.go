@@ -1,6 +1,7 @@
 package gitsource
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -38,14 +39,18 @@ func runningOf(s *store.Snapshot, r *skepv1.GitRecord) running {
 		return running{}
 	}
 	summaries, last := deployments.Summaries(s, stack), status.GetDeployed()
-	if at := slices.IndexFunc(summaries, isDeployedCommit); at >= 0 {
-		last = summaries[at].GetCommit()
+	unfinished := []*skepv1.GitCommit{status.GetAttempted(), status.GetReplaced()}
+	for _, d := range summaries {
+		if d.GetState() == deployments.Deployed && model.CallerName(d.GetWho()) == JobName(stack) {
+			last = cmp.Or(d.GetCommit(), last) // a job on an old node names none
+			break
+		}
+		unfinished = append(unfinished, d.GetCommit())
 	}
 	now := runningCommit(last)
 	if isChangedByHand(s, stack) {
 		now = runningAfterChanges(s, r, summaries, last)
 	}
-	unfinished := []*skepv1.GitCommit{status.GetAttempted(), status.GetReplaced()}
 	for _, c := range unfinished {
 		if c == nil || c.GetId() == last.GetId() || status.GetState() == skepv1.GitStatus_DEPLOYED {
 			continue

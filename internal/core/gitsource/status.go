@@ -163,6 +163,8 @@ func summary(info *skepv1.GitInfo, deployed string) string {
 		return "deploying " + Message(status.GetAttempted())
 	case status.GetApply() != nil && !status.GetApply().GetEnded():
 		return "applying the variables"
+	case status.GetApply() != nil && !status.GetApply().GetEnded():
+		return "applying the variables"
 	case status.GetFetchError() != "":
 		return "cannot read the branch: " + status.GetFetchError()
 	case status.GetState() == skepv1.GitStatus_HELD:

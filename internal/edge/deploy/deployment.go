@@ -41,6 +41,8 @@ type Options struct {
 	Prune bool
 	// Only are the services to deploy, by their keys or names; empty for all. The others stay as they are.
 	Only []string
+	// Except names services to leave as they are.
+	Except []string
 	// RegistryAuth sends the registry credentials of the local docker client to the swarm.
 	RegistryAuth bool
 	// Resolve selects when images are pinned to their current digest. Empty means ResolveAuto.

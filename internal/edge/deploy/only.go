@@ -32,13 +32,16 @@ func isNamed(s compose.Service, name string) bool { return s.Key == name || s.Sp
 
 // leavesOut reports whether the deployment does not concern a service.
 func (p *Deployment) leavesOut(s compose.Service) bool {
-	return len(p.o.Only) > 0 && !slices.ContainsFunc(p.o.Only, func(name string) bool { return isNamed(s, name) })
+	isAmong := func(names []string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return isNamed(s, name) })
+	}
+	return len(p.o.Only) > 0 && !isAmong(p.o.Only) || isAmong(p.o.Except)
 }
 
 // narrow removes the services that are left out, the dependencies on them, and the secrets and configs that only they use.
 // It follows the conversion of bind mounts, which depends on how all services use them.
 func (p *Deployment) narrow() {
-	if len(p.o.Only) == 0 {
+	if len(p.o.Only) == 0 && len(p.o.Except) == 0 {
 		return
 	}
 	var others []string

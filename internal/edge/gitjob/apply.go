@@ -22,11 +22,9 @@ func (j *job) apply(ctx context.Context) error {
 		a.Ended, a.Error = true, fmt.Sprintf("another deployment has begun meanwhile: see `skep git ls %s`", stack)
 		return nil
 	}
-	if a.GetSummaryId() == "" {
-		a.SummaryId = j.openSummary(ctx, r.GetApplyCommit())
-	}
-	if err := j.report(ctx); err != nil {
-		return err
+	if d := j.leadersVerdict(ctx, a.GetSummaryId()); d != nil {
+		a.Ended, a.Error, status.Synced = true, d.GetError(), max(status.GetSynced(), r.GetApplySync())
+		return nil
 	}
 	j.logf("applying the variables to %s", gitsource.Message(r.GetApplyCommit()))
 	f := j.fetchCommit(ctx, r, r.GetApplyCommit().GetId())
@@ -35,7 +33,15 @@ func (j *job) apply(ctx context.Context) error {
 			gitsource.ShortID(r.GetApplyCommit()), f.Unreachable, stack)
 	}
 	f.Commit = r.GetApplyCommit()
-	o := j.deployAndRecord(ctx, deployRequest{source: r.GetSource(), fetched: f, accept: !r.GetHold(), summaryID: a.GetSummaryId()})
+	if a.GetSummaryId() == "" { // only now, because the leader ends a summary whose client is silent
+		a.SummaryId = j.openSummary(ctx, f.Commit)
+	}
+	if err := j.report(ctx); err != nil {
+		return err
+	}
+	o := j.deployAndRecord(ctx, deployRequest{
+		source: r.GetSource(), fetched: f, accept: !r.GetHold(), summaryID: a.GetSummaryId(), except: j.order.GetLaterMigrations(),
+	})
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -5,13 +5,16 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // check reads the branch, and begins a deployment if necessary. With onlyNew, it repeats no attempt unless a user has
 // asked for that. It fails only when ctx ends.
 func (j *job) check(ctx context.Context, onlyNew bool) error {
 	defer j.cleanUp()
+	j.concludeOrphan(ctx)
 	r, status := j.order.GetRecord(), j.status
 	blocker := j.order.GetRunningJob()
 	if j.isForced() {
@@ -41,6 +44,20 @@ func (j *job) check(ctx context.Context, onlyNew bool) error {
 		status.Synced = r.GetSync()
 	}
 	return ctx.Err()
+}
+
+// concludeOrphan takes the leader's verdict for an attempt that an earlier task of the job has left. Repeating that attempt
+// would undo a rollback.
+func (j *job) concludeOrphan(ctx context.Context) {
+	status := j.status
+	if j.active != nil || status.GetState() != skepv1.GitStatus_DEPLOYING || j.isForced() {
+		return
+	}
+	if d := j.leadersVerdict(ctx, status.GetSummaryId()); d != nil {
+		result := deployments.Result{Changed: true, Error: d.GetError(), WarningDetails: warning.FromProto(status.GetWarnings())}
+		j.active = &attempt{sync: j.order.GetRecord().GetSync(), outcome: outcome{Result: result}}
+		j.conclude()
+	}
 }
 
 // handledSync returns the last request for a check that is complete, or that the active attempt will complete.

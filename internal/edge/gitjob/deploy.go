@@ -38,6 +38,8 @@ type deployRequest struct {
 	accept, force, onlyPlans bool
 	// summaryID names its summary; "" if the swarm keeps none.
 	summaryID string
+	// except names the services that it leaves as they are.
+	except []string
 	// submitted, if not nil, gets the warnings once the leader has the deployment. The checkout is not needed after that.
 	submitted func([]warning.Warning)
 }
@@ -169,6 +171,9 @@ func deployArgs(r deployRequest) []string {
 	if r.summaryID != "" {
 		commit, _ := protojson.Marshal(r.fetched.Commit) // its texts are clean
 		args = append(args, "--summary="+r.summaryID, "--commit="+string(commit))
+	}
+	for _, name := range r.except {
+		args = append(args, "--except="+name)
 	}
 	for _, profile := range s.GetProfiles() {
 		args = append(args, "--profile="+profile)

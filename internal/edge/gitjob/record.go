@@ -65,6 +65,23 @@ func (j *job) endSummary(ctx context.Context, stack, id string, o outcome) {
 	})
 }
 
+// leadersVerdict returns a summary that the leader has ended, as it does while the job restarts, or nil.
+func (j *job) leadersVerdict(ctx context.Context, id string) (ended *skepv1.DeploymentSummary) {
+	if id == "" {
+		return nil
+	}
+	j.record(ctx, func(ctx context.Context) error {
+		list, err := j.summaries.ListDeployments(ctx, j.order.GetRecord().GetSource().GetStack())
+		for _, d := range list.GetDeployments() {
+			if d.GetId() == id && d.GetDeploymentId() != "" && !deployments.IsOpen(d) && d.GetState() != deployments.Interrupted {
+				ended = d
+			}
+		}
+		return err
+	})
+	return ended
+}
+
 // summaryState returns the verdict for a deployment that has failed before the leader had it.
 func summaryState(o outcome) deployments.State {
 	switch state := judge(o); {

@@ -119,3 +119,15 @@ func TestApplyLeavesTheLastAttemptAlone(t *testing.T) {
 		w.after(time.Second, func() { apply("a")(); w.record.Paused = false; w.record.Sync++ }).want("b DEPLOYED", 2)
 	})
 }
+
+func TestRestartKeepsTheLeadersVerdict(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.after(time.Second, func() { w.head, w.rollout = "b", time.Hour; w.record.Sync++ }).want("b DEPLOYING", 1)
+		w.after(time.Second, w.stopJob)
+		d := w.summaries[1]
+		d.State, d.DeploymentId, d.Error = deployments.RolledBack, "run", "web has crashed"
+		if s := w.after(time.Hour, w.startJob).want("b FAILED", 0); s.GetError() != d.GetError() {
+			t.Errorf("got %v", s)
+		}
+	})
+}

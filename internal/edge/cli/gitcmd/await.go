@@ -27,7 +27,8 @@ func await(ctx context.Context, a *cmdutil.App, requested *skepv1.GitInfo) (*ske
 	info, err := poll(ctx, a, requested, func(info *skepv1.GitInfo) (bool, error) {
 		status := info.GetStatus()
 		isDeploying := status.GetState() == skepv1.GitStatus_DEPLOYING
-		if (isDeploying || status.GetBlockedBy() != "") && status.GetSynced() < requested.GetSync() && info.GetSummary() != shown {
+		isApplying := status.GetApply() != nil && !status.GetApply().GetEnded()
+		if (isDeploying || isApplying || status.GetBlockedBy() != "") && status.GetSynced() < requested.GetSync() && info.GetSummary() != shown {
 			shown = info.GetSummary()
 			a.Infof("%s", shown)
 		}

@@ -158,12 +158,13 @@ func addJobFlags(c *cobra.Command, o *deployOptions) {
 	c.Flags().BoolVar(&o.Force, "unattended-force", false, "do not stop for an unavailable image or a running job")
 	c.Flags().StringVar(&o.Checkout, "checkout", "", "root directory of the checkout")
 	c.Flags().StringArrayVar(&o.Watched, "watched", nil, "path of the checkout whose changes are deployed (repeatable)")
+	c.Flags().StringArrayVar(&o.Except, "except", nil, "leave this service as it is")
 	c.Flags().StringVar(&o.record.ID, "summary", "", "ID of the deployment's summary")
 	c.Flags().Func("commit", "the commit, in JSON", func(text string) error {
 		o.record.Commit = new(skepv1.GitCommit)
 		return protojson.Unmarshal([]byte(text), o.record.Commit)
 	})
-	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched", "summary", "commit"} {
+	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched", "except", "summary", "commit"} {
 		c.Flags().Lookup(name).Hidden = true
 	}
 }

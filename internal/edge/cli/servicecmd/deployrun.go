@@ -112,6 +112,9 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 	if r.stack, unreachable, err = r.loadStack(ctx, o.compose); err != nil {
 		return err
 	}
+	for _, name := range o.Except {
+		r.warn(warning.Note, "note: service "+name+" is not run again, because a later commit has changed it")
+	}
 	for _, text := range r.stack.Notes {
 		r.warn(warning.Note, "note: "+text)
 	}
