@@ -93,7 +93,7 @@ func TestRecordsOfUnusualRollouts(t *testing.T) {
 	push := func(subject, deploy string) string {
 		return f.Push(t, subject, "compose.yaml", `
 services:
-  web: {image: IMAGE, entrypoint: [httpd, -f], stop_signal: SIGKILL, hostname: `+subject+`, deploy: {replicas: 2, `+deploy+`}}`)
+  web: {image: IMAGE, command: [serve], stop_signal: SIGKILL, hostname: `+subject+`, deploy: {replicas: 2, `+deploy+`}}`)
 	}
 	const quick, slow = "update_config: {monitor: 1s}", "update_config: {monitor: 1s, delay: 1h}"
 	push("first", quick)
