@@ -2,9 +2,11 @@ package stackrollback
 
 import (
 	"context"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -13,6 +15,13 @@ import (
 // transaction is refused, repeat it with that refusal: all services are then kept.
 func Undo(ctx context.Context, tx *store.Tx, d *skepv1.DeploymentSummary, run *skepv1.Deployment, refusal error) error {
 	back, kept := deployments.RollbackOf(tx.Snapshot(), d, run)
+	// The label skep.rollback returns these shortly after the verdict, which must not say that they stay.
+	_, companions := history.Companions(tx.Snapshot(), d.GetStack())
+	for _, service := range companions {
+		if at := slices.IndexFunc(kept, func(k *skepv1.KeptService) bool { return k.GetName() == model.NameOf(service) }); at >= 0 {
+			back, kept = append(back, service), slices.Delete(kept, at, at+1)
+		}
+	}
 	if d.Kept = kept; refusal != nil {
 		for _, service := range back { // the refusal can name objects of other teams
 			name := model.NameOf(service)
