@@ -71,7 +71,7 @@ func browseStack(t *testing.T, p *tab, base string) {
 	}
 	p.press(t, "#do-stackback-shop-1")
 	p.apply(t, "Roll back to revision 1 of stack shop", "image")
-	p.shows(t, 30*time.Second, "3 current", testimage.V1, "1 / 1")
+	p.shows(t, 30*time.Second, "Rollback current", "Revision 3, by", testimage.V1, "1 / 1")
 	browseDrop(t, p, base)
 }
 
