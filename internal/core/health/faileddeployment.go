@@ -75,7 +75,7 @@ func (e *evaluation) attachToDeployment(problems []*skepv1.Problem, cause *skepv
 			cause.Change = cmp.Or(cause.GetChange(), p.GetChange())
 			attach(cause, []*skepv1.Problem{p})
 		case p.GetCode() != problemcode.UpdatePaused: // which advises a rollback, and that would run the previous migration again
-			p.Change = nil
+			p.Change, p.Severity = nil, max(p.GetSeverity(), Impaired) // nothing that serves is down
 			attach(cause, []*skepv1.Problem{p})
 		}
 		return true

@@ -14,8 +14,10 @@ func TestRevisionSteps(t *testing.T) {
 		return &skepv1.PlannedStep{Action: "update", Name: name, Changes: []*skepv1.SettingChange{{What: "image", From: from, To: to}}}
 	}
 	steps := []*skepv1.PlannedStep{
-		update("web", "web"+digest("1"), "web"+digest("2")), update("db", "pg:16", "pg:17"), {Action: "create", Name: "mail"},
-		update("worker", "worker"+digest("3"), "worker"+digest("4")), {Action: "create", Name: "cache"},
+		update("web", "web"+digest("1"), "web"+digest("2")), update("db", "pg:16", "pg:17"),
+		{Action: "create", Name: "mail"},
+		update("worker", "worker"+digest("3"), "worker"+digest("4")),
+		{Action: "create", Name: "cache"},
 	}
 	const want = "web, worker: new image; db: image: pg:16 → pg:17; create mail, cache"
 	if got := planfmt.RevisionSteps(steps, "3f2a91c Add search"); got != want {

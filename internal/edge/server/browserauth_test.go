@@ -188,7 +188,8 @@ func TestOtherSitesOnlyNavigate(t *testing.T) {
 	client.post(uiName+overview, nil, fetch("same-site", "navigate", "document")...).want(http.StatusForbidden, "Cross-origin")
 	for _, header := range [][]string{
 		fetch("same-site", "navigate", "iframe"), fetch("same-site", "no-cors", "script"), fetch("same-site", "cors", "empty"),
-		{"Origin", "https://shop.example.test", "Upgrade", "websocket"}, {"Origin", "null"},
+		{"Origin", "https://shop.example.test", "Upgrade", "websocket"},
+		{"Origin", "null"},
 	} {
 		client.get(uiName+overview, header...).want(http.StatusForbidden, "Cross-origin")
 	}

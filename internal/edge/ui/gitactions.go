@@ -2,6 +2,7 @@ package ui
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net/url"
 	"slices"
@@ -87,6 +88,13 @@ func planAccept(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if status.GetState() != skepv1.GitStatus_HELD {
 		return p, model.Errorf(model.Precondition, "stack %s has no held commit to accept", stack)
 	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return p, err
+	}
+	if deployments.IsOpen(deployments.SummaryOf(s, stack, status.GetSummaryId())) {
+		return p, model.Errorf(model.Precondition, "the held commit of stack %s is being checked again: try again in a moment", stack)
+	}
 	commit, warnings := status.GetAttempted(), []string{capitalized(status.GetError())}
 	for _, w := range gitsource.Warnings(status) {
 		if w.Message() != status.GetError() {
@@ -97,7 +105,7 @@ func planAccept(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	p.Warning, p.Verb = strings.Join(warnings, "\n\n"), "Accept and deploy"
 	p.Lines = []planfmt.Line{{Text: "deploy commit " + gitsource.ShortID(commit) + " despite the warning"}}
 	p.Command = "skep git sync --accept " + stack + " --commit " + gitsource.ShortID(commit)
-	p.Seen = commit.GetId() + " " + gitsource.Acceptance(status)
+	p.Seen = fmt.Sprintf("%s %s %x", commit.GetId(), gitsource.Acceptance(status), sha256.Sum256([]byte(p.Warning)))
 	p.Apply = func(ctx context.Context) (string, error) {
 		return c.controlGit(ctx, p, &skepv1.ControlGitRequest{Stack: stack, Accept: true, HeldCommit: commit.GetId()})
 	}
@@ -136,12 +144,13 @@ func (c *caller) controlGit(ctx context.Context, p *plan, req *skepv1.ControlGit
 	}
 }
 
-// startedSince returns the newest deployment of a commit that has begun between two snapshots, or has begun again. It
-// may be nil.
+// startedSince returns the newest deployment of a commit that was running at one snapshot, or has begun since. It may
+// be nil.
 func startedSince(before, after *store.Snapshot, stack string) *skepv1.DeploymentSummary {
 	list := deployments.Summaries(after, stack)
 	at := slices.IndexFunc(list, func(d *skepv1.DeploymentSummary) bool {
-		return d.GetCommit() != nil && deployments.SummaryOf(before, stack, d.GetId()).GetAttempt() != d.GetAttempt()
+		was := deployments.SummaryOf(before, stack, d.GetId())
+		return d.GetCommit() != nil && (was.GetAttempt() != d.GetAttempt() || deployments.IsOpen(was))
 	})
 	if at < 0 {
 		return nil

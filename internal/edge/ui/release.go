@@ -33,6 +33,9 @@ func (v *view) updateNotice(s *api.Service) []notice {
 	case api.UpdateStatus_UPDATING:
 		n.Title, actions = "Update in progress", []string{"hold", "undo"}
 	case api.UpdateStatus_PAUSED:
+		if workload.RunsOnce(s.GetSpec()) && rollout.PausedByFailure(r) { // a rollback would run the previous migration again
+			return nil
+		}
 		n.State, n.Title, actions = Warning, "Update paused", []string{"resume", "undo"}
 	case api.UpdateStatus_ROLLBACK_STARTED:
 		n.Title, actions = "Rollback in progress", []string{"hold"}

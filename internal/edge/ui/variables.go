@@ -34,11 +34,10 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 	if err := gitsource.CheckStack(stack); err != nil {
 		return p, err
 	}
-	list, err := c.skep.ListVariables(ctx, stack)
+	stored, err := c.storedVariables(ctx, stack, form.Get(buttonField) == showValues)
 	if err != nil {
 		return p, err
 	}
-	stored := append(list.GetStacks(), nil)[0]
 	fillVariables(form, stored.GetValues())
 	text := typed(form, "variables")
 	p.Notes = variablesNotes(stored)
@@ -62,6 +61,19 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 	}
 	p.Seen = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, p.Lines)))
 	return p, nil
+}
+
+// storedVariables returns those of a stack, or nil. Only a read for showing their values goes through the API, which audits it.
+func (c *caller) storedVariables(ctx context.Context, stack string, showsValues bool) (*skepv1.StackVariables, error) {
+	if showsValues {
+		list, err := c.skep.ListVariables(ctx, stack)
+		return append(list.GetStacks(), nil)[0], err
+	}
+	s, err := c.snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return variables.Records().Get(s, stack), nil
 }
 
 // fillVariables gives a new form the names of the stored variables, and replaces hidden values if the user has asked
@@ -199,7 +211,8 @@ func (c *caller) planApplying(ctx context.Context, p *plan, stack string, onlySa
 	}
 	r, save := gitsource.Records().Get(s, stack), p.Apply
 	commit, obstacles := commitToApply(s, r)
-	isApplied := variables.Version(s, stack) == r.GetStatus().GetVariables()
+	// In other states, the status has the variables of an attempt that does not run.
+	isApplied := r.GetStatus().GetState() == skepv1.GitStatus_DEPLOYED && variables.Version(s, stack) == r.GetStatus().GetVariables()
 	switch {
 	case commit == "" && save != nil:
 		p.Lines = append(p.Lines, planfmt.Line{Text: "the next deployment of " + stack + " applies the changes", More: obstacles})
@@ -247,8 +260,8 @@ func (c *caller) applyVariables(p *plan, stack string, save func(context.Context
 			}
 		}
 		result, err := c.controlGit(ctx, p, &skepv1.ControlGitRequest{Stack: stack, ApplyVariables: true})
-		if err != nil {
-			return "", model.Errorf(model.Precondition, "The variables are saved, but were not applied: %s", plain(err))
+		if err != nil { // a result ends the form, whose further edits would be compared with the former values
+			return "The variables are saved, but were not applied: " + plain(err), nil
 		}
 		return result, nil
 	}

@@ -80,6 +80,10 @@
   };
   // A button has changed the fields, and they still count as typed.
   const refill = (next) => {
+    if (!next.querySelector('textarea')) { // it has only an error
+      steps(next);
+      return;
+    }
     const wasUnsaved = unsaved();
     show(next);
     const field = dialog.querySelector('textarea');
