@@ -39,7 +39,7 @@ const (
 	DeploymentSummary_REFUSED      DeploymentSummary_State = 5
 	DeploymentSummary_HELD         DeploymentSummary_State = 6
 	DeploymentSummary_WAITING      DeploymentSummary_State = 7
-	// A rollout or a dependency has failed.
+	// A rollout or a dependency has failed. If rolled_back is set, so has the rollback.
 	DeploymentSummary_FAILED DeploymentSummary_State = 8
 	// As FAILED, and the services in rolled_back have returned to their previous versions.
 	DeploymentSummary_ROLLED_BACK DeploymentSummary_State = 9
@@ -209,9 +209,12 @@ type DeploymentSummary struct {
 	// True if canaries were waiting for their promotion when it ended.
 	HasCanaries bool `protobuf:"varint,24,opt,name=has_canaries,json=hasCanaries,proto3" json:"has_canaries,omitempty"`
 	// True if it has succeeded after the previous verdict of its stack was a failure.
-	EndsFailure   bool `protobuf:"varint,25,opt,name=ends_failure,json=endsFailure,proto3" json:"ends_failure,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndsFailure bool `protobuf:"varint,25,opt,name=ends_failure,json=endsFailure,proto3" json:"ends_failure,omitempty"`
+	// For a commit: the caller whose request the git job has answered with it, if any, and whether that was to apply the variables.
+	Requester        string `protobuf:"bytes,26,opt,name=requester,proto3" json:"requester,omitempty"`
+	AppliesVariables bool   `protobuf:"varint,27,opt,name=applies_variables,json=appliesVariables,proto3" json:"applies_variables,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DeploymentSummary) Reset() {
@@ -415,6 +418,20 @@ func (x *DeploymentSummary) GetHasCanaries() bool {
 func (x *DeploymentSummary) GetEndsFailure() bool {
 	if x != nil {
 		return x.EndsFailure
+	}
+	return false
+}
+
+func (x *DeploymentSummary) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
+}
+
+func (x *DeploymentSummary) GetAppliesVariables() bool {
+	if x != nil {
+		return x.AppliesVariables
 	}
 	return false
 }
@@ -970,7 +987,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xfe\b\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xc9\t\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -999,7 +1016,9 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\alog_key\x18\x16 \x01(\fB\x03\x80\x01\x01R\x06logKey\x12+\n" +
 	"\x11earlier_revisions\x18\x17 \x03(\x04R\x10earlierRevisions\x12!\n" +
 	"\fhas_canaries\x18\x18 \x01(\bR\vhasCanaries\x12!\n" +
-	"\fends_failure\x18\x19 \x01(\bR\vendsFailure\"\xe6\x01\n" +
+	"\fends_failure\x18\x19 \x01(\bR\vendsFailure\x12\x1c\n" +
+	"\trequester\x18\x1a \x01(\tR\trequester\x12+\n" +
+	"\x11applies_variables\x18\x1b \x01(\bR\x10appliesVariables\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +

@@ -380,8 +380,10 @@ type GitRecord struct {
 	// Deployments by hand ask first.
 	Protect bool `protobuf:"varint,16,opt,name=protect,proto3" json:"protect,omitempty"`
 	// The last request in sync that applies the variables to a commit that has been deployed, and that commit.
-	ApplySync     uint64     `protobuf:"varint,17,opt,name=apply_sync,json=applySync,proto3" json:"apply_sync,omitempty"`
-	ApplyCommit   *GitCommit `protobuf:"bytes,18,opt,name=apply_commit,json=applyCommit,proto3" json:"apply_commit,omitempty"`
+	ApplySync   uint64     `protobuf:"varint,17,opt,name=apply_sync,json=applySync,proto3" json:"apply_sync,omitempty"`
+	ApplyCommit *GitCommit `protobuf:"bytes,18,opt,name=apply_commit,json=applyCommit,proto3" json:"apply_commit,omitempty"`
+	// The caller of the last request in sync; empty if that has changed the connection.
+	Requester     string `protobuf:"bytes,19,opt,name=requester,proto3" json:"requester,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -540,6 +542,13 @@ func (x *GitRecord) GetApplyCommit() *GitCommit {
 		return x.ApplyCommit
 	}
 	return nil
+}
+
+func (x *GitRecord) GetRequester() string {
+	if x != nil {
+		return x.Requester
+	}
+	return ""
 }
 
 // GitCommit describes a commit.
@@ -1001,10 +1010,10 @@ type GitOrder struct {
 	Level uint32 `protobuf:"varint,5,opt,name=level,proto3" json:"level,omitempty"`
 	// A job or migration of the stack that a deployment could interrupt.
 	RunningJob string `protobuf:"bytes,6,opt,name=running_job,json=runningJob,proto3" json:"running_job,omitempty"`
-	// The services that applying the variables must leave as they are, because a later commit has changed them.
-	LaterMigrations []string `protobuf:"bytes,7,rep,name=later_migrations,json=laterMigrations,proto3" json:"later_migrations,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The jobs and migrations that applying the variables must not run again.
+	SkippedJobs   []string `protobuf:"bytes,7,rep,name=skipped_jobs,json=skippedJobs,proto3" json:"skipped_jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GitOrder) Reset() {
@@ -1079,9 +1088,9 @@ func (x *GitOrder) GetRunningJob() string {
 	return ""
 }
 
-func (x *GitOrder) GetLaterMigrations() []string {
+func (x *GitOrder) GetSkippedJobs() []string {
 	if x != nil {
-		return x.LaterMigrations
+		return x.SkippedJobs
 	}
 	return nil
 }
@@ -2351,7 +2360,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	" \x01(\bR\x05build\x12\x1b\n" +
 	"\thost_keys\x18\v \x03(\tR\bhostKeys\x12'\n" +
 	"\x0fca_certificates\x18\f \x01(\tR\x0ecaCertificates\x12\x1a\n" +
-	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xc3\x04\n" +
+	"\bprofiles\x18\r \x03(\tR\bprofiles\"\xe1\x04\n" +
 	"\tGitRecord\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x19\n" +
 	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\x12\x1e\n" +
@@ -2378,7 +2387,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\aprotect\x18\x10 \x01(\bR\aprotect\x12\x1d\n" +
 	"\n" +
 	"apply_sync\x18\x11 \x01(\x04R\tapplySync\x125\n" +
-	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\"M\n" +
+	"\fapply_commit\x18\x12 \x01(\v2\x12.skep.v1.GitCommitR\vapplyCommit\x12\x1c\n" +
+	"\trequester\x18\x13 \x01(\tR\trequester\"M\n" +
 	"\tGitCommit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x16\n" +
@@ -2433,7 +2443,7 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12,\n" +
 	"\bwarnings\x18\x04 \x03(\v2\x10.skep.v1.WarningR\bwarnings\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12:\n" +
-	"\x0emissing_grants\x18\x06 \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"\xf3\x01\n" +
+	"\x0emissing_grants\x18\x06 \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\"\xeb\x01\n" +
 	"\bGitOrder\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.skep.v1.GitRecordR\x06record\x12\x1c\n" +
 	"\tvariables\x18\x02 \x01(\x04R\tvariables\x12\x18\n" +
@@ -2441,8 +2451,8 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\fnode_version\x18\x04 \x01(\tR\vnodeVersion\x12\x14\n" +
 	"\x05level\x18\x05 \x01(\rR\x05level\x12\x1f\n" +
 	"\vrunning_job\x18\x06 \x01(\tR\n" +
-	"runningJob\x12)\n" +
-	"\x10later_migrations\x18\a \x03(\tR\x0flaterMigrations\"\xb7\x03\n" +
+	"runningJob\x12!\n" +
+	"\fskipped_jobs\x18\a \x03(\tR\vskippedJobs\"\xb7\x03\n" +
 	"\aGitInfo\x12*\n" +
 	"\x06source\x18\x01 \x01(\v2\x12.skep.v1.GitSourceR\x06source\x12\x1d\n" +
 	"\n" +

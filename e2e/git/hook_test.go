@@ -98,6 +98,9 @@ func TestWebhook(t *testing.T) {
 		t.Helper()
 		select {
 		case message := <-messages:
+			if strings.Contains(message, "service shop_") {
+				t.Errorf("the message %q has lines about services", message)
+			}
 			for _, text := range texts {
 				if !strings.Contains(message, text) {
 					t.Errorf("the message %q lacks %q", message, text)

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -82,6 +83,22 @@ func TestRecordsOfCommands(t *testing.T) {
 	if took := time.Since(began); took < 40*time.Second || took > 90*time.Second {
 		t.Errorf("it counts as interrupted after %s", took)
 	}
+}
+
+// TestRecordsOfFailedRollback: the previous version cannot start after the migration of a commit that crashes.
+func TestRecordsOfFailedRollback(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	t.Parallel()
+	f := emptyForge(t, 1)
+	url, credentials := f.ServeHTTPS(t)
+	project := strings.Replace(fmt.Sprintf(released, ""), "    environment: [GREETING]", `    volumes: ["log:/log:ro"]`, 1)
+	f.Push(t, "First", "compose.yaml", project, "Dockerfile", releasedDockerfile, "build", "true", "migration", "true", "release", "1",
+		"start", "grep -q 2 /log/runs || exec sleep 9999; false")
+	f.Sh(t, "skep allow builds --stack shop; skep git add shop --every 24h "+url+credentials)
+	commit := f.Push(t, "Crash", "release", "2")
+	f.WantFailure(t, "skep git sync shop", "the rollback has not succeeded: shop_web")
+	f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_FAILED)
+	f.Want(t, "skep deployments shop | grep Crash", "root (skep)")
 }
 
 // TestRecordsOfUnusualRollouts: a refused route, canaries and a user's pause are neither a plain success nor a failure to undo.

@@ -29,5 +29,5 @@ func Undo(ctx context.Context, tx *store.Tx, d *skepv1.DeploymentSummary, run *s
 		}
 		return nil
 	}
-	return rollBackAll(ctx, tx, back, "commit "+deployments.Title(d)+" failed")
+	return rollBackAll(ctx, tx, back, "the deployment of "+deployments.Title(d)+" failed")
 }

@@ -18,18 +18,23 @@ func ShortID(d *skepv1.DeploymentSummary) string { return fmt.Sprintf("%.8s", d.
 
 // Title returns the commit or the message of a deployment, or "".
 func Title(d *skepv1.DeploymentSummary) string {
-	if c := d.GetCommit(); c != nil {
-		return strings.TrimSpace(fmt.Sprintf("%.7s %s", c.GetId(), c.GetSubject()))
+	c := d.GetCommit()
+	if c == nil {
+		return d.GetMessage()
 	}
-	return d.GetMessage()
+	title := strings.TrimSpace(fmt.Sprintf("%.7s %s", c.GetId(), c.GetSubject()))
+	if d.GetAppliesVariables() {
+		return "new variables for " + title
+	}
+	return title
 }
 
-// By returns who has made a deployment. For a commit, that is the git job, and not its author.
+// By returns who has made a deployment. For a commit, that is the user who has requested it, or else the git job.
 func By(d *skepv1.DeploymentSummary) string {
-	if d.GetCommit() != nil {
+	if d.GetCommit() != nil && d.GetRequester() == "" {
 		return "git"
 	}
-	return strings.TrimPrefix(model.CallerName(d.GetWho()), "user ")
+	return strings.TrimPrefix(model.CallerName(cmp.Or(d.GetRequester(), d.GetWho())), "user ")
 }
 
 // ChangedNothing reports whether a deployment has succeeded without changing a service, and without ending a failure.
@@ -64,11 +69,22 @@ func Took(d *skepv1.DeploymentSummary, now time.Time) time.Duration {
 	return max(0, now.Sub(d.GetStarted().AsTime())).Round(time.Second)
 }
 
+// RollbackLabel says what has become of the services in a summary's rolled_back.
+func RollbackLabel(d *skepv1.DeploymentSummary) string {
+	switch {
+	case d.GetState() == RolledBack:
+		return "rolled back"
+	case IsOpen(d):
+		return "rolling back"
+	}
+	return "the rollback has not succeeded"
+}
+
 // RollbackText says which services have been rolled back after a failure, and which have not. It is "" if neither applies.
 func RollbackText(d *skepv1.DeploymentSummary) string {
 	var parts, kept []string
 	if len(d.GetRolledBack()) > 0 {
-		parts = append(parts, "rolled back: "+strings.Join(d.GetRolledBack(), ", "))
+		parts = append(parts, RollbackLabel(d)+": "+strings.Join(d.GetRolledBack(), ", "))
 	}
 	for _, k := range d.GetKept() {
 		kept = append(kept, k.GetName()+" ("+k.GetReason()+")")
@@ -85,7 +101,7 @@ func Headline(d *skepv1.DeploymentSummary, now time.Time) string {
 	if Title(d) != "" {
 		what = Title(d)
 	}
-	if d.GetCommit().GetAuthor() != "" {
+	if d.GetCommit().GetAuthor() != "" && !d.GetAppliesVariables() {
 		author = d.GetCommit().GetAuthor()
 	}
 	text := fmt.Sprintf("stack %s: %s, by %s: %s after %s", d.GetStack(), what, author, StateText(d), Took(d, now))

@@ -178,7 +178,7 @@ func Levels() []LevelSpec {
 			"skep.v1.GitRecord.apply_sync", "skep.v1.GitRecord.apply_commit", "skep.v1.GitStatus.summary_id", "skep.v1.GitStatus.apply",
 			"skep.v1.PutGitRequest.rolls_back", "skep.v1.PutGitRequest.protect", "skep.v1.ControlGitRequest.apply_variables",
 			"skep.v1.ControlGitRequest.rolls_back", "skep.v1.ControlGitRequest.protect", "skep.v1.ControlGitRequest.held_commit",
-			"skep.v1.NotifyTarget.deployments", "skep.v1.NotificationItem.url",
+			"skep.v1.GitRecord.requester", "skep.v1.NotifyTarget.deployments", "skep.v1.NotificationItem.url",
 		}},
 	}
 }

@@ -1,11 +1,7 @@
 package gitsource
 
 import (
-	"slices"
-
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -62,26 +58,10 @@ func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
 	if !hasBegun && runningOf(s, r).commit.GetId() != r.GetApplyCommit().GetId() {
 		r.ApplyCommit = nil
 	}
-	order.LaterMigrations = laterMigrations(s, r.GetSource().GetStack(), r.GetApplyCommit())
-}
-
-// laterMigrations returns the names of the jobs and migrations that have their specs from a later commit than one. Deploying
-// that commit again would run its migrations on the schema of the later one.
-func laterMigrations(s *store.Snapshot, stack string, commit *skepv1.GitCommit) (names []string) {
-	summaries := deployments.Summaries(s, stack)
-	isOfCommit := func(d *skepv1.DeploymentSummary) bool { return d.GetCommit().GetId() == commit.GetId() }
-	for at, d := range slices.Backward(summaries) {
-		if isOfCommit(d) {
-			summaries = summaries[:at]
-			break
+	// The migrations of the running commit may be older than the schema.
+	for service := range s.ServicesOfStack(r.GetSource().GetStack()) {
+		if spec := service.GetSpec(); !serves(spec) && !workload.Scheduled(spec) && spec.GetAnnotations().GetLabels()[workload.RunLabel] == "" {
+			order.SkippedJobs = append(order.SkippedJobs, model.NameOf(service))
 		}
 	}
-	for _, d := range slices.DeleteFunc(summaries, isOfCommit) {
-		for _, change := range history.ChangesOf(s, stack, deployments.Revisions(d)) {
-			if spec := change.Service.GetSpec(); spec != nil && !serves(spec) && !workload.Scheduled(spec) {
-				names = append(names, change.Name)
-			}
-		}
-	}
-	return names
 }

@@ -133,6 +133,9 @@ func runningAfterChanges(s *store.Snapshot, r *skepv1.GitRecord, summaries []*sk
 		now.text = "a deployment by hand"
 	}
 	now.isMixed = isMixed
+	if isMixed {
+		now.text += ", except for services that were rolled back by hand"
+	}
 	return now
 }
 

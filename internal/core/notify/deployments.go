@@ -129,6 +129,7 @@ func isOfDeployment(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) 
 	at := r.GetStarted().AsTime()
 	covers := func(d *skepv1.DeploymentSummary) bool {
 		isDuring := !at.Before(d.GetStarted().AsTime()) && (d.GetEnded() == nil || !at.After(d.GetEnded().AsTime()))
+		isDuring = isDuring || r.GetStarted() == nil && d.GetEnded() == nil
 		return d.GetRevision() != 0 && isDuring
 	}
 	stack := stackname.FromLabel(service.GetSpec().GetAnnotations())

@@ -187,6 +187,7 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 	if ctx.Err() != nil {
 		timeout, awaitVerdict = interruptedTimeout, false
 	}
+	waiting := ctx
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	if reason != "" {
@@ -202,6 +203,9 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 		}
 		summary, err := r.report(ctx, req)
 		if err == nil && r.unsent() == 0 && req.GetState() == state {
+			if awaitVerdict && r.record.Commit != nil {
+				return r.awaitRollback(waiting, summary)
+			}
 			return summary
 		}
 		if ctx.Err() != nil || err != nil && backoff.Sleep(ctx, reportInterval) != nil {
@@ -209,4 +213,20 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 		}
 	}
 	return nil
+}
+
+// awaitRollback returns a summary once the leader has ended the rollback that it has started, if any.
+func (r *Recorder) awaitRollback(ctx context.Context, summary *skepv1.DeploymentSummary) *skepv1.DeploymentSummary {
+	isRollingBack := func() bool { return deployments.IsOpen(summary) && len(summary.GetRolledBack()) > 0 }
+	if isRollingBack() {
+		_, _ = fmt.Fprintln(r, deployments.RollbackText(summary)) // it never fails
+	}
+	for isRollingBack() && !r.isRefused && ctx.Err() == nil {
+		next, err := r.report(ctx, &skepv1.ReportDeploymentRequest{AwaitVerdict: true})
+		if err != nil {
+			_ = backoff.Sleep(ctx, reportInterval) // the loop checks ctx
+		}
+		summary = cmp.Or(next, summary)
+	}
+	return summary
 }

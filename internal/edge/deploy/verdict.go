@@ -3,6 +3,7 @@ package deploy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/containerd/errdefs"
@@ -60,6 +61,10 @@ func WaitForRecord(
 	outcome, hasOwnFailure := Outcome{Warnings: warning.Texts(p.warned)}, false
 	for i, w := range p.waited {
 		outcome.HasCanaries = outcome.HasCanaries || rollout.HasCanaries(w.result)
+		if now := w.progress; err == nil && now.running < now.want && !rollout.HasCanaries(w.result) {
+			const text = "warning: service %s has only %d of %d tasks after its rollout: see `skep explain %[1]s`"
+			outcome.Warnings = append(outcome.Warnings, fmt.Sprintf(text, now.name, now.running, now.want))
+		}
 		hasOwnFailure = hasOwnFailure || w.failed && !p.ready[p.order[i]].skipped
 	}
 	if err != nil {

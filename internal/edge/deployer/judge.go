@@ -14,10 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/stackrollback"
 	"github.com/skep-dev/skep/internal/core/deployments"
-	"github.com/skep-dev/skep/internal/core/gitsource"
-	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -177,8 +174,13 @@ func (d Deployer) awaitRollouts(ctx context.Context, run *skepv1.Deployment) ver
 	return v
 }
 
-// conclude stores a verdict, and with it rolls back what the stack's git connection asks for.
-func (d Deployer) conclude(ctx context.Context, p phase, v verdict) error {
+// conclude stores a verdict. After a failure, it first rolls back.
+func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) {
+	if v.state == deployments.Failed {
+		if v, err = d.rollBack(ctx, p, v); err != nil {
+			return err
+		}
+	}
 	mask := variables.NewMask(variables.Records().Get(d.State.View(), p.stack).GetValues(), p.stack)
 	v.reason = mask.Text(v.reason)
 	if err := d.writeLog(ctx, p, mask.Text(v.log())); err != nil {
@@ -193,34 +195,12 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) error {
 	for _, text := range v.outcome.Warnings {
 		warnings = append(warnings, mask.Text(text))
 	}
-	var refusal error
-	end := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
-		if v.state == deployments.Failed && !v.outcome.IsFailureElsewhere && rollsBack(tx.Snapshot(), summary) {
-			if err := stackrollback.Undo(ctx, tx, summary, v.run, refusal); err != nil {
-				refusal = err
-				return err
-			}
-		}
-		state := v.state
-		summary.RolledBack = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
-		if len(summary.GetRolledBack()) > 0 {
-			state = deployments.RolledBack
-		}
+	return d.change(ctx, p, func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
 		summary.HasCanaries = v.outcome.HasCanaries
 		deployments.AddWarnings(summary, warnings)
-		deployments.End(tx, summary, state, v.reason)
+		deployments.End(tx, summary, v.state, v.reason)
 		return nil
-	}
-	err := d.change(ctx, p, end)
-	if refusal != nil {
-		return d.change(ctx, p, end)
-	}
-	return err
-}
-
-// rollsBack reports whether a failed deployment is of a commit, and its connection rolls those back.
-func rollsBack(s *store.Snapshot, d *skepv1.DeploymentSummary) bool {
-	return d.GetCommit() != nil && gitsource.Records().Get(s, d.GetStack()).GetRollsBack() && deployments.IsNewest(s, d)
+	})
 }
 
 // change edits the summary of a phase, and fails with errSettled if that phase has ended.

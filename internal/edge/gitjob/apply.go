@@ -40,7 +40,7 @@ func (j *job) apply(ctx context.Context) error {
 		return err
 	}
 	o := j.deployAndRecord(ctx, deployRequest{
-		source: r.GetSource(), fetched: f, accept: !r.GetHold(), summaryID: a.GetSummaryId(), except: j.order.GetLaterMigrations(),
+		source: r.GetSource(), fetched: f, accept: !r.GetHold(), summaryID: a.GetSummaryId(), except: j.order.GetSkippedJobs(),
 	})
 	if ctx.Err() != nil {
 		return ctx.Err()

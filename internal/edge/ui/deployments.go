@@ -187,7 +187,7 @@ func (v *view) outcomeNotice(d *skepv1.DeploymentSummary) []notice {
 		for _, name := range d.GetRolledBack() {
 			links = append(links, v.serviceLink(name))
 		}
-		n.Lines = append(n.Lines, append(cell{text("Rolled back: ")}, joined(", ", links)...))
+		n.Lines = append(n.Lines, append(cell{text(capitalized(deployments.RollbackLabel(d)) + ": ")}, joined(", ", links)...))
 	}
 	for _, kept := range d.GetKept() {
 		n.Lines = append(n.Lines, cell{text("Not rolled back: "), v.serviceLink(kept.GetName()), text(" (" + kept.GetReason() + ")")})

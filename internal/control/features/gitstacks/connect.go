@@ -41,7 +41,7 @@ func (o *Server) PutGit(ctx context.Context, req *skepv1.PutGitRequest) (*skepv1
 		if err := o.change(r, proto.CloneOf(source), req.GetToken()); err != nil {
 			return err
 		}
-		r.ServiceId = jobID
+		r.ServiceId, r.Requester = jobID, ""
 		if err := setSafeguards(tx.Snapshot(), r, req.RollsBack, req.Protect); err != nil {
 			return err
 		}

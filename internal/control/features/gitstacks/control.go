@@ -32,8 +32,12 @@ func (o *Server) ControlGit(ctx context.Context, req *skepv1.ControlGitRequest) 
 		} else if r == nil {
 			return notFound(stack)
 		}
+		syncs := r.GetSync()
 		if err := control(tx.Snapshot(), r, req); err != nil {
 			return err
+		}
+		if r.GetSync() != syncs && tx.Snapshot().Allows(feature.LevelSafeguards) {
+			r.Requester = wire.PrincipalOf(ctx).GetWho()
 		}
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})

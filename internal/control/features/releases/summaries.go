@@ -54,7 +54,10 @@ func (d *Deployments) ReportDeployment(ctx context.Context, req *skepv1.ReportDe
 	}
 	wait, cancel := context.WithTimeout(ctx, verdictWait)
 	defer cancel()
-	for index := d.state.View().Index(); req.GetAwaitVerdict() && summary.GetState() == deployments.Deploying; {
+	isPending := func() bool { // a client that reports its outcome does not wait for a rollback, which may take minutes
+		return summary.GetState() == deployments.Deploying && (len(summary.GetRolledBack()) == 0 || req.GetState() == unfinished.GetState())
+	}
+	for index := d.state.View().Index(); req.GetAwaitVerdict() && isPending(); {
 		if _, _, err := cursor.Next(wait); err != nil {
 			break
 		}
@@ -75,15 +78,22 @@ func (d *Deployments) report(
 			return err
 		}
 		var commit *skepv1.GitCommit
-		if _, err := gitsource.OfJob(tx.Snapshot(), req.GetStack(), person.GetTask()); err == nil {
+		connection, _ := gitsource.OfJob(tx.Snapshot(), req.GetStack(), person.GetTask()) // nil for any other caller
+		if connection != nil {
 			commit = proto.CloneOf(req.GetCommit())
 			gitsource.CleanCommit(commit)
 		}
 		if summary, err = deployments.AfterReport(tx, d.random, req, person.GetWho(), commit); err != nil {
 			return err
 		}
+		if connection != nil && deployments.SummaryOf(tx.Snapshot(), req.GetStack(), req.GetId()) == nil {
+			summary.AppliesVariables = gitsource.ApplyRequested(connection)
+			if summary.GetAppliesVariables() || gitsource.Requested(connection) {
+				summary.Requester = connection.GetRequester()
+			}
+		}
 		isUnjudged := summary.GetState() == deployments.Failed && summary.GetDeploymentId() == "" && commit != nil
-		if isUnjudged && gitsource.Records().Get(tx.Snapshot(), req.GetStack()).GetRollsBack() {
+		if isUnjudged && connection.GetRollsBack() {
 			summary.Kept = []*skepv1.KeptService{{Name: "all services", Reason: "the stack is too large for an automatic rollback"}}
 		}
 		d.Logs.Claim(summary, logErr)

@@ -113,7 +113,7 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 		return err
 	}
 	for _, name := range o.Except {
-		r.warn(warning.Note, "note: service "+name+" is not run again, because a later commit has changed it")
+		r.warn(warning.Note, "note: service "+name+" is not run again: jobs and migrations get the variables with the next commit")
 	}
 	for _, text := range r.stack.Notes {
 		r.warn(warning.Note, "note: "+text)

@@ -30,7 +30,8 @@ as in any update. The command fails if the image is no longer on any node or in 
 
 A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. Configs
 get their previous content; networks and secrets are unchanged. If the swarm rejects any part, nothing is
-changed.`,
+changed. A migration that the revisions have changed runs again in its earlier version; to avoid that, roll
+back single services.`,
 		Example: `  skep rollback shop_web --plan
   skep rollback shop_web 4
   skep rollback shop 2`,
