@@ -11,6 +11,7 @@ import (
 // NewProvider starts an identity provider on the host, and writes its CA certificate to a file.
 func (o *ExternalHost) NewProvider(t *testing.T, caFile string) *fakeidp.Provider {
 	t.Helper()
+	Run(t, "nsenter", "--net="+o.NetNS, "ip", "link", "set", "lo", "up") // for clients on the same host
 	var l net.Listener
 	err := InNetNS(o.NetNS, func() (err error) {
 		l, err = new(net.ListenConfig).Listen(t.Context(), "tcp", o.Addr.String()+":0")

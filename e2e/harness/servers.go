@@ -55,7 +55,8 @@ func (o *ExternalHost) StartOIDCProvider(t *testing.T, issuer, dir string, more 
 	server := filepath.Join(filepath.Dir(SkepBinary(t)), ".oidc-provider", "server.mjs")
 	stop = o.Start(t, "the provider", append([]string{"node", server, issuer, dir}, more...)...)
 	Eventually(t, time.Minute, "the provider listens", func() error {
-		_, err := Try(t, 10*time.Second, "nsenter", "--net="+o.NetNS, "curl", "-fsS", "--noproxy", "*", "--cacert", dir+"/cert.pem", issuer+"/jwks")
+		_, err := Try(t, 10*time.Second, "nsenter", "--net="+o.NetNS, "curl", "-fsS", "--noproxy", "*",
+			"--cacert", dir+"/cert.pem", issuer+"/jwks")
 		return err
 	})
 	return stop

@@ -41,8 +41,8 @@ func TestUIKeyIsNeverShared(t *testing.T) {
 		w.route("web", shop)
 		wantNewKey("the route")
 		w.remove("web")
-		for _, days := range []time.Duration{0, 60} {
-			w.pass(days * 24 * time.Hour)
+		for _, wait := range []time.Duration{0, 60 * 24 * time.Hour} {
+			w.pass(wait)
 			_, err := w.admin.ServeUI(w.t.Context(), &skepv1.ServeUIRequest{Ui: &skepv1.UISettings{Host: shop}})
 			if err == nil || !strings.Contains(err.Error(), "routing nodes have had the key") {
 				w.t.Fatalf("after %d days, the name of a former route gives %v", days, err)

@@ -186,7 +186,7 @@ func seal(d *skepv1.DeploymentSummary, log *skepv1.DeploymentLogFile) ([]byte, e
 		return nil, err
 	}
 	plain, err := proto.Marshal(log)
-	return aead.Seal(nil, nil, plain, nil), err
+	return aead.Seal(nil, nil, plain, nil), err //nolint:gosec // this cipher generates its nonces
 }
 
 func open(d *skepv1.DeploymentSummary, sealed []byte) (*skepv1.DeploymentLogFile, error) {

@@ -49,7 +49,8 @@ func Fail(tx *store.Tx, d *skepv1.Deployment, reason string) {
 	}
 }
 
-// Stop notes that a running deployment, which may be nil, is about to end without a verdict on its services. The first state stays.
+// Stop notes that a running deployment, which may be nil, is about to end without a verdict on its services. The first
+// state stays.
 func Stop(tx *store.Tx, d *skepv1.Deployment, state State) {
 	if d != nil && d.GetEnded() == nil && HasSummaries(tx.Snapshot()) {
 		d.Stopped = cmp.Or(d.GetStopped(), state)

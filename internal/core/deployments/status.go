@@ -1,7 +1,7 @@
 // Package deployments defines the records of the deployments that the leader runs, and how writes to services change
 // them. A stack has at most one record, which exists while its deployment runs and after it has failed. The results of its
-// last deployments are kept for a while. A summary covers the whole of a deployment, from before its build until the verdict
-// on its rollouts, and outlives that record.
+// last deployments are kept for a while. A summary covers the whole of a deployment, from before its build until the
+// verdict on its rollouts, and outlives that record.
 //
 // The package has no state. Running a deployment is left to edge/deployer.
 package deployments

@@ -19,8 +19,9 @@ import (
 // This file stores the summaries, which describe a deployment from before its build until its verdict.
 
 const (
-	// KeptSummaries is the number of summaries of each stack, and MaxSummaryBytes the size of each.
-	KeptSummaries   = 20
+	// KeptSummaries is the number of summaries of each stack.
+	KeptSummaries = 20
+	// MaxSummaryBytes bounds the size of each.
 	MaxSummaryBytes = 2 << 10
 	// maxWithoutServices bounds the stacks that have summaries and no services.
 	maxWithoutServices = 100

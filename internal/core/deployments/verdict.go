@@ -64,8 +64,8 @@ func CheckReport(req *skepv1.ReportDeploymentRequest) error {
 	return CheckMessage(req.GetMessage())
 }
 
-// AfterReport returns the summary as a report of a caller leaves it, without storing it. commit is nil unless the caller is
-// the stack's git job.
+// AfterReport returns the summary as a report of a caller leaves it, without storing it. commit is nil unless the
+// caller is the stack's git job.
 func AfterReport(
 	tx *store.Tx, random io.Reader, req *skepv1.ReportDeploymentRequest, who string, commit *skepv1.GitCommit,
 ) (*skepv1.DeploymentSummary, error) {
@@ -137,9 +137,10 @@ func Submit(tx *store.Tx, random io.Reader, id, who, message string, run *skepv1
 		return "", err
 	}
 	reopen(d, Deploying)
-	d.Joined = joined && (d.GetJoined() || slices.ContainsFunc(Summaries(tx.Snapshot(), run.GetStack()), func(other *skepv1.DeploymentSummary) bool {
+	hasStartedRun := func(other *skepv1.DeploymentSummary) bool {
 		return other.GetId() != id && other.GetDeploymentId() == run.GetId() && !other.GetJoined()
-	}))
+	}
+	d.Joined = joined && (d.GetJoined() || slices.ContainsFunc(Summaries(tx.Snapshot(), run.GetStack()), hasStartedRun))
 	d.DeploymentId, d.Message = run.GetId(), cmp.Or(message, d.GetMessage())
 	return id, putAsNewest(tx, random, d) // it may have been built for longer than a later one
 }

@@ -162,7 +162,9 @@ func Levels() []LevelSpec {
 		{Level: LevelStandby, Since: "0.30.0", Kinds: []string{model.StandbyKind}, Settings: []protoreflect.FullName{
 			"skep.v1.VolumeRecord.superseded_ids", "skep.v1.VolumeTransfer.standby", "skep.v1.VolumeTransfer.node_is_off",
 		}},
-		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{model.ProjectVolumeKind, model.ProviderSecretKind, model.DeploymentHistoryKind}, Settings: []protoreflect.FullName{
+		{Level: LevelSafeguards, Since: "1.1.0", Kinds: []string{
+			model.ProjectVolumeKind, model.ProviderSecretKind, model.DeploymentHistoryKind,
+		}, Settings: []protoreflect.FullName{
 			"skep.v1.GitSource.profiles", "skep.v1.GitRecord.hold", "skep.v1.GitRecord.accepted", "skep.v1.GitRecord.plan_request",
 			"skep.v1.GitStatus.warnings", "skep.v1.GitStatus.replaced", "skep.v1.GitStatus.blocked_by", "skep.v1.GitStatus.plan",
 			"skep.v1.PutGitRequest.pause", "skep.v1.ControlGitRequest.accept", "skep.v1.ControlGitRequest.plan", "skep.v1.ControlGitRequest.hold",

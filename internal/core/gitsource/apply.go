@@ -47,8 +47,8 @@ func ExpireApply(r *skepv1.GitRecord) {
 	}
 }
 
-// completeApply prepares an order for a request to apply the variables. It withdraws the commit if a user has replaced that
-// before the job has begun.
+// completeApply prepares an order for a request to apply the variables. It withdraws the commit if a user has replaced
+// that before the job has begun.
 func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
 	r := order.GetRecord()
 	if !ApplyRequested(r) {
@@ -60,7 +60,9 @@ func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
 	}
 	// The migrations of the running commit may be older than the schema.
 	for service := range s.ServicesOfStack(r.GetSource().GetStack()) {
-		if spec := service.GetSpec(); !serves(spec) && !workload.Scheduled(spec) && spec.GetAnnotations().GetLabels()[workload.RunLabel] == "" {
+		spec := service.GetSpec()
+		isCommand := spec.GetAnnotations().GetLabels()[workload.RunLabel] != "" // of skep run
+		if !serves(spec) && !workload.Scheduled(spec) && !isCommand {
 			order.SkippedJobs = append(order.SkippedJobs, model.NameOf(service))
 		}
 	}

@@ -34,8 +34,8 @@ func (e *evaluation) attachToDeployments(problems []*skepv1.Problem) []*skepv1.P
 	return problems
 }
 
-// failedDeployment returns the record of the deployment whose failure a problem reports. It is nil if there is none, or if that
-// deployment has not reached the leader or is not the last one that has.
+// failedDeployment returns the record of the deployment whose failure a problem reports. It is nil if there is none, or
+// if that deployment has not reached the leader or is not the last one that has.
 func (e *evaluation) failedDeployment(p *skepv1.Problem) *skepv1.DeploymentSummary {
 	if len(p.GetNames()) != 1 || p.GetCode() != problemcode.GitCommitFailed && p.GetCode() != problemcode.DeploymentFailed {
 		return nil
@@ -82,7 +82,8 @@ func (e *evaluation) attachToDeployment(problems []*skepv1.Problem, cause *skepv
 	})
 }
 
-// isCausedBy reports whether a problem is about the tasks or rollouts of services that a deployment was the last to change.
+// isCausedBy reports whether a problem is about the tasks or rollouts of services that a deployment was the last to
+// change.
 func (e *evaluation) isCausedBy(p *skepv1.Problem, d *skepv1.DeploymentSummary) bool {
 	began, ended := timeOf(d.GetStarted()), e.now
 	if d.GetEnded() != nil {

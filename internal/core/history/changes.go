@@ -34,7 +34,8 @@ func ChangesOf(s *store.Snapshot, stack string, revisions []uint64) (list []Chan
 	return list
 }
 
-// RolledBackFrom returns the names of the services whose changes in some stack revisions were rolled back automatically, sorted.
+// RolledBackFrom returns the names of the services whose changes in some stack revisions were rolled back
+// automatically, sorted.
 func RolledBackFrom(s *store.Snapshot, stack string, revisions []uint64) (names []string) {
 	_, record := stackRecord(s, stack)
 	for _, m := range record.GetMembers() {
@@ -47,7 +48,8 @@ func RolledBackFrom(s *store.Snapshot, stack string, revisions []uint64) (names 
 	return names
 }
 
-// RevisionOfDeployment returns the stack revision to which a transaction of the deployment with a digest has added, or zero.
+// RevisionOfDeployment returns the stack revision to which a transaction of the deployment with a digest has added, or
+// zero.
 func RevisionOfDeployment(tx *store.Tx, stack, digest string) uint64 {
 	resource, record := stackRecord(tx.Snapshot(), stack)
 	isChanged := slices.ContainsFunc(tx.Events(), func(e model.Event) bool {

@@ -68,7 +68,8 @@ const (
 	TrustKind = "skep.trust"
 	// SignaturesKind is the kind of the resources with the signatures of an image. Their names begin with it.
 	SignaturesKind = "skep.signatures"
-	// DeploymentHistoryKind is the kind of the resources with the summaries of a stack's deployments. Each is named KIND/STACK.
+	// DeploymentHistoryKind is the kind of the resources with the summaries of a stack's deployments. Each is named
+	// KIND/STACK.
 	DeploymentHistoryKind = "skep.deployment-history"
 	// ProviderKind is the kind of the resources that hold an identity provider. Each is named KIND/PROVIDER.
 	ProviderKind = "skep.sso-provider"

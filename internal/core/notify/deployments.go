@@ -104,8 +104,8 @@ func repeatsVerdict(s *store.Snapshot, p *skepv1.Problem) bool {
 	return !slices.ContainsFunc(p.GetNames(), isUnannounced)
 }
 
-// absorbed returns the problems that have become consequences of failed deployments. They are not news, but neither have they
-// ended.
+// absorbed returns the problems that have become consequences of failed deployments. They are not news, but neither
+// have they ended.
 func absorbed(problems []*skepv1.Problem) (list []Finding) {
 	for _, p := range problems {
 		if !isAboutDeployment(p.GetCode()) {

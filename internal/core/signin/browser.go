@@ -91,8 +91,8 @@ func matchingUsers(s *store.Snapshot, p *skepv1.IdentityProvider, t Token) ([]*s
 	case isAuditor:
 		return nil, denyf("auditors cannot use the web UI, because it shows logs and configs: use `skep login` instead")
 	}
-	return nil, t.explain(denyf("no user of this swarm matches your account. Send this message to an admin, who compares it with `skep user ls`. "+
-		"The provider has sent: %s", t.Claims.describe()))
+	return nil, t.explain(denyf("no user of this swarm matches your account. "+
+		"Send this message to an admin, who compares it with `skep user ls`. The provider has sent: %s", t.Claims.describe()))
 }
 
 // describe lists the claims that rules usually require, for the person they belong to.

@@ -114,7 +114,8 @@ type Deployment struct {
 	planned string
 	// supersedes is set if the plan found a deployment of the stack that the leader runs, or that failed there.
 	supersedes bool
-	// leaderDeploys is set if the plan found that the leader can run the deployment, and recordsMessage if it keeps its message.
+	// leaderDeploys is set if the plan found that the leader can run the deployment, and recordsMessage if it keeps its
+	// message.
 	leaderDeploys, recordsMessage bool
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error

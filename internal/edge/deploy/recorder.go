@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// reportInterval is the shortest time between two reports. heartbeatInterval is the longest: the leader gives up after a minute.
+	// reportInterval is the shortest time between two reports. heartbeatInterval is the longest: the leader gives up after
+	// a minute.
 	reportInterval    = 300 * time.Millisecond
 	heartbeatInterval = 10 * time.Second
 	// reportTimeout bounds one report, and the last one with its retries. An interrupted command gets interruptedTimeout.
@@ -178,8 +179,9 @@ func (r *Recorder) Progress(show Progress) Progress {
 	}
 }
 
-// Finish sends the rest of the log and the client's outcome, which counts only if the leader has not received the deployment.
-// With awaitVerdict, it waits briefly for the leader's own. It returns the summary, or nil if that is unknown.
+// Finish sends the rest of the log and the client's outcome, which counts only if the leader has not received the
+// deployment. With awaitVerdict, it waits briefly for the leader's own. It returns the summary, or nil if that is
+// unknown.
 func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason string, awaitVerdict bool) *skepv1.DeploymentSummary {
 	r.stop()
 	<-r.stopped

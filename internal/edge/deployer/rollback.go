@@ -16,8 +16,8 @@ import (
 
 // This file rolls back a failed deployment before its verdict, which says whether that has worked.
 
-// rollBack starts the rollbacks that the stack's git connection asks for, and waits for all automatic ones of a failed deployment.
-// It returns the verdict that follows. A later leader can repeat it.
+// rollBack starts the rollbacks that the stack's git connection asks for, and waits for all automatic ones of a failed
+// deployment. It returns the verdict that follows. A later leader can repeat it.
 func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, error) {
 	var refusal error
 	var names []string

@@ -46,8 +46,8 @@ func (j *job) check(ctx context.Context, onlyNew bool) error {
 	return ctx.Err()
 }
 
-// concludeOrphan takes the leader's verdict for an attempt that an earlier task of the job has left. Repeating that attempt
-// would undo a rollback.
+// concludeOrphan takes the leader's verdict for an attempt that an earlier task of the job has left. Repeating that
+// attempt would undo a rollback.
 func (j *job) concludeOrphan(ctx context.Context) {
 	status := j.status
 	if j.active != nil || status.GetState() != skepv1.GitStatus_DEPLOYING || j.isForced() {

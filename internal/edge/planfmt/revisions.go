@@ -7,8 +7,8 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 )
 
-// RevisionChanges lists the changes of a service's revision for a table. If the revision has a message, which says more than
-// a digest does, another digest of the same image is just a new image.
+// RevisionChanges lists the changes of a service's revision for a table. If the revision has a message, which says more
+// than a digest does, another digest of the same image is just a new image.
 func RevisionChanges(changes []*skepv1.SettingChange, message string) string {
 	return strings.Join(revisionChanges(changes, message), "; ")
 }

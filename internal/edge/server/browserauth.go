@@ -193,7 +193,8 @@ func awaitReplication(ctx context.Context, hasArrived func() bool) bool {
 
 // callLeader calls a method of the service People.
 func callLeader[Req, Resp any](
-	ctx context.Context, manager cluster.Manager, method func(skepv1.PeopleClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
+	ctx context.Context, manager cluster.Manager,
+	method func(skepv1.PeopleClient, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req,
 ) (resp Resp, _ error) {
 	leader, err := cluster.Client(manager, skepv1.NewPeopleClient)
 	if err != nil {

@@ -84,7 +84,9 @@ func (a *browserAuth) Finish(r *http.Request, attempt uigate.Attempt, had string
 	secret := rand.Text()
 	resp, err := callLeader(r.Context(), a.manager, skepv1.PeopleClient.FinishBrowserSignIn, &skepv1.FinishBrowserSignInRequest{
 		Provider: p.GetName(), Nonce: attempt.Nonce(), Session: users.LinkDigest(secret),
-		Code: &skepv1.AuthorizationCode{Code: strings.ToValidUTF8(query.Get("code"), "?"), Verifier: attempt.Verifier(), RedirectUri: redirectURI},
+		Code: &skepv1.AuthorizationCode{
+			Code: strings.ToValidUTF8(query.Get("code"), "?"), Verifier: attempt.Verifier(), RedirectUri: redirectURI,
+		},
 	})
 	if err != nil {
 		a.audit(r, audit.Record{Who: "anonymous", What: "sign in", Outcome: audit.Refused, Reason: err.Error()})

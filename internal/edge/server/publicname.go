@@ -157,8 +157,8 @@ func (p *publicName) certificate(hello *tls.ClientHelloInfo) *tls.Certificate {
 	return nil
 }
 
-// answeringChallenges answers the HTTP-01 challenges that a proxy has redirected to HTTPS, for any client. It serves nothing
-// else with the self-signed certificate, so that users do not learn to sign in past a warning.
+// answeringChallenges answers the HTTP-01 challenges that a proxy has redirected to HTTPS, for any client. It serves
+// nothing else with the self-signed certificate, so that users do not learn to sign in past a warning.
 func (p *publicName) answeringChallenges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch k := p.known.Load(); {

@@ -142,7 +142,7 @@ func TestDeploymentPages(t *testing.T) {
 
 func TestDeploymentList(t *testing.T) {
 	b := newShop(t)
-	for _, id := range strings.Fields("a b c d e f") {
+	for id := range strings.FieldsSeq("a b c d e f") {
 		b.putSummary(t, &skepv1.DeploymentSummary{Id: id, Message: "Release " + id, State: deployments.Deployed, Revision: 1})
 	}
 	wantTexts(t, b.page(t, "stack?name=shop"), "Release f", "Release b", "!Release a", "Show all 6", "!Deployment in progress")

@@ -63,7 +63,8 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 	return p, nil
 }
 
-// storedVariables returns those of a stack, or nil. Only a read for showing their values goes through the API, which audits it.
+// storedVariables returns those of a stack, or nil. Only a read for showing their values goes through the API, which
+// audits it.
 func (c *caller) storedVariables(ctx context.Context, stack string, showsValues bool) (*skepv1.StackVariables, error) {
 	if showsValues {
 		list, err := c.skep.ListVariables(ctx, stack)

@@ -50,8 +50,8 @@ type team struct {
 	next    http.Handler
 }
 
-// Team returns a gate for all users who have a link or, unless sso is nil, an identity provider. It keeps their sessions in
-// the cookie with a name. Web UI requests go to next.
+// Team returns a gate for all users who have a link or, unless sso is nil, an identity provider. It keeps their
+// sessions in the cookie with a name. Web UI requests go to next.
 func Team(cookie string, backend Backend, sso SSO, next http.Handler) http.Handler {
 	g := &team{cookie: cookie, backend: backend, sso: sso, next: next}
 	g.rules = rules{

@@ -110,7 +110,8 @@ func explainRedemption(p *skepv1.IdentityProvider, err error) error {
 }
 
 // VerifyWithUserInfo is like Verify, and adds the claims that the provider's UserInfo endpoint returns for an access token
-// that matches the ID token's at_hash. Otherwise, or if that endpoint fails, the token has only its own claims, and says so.
+// that matches the ID token's at_hash. Otherwise, or if that endpoint fails, the token has only its own claims, and
+// says so.
 func (v *Verifier) VerifyWithUserInfo(ctx context.Context, p *skepv1.IdentityProvider, raw, accessToken string,
 	now time.Time,
 ) (signin.Token, error) {

@@ -47,7 +47,8 @@ func isDigest(text string) bool {
 	return err == nil && len(sum) == 32
 }
 
-// OpenLink exchanges a link for a browser session. A link that has a session is revoked with it, unless the request keeps it.
+// OpenLink exchanges a link for a browser session. A link that has a session is revoked with it, unless the request
+// keeps it.
 func (o *Server) OpenLink(ctx context.Context, req *skepv1.OpenLinkRequest) (*skepv1.OpenLinkResponse, error) {
 	resp := new(skepv1.OpenLinkResponse)
 	err := o.state.Update(ctx, func(tx *store.Tx) error {

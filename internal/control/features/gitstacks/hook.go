@@ -62,8 +62,8 @@ func describeHook(s *store.Snapshot, r *skepv1.GitRecord) (*skepv1.SetGitHookRes
 		resp.Warnings = append(resp.Warnings, "the previous URL no longer works: replace it at the git host")
 	}
 	if certs.Source(certs.Read(s, host).Settings, host) != certs.ACME {
-		resp.Warnings = append(resp.Warnings,
-			fmt.Sprintf("the certificate of %s is from the swarm's local authority, which the git host must trust: see `skep https root`", host.Host))
+		resp.Warnings = append(resp.Warnings, fmt.Sprintf(
+			"the certificate of %s is from the swarm's local authority, which the git host must trust: see `skep https root`", host.Host))
 	}
 	if r.GetPaused() {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the stack is paused, so a push deploys nothing until `skep git resume %s`", stack))
@@ -71,8 +71,8 @@ func describeHook(s *store.Snapshot, r *skepv1.GitRecord) (*skepv1.SetGitHookRes
 	return resp, nil
 }
 
-// WakeGit has the job of a stack check its branch. Within gitsource.WakeInterval of the previous check, it returns at once, and
-// the check follows at the end of that interval.
+// WakeGit has the job of a stack check its branch. Within gitsource.WakeInterval of the previous check, it returns at
+// once, and the check follows at the end of that interval.
 func (o *Server) WakeGit(ctx context.Context, req *skepv1.WakeGitRequest) (*skepv1.WakeGitResponse, error) {
 	r := gitsource.Records().Get(o.state.Unscoped().View(), req.GetStack())
 	if !gitsource.HasHook(r, req.GetDigest()) {

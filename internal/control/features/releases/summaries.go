@@ -146,7 +146,8 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 	summary := deployments.SummaryOf(s, req.GetStack(), req.GetId())
 	if summary == nil {
 		return nil, wire.ToStatus(model.Errorf(model.NotFound,
-			"stack %s has no deployment %.40q: `skep deployments %[1]s` lists the last %[3]d", req.GetStack(), req.GetId(), deployments.KeptSummaries))
+			"stack %s has no deployment %.40q: `skep deployments %[1]s` lists the last %[3]d",
+			req.GetStack(), req.GetId(), deployments.KeptSummaries))
 	}
 	resp := &skepv1.GetDeploymentLogResponse{Summary: deployments.Public(summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
 	if summary.GetLogNodeId() == "" {

@@ -45,8 +45,8 @@ func (r *deployRun) withRecording(ctx context.Context, o deploy.Options) deploy.
 	return o
 }
 
-// finishRecording reports the command's error, which may be nil. It returns that error with what the leader has made of the
-// deployment, so that a command that waits never succeeds against the summary.
+// finishRecording reports the command's error, which may be nil. It returns that error with what the leader has made of
+// the deployment, so that a command that waits never succeeds against the summary.
 func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 	if r.recorder == nil {
 		return err

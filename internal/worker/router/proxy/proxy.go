@@ -74,7 +74,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	p.clients.closeAll()
 	p.Update(Update{Complete: true}) // closes the pooled connections
 	if ctx.Err() != nil {
-		return nil
+		return nil //nolint:nilerr // the listeners fail because they were closed
 	}
 	return err
 }

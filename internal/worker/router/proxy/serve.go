@@ -36,7 +36,8 @@ type exchange struct {
 	upload  *upload // nil for a request without a body
 	// shortBody is the whole upload, if it was read in advance.
 	shortBody []byte
-	// out and url are the request of the first attempt, and cancel ends the current attempt. They are here to save allocations.
+	// out and url are the request of the first attempt, and cancel ends the current attempt. They are here to save
+	// allocations.
 	out    http.Request
 	url    url.URL
 	cancel context.CancelCauseFunc
