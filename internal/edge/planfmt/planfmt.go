@@ -89,23 +89,6 @@ func ShortDigests(text string) string {
 	return regexp.MustCompile(`(@sha256:[0-9a-f]{12})[0-9a-f]{52}`).ReplaceAllString(text, "$1")
 }
 
-// Steps summarizes what steps did: "shop_web: image: app:1 → app:2; remove shop_db".
-func Steps(steps []*skepv1.PlannedStep) string {
-	texts := make([]string, 0, len(steps))
-	for _, s := range steps {
-		text := s.GetAction() + " " + s.GetName()
-		if len(s.GetChanges()) > 0 {
-			var changes []string
-			for _, c := range s.GetChanges() {
-				changes = append(changes, Change(c))
-			}
-			text = s.GetName() + ": " + strings.Join(changes, ", ")
-		}
-		texts = append(texts, text)
-	}
-	return strings.Join(texts, "; ")
-}
-
 // Refused reports whether the swarm refuses a part of a plan. Then nothing of it is done.
 func Refused(plan *skepv1.StackPlan) bool {
 	return slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetAction() == specdiff.PlanRefuse })
