@@ -97,7 +97,9 @@ func TestRecordsOfFailedRollback(t *testing.T) {
 	f.Sh(t, "skep allow builds --stack shop; skep git add shop --every 24h "+url+credentials)
 	commit := f.Push(t, "Crash", "release", "2")
 	f.WantFailure(t, "skep git sync shop", "the rollback has not succeeded: shop_web")
-	f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_FAILED)
+	if d := f.awaitVerdict(t, "shop", commit, skepv1.DeploymentSummary_FAILED); !strings.Contains(d.GetError(), "the rollback is paused") {
+		t.Errorf("got the error %q", d.GetError())
+	}
 	f.Want(t, "skep deployments shop | grep Crash", "root (skep)")
 }
 

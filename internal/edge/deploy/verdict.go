@@ -74,6 +74,11 @@ func WaitForRecord(
 	return outcome, p.checkRoutes(ctx)
 }
 
+// WaitOnLeader is Wait with the leader's in-process clients.
+func WaitOnLeader(ctx context.Context, docker *client.Client, skep *skepclient.Client, ids []string) error {
+	return follow(ctx, &feed{docker: docker, skep: skep}, watchesOf(ids, verdict), func([]string) {})
+}
+
 // checkRoutes returns Routes.Refusal for services of which only the names are known.
 func (p *Deployment) checkRoutes(ctx context.Context) error {
 	routed, _ := p.docker.ServiceList(ctx, client.ServiceListOptions{ // as in RoutesOf

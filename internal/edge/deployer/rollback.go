@@ -54,7 +54,7 @@ func rollsBack(s *store.Snapshot, d *skepv1.DeploymentSummary) bool {
 }
 
 func (d Deployer) awaitRollbacks(ctx context.Context, run *skepv1.Deployment, names []string) error {
-	docker, _, err := d.clients(run)
+	docker, skep, err := d.clients(run)
 	if err != nil {
 		return err
 	}
@@ -71,5 +71,5 @@ func (d Deployer) awaitRollbacks(ctx context.Context, run *skepv1.Deployment, na
 	}
 	ctx, cancel := context.WithTimeout(ctx, run.GetOptions().GetTimeout().AsDuration())
 	defer cancel()
-	return deploy.Wait(ctx, docker, ids, func([]string) {})
+	return deploy.WaitOnLeader(ctx, docker, skep, ids)
 }
