@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/url"
@@ -126,12 +127,15 @@ func absorbed(problems []*skepv1.Problem) (list []Finding) {
 
 // isOfDeployment reports whether a rollout is an automatic rollback that the verdict of a deployment covers.
 func isOfDeployment(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) bool {
-	at := r.GetStarted().AsTime()
+	started := cmp.Or(r.GetStarted(), service.GetMeta().GetUpdatedAt())
+	return r.GetKind() == rollout.AutomaticRollback && isDuringDeployment(s, service, started.AsTime())
+}
+
+// isDuringDeployment reports whether a deployment was changing a service's stack at a time.
+func isDuringDeployment(s *store.Snapshot, service *api.Service, at time.Time) bool {
 	covers := func(d *skepv1.DeploymentSummary) bool {
 		isDuring := !at.Before(d.GetStarted().AsTime()) && (d.GetEnded() == nil || !at.After(d.GetEnded().AsTime()))
-		isDuring = isDuring || r.GetStarted() == nil && d.GetEnded() == nil
 		return d.GetRevision() != 0 && isDuring
 	}
-	stack := stackname.FromLabel(service.GetSpec().GetAnnotations())
-	return r.GetKind() == rollout.AutomaticRollback && slices.ContainsFunc(deployments.Summaries(s, stack), covers)
+	return slices.ContainsFunc(deployments.Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations())), covers)
 }
