@@ -53,9 +53,14 @@ func (g *giteaForge) addHook(t *testing.T, output string) string {
 	const prefix = "https://" + hookHost + "/hook/"
 	_, rest, _ := strings.Cut(output, prefix)
 	url := prefix + strings.Fields(rest)[0]
+	g.registerHook(t, url)
+	return url
+}
+
+func (g *giteaForge) registerHook(t *testing.T, url string) {
+	t.Helper()
 	g.gitea.Post(t, "/repos/alice/shop/hooks",
 		fmt.Sprintf(`{"type": "gitea", "active": true, "events": ["push"], "config": {"url": %q, "content_type": "json"}}`, url))
-	return url
 }
 
 // deployments returns the records of a stack, the newest first.

@@ -26,6 +26,7 @@ func TestBenchPush(t *testing.T) {
 	g.Sh(t, strings.Replace(g.Commands(t, "examples/webapp/README.md", "Deploying"), "skep deploy --wait",
 		"skep allow builds --stack webapp; skep git add webapp "+g.source, 1))
 	g.addHook(t, g.Sh(t, "skep ui serve --hooks-only "+hookHost+"; skep git hook webapp"))
+	deliveries := g.observeHooks(t)
 	w.WantPage(t, home, `"release":"1"`)
 	figures := map[string][]time.Duration{}
 	for round := range rounds {
@@ -40,12 +41,15 @@ func TestBenchPush(t *testing.T) {
 		commit, pushed := g.push(t, "Release "+release)
 		served := lastOtherResponse(t, w.Client(t), home, `"release":"`+release+`"`).Sub(pushed)
 		d := g.awaitVerdict(t, "webapp", commit, skepv1.DeploymentSummary_DEPLOYED)
+		delivered := <-deliveries
 		events := g.containerEvents(t, pushed)
 		starts := events.between("webapp_web", "start", "health_status: healthy")
 		migration := events.between("webapp_migrate", "start", "die")
 		for name, value := range map[string]time.Duration{
 			"push to the start of the deployment": d.GetStarted().AsTime().Sub(pushed), "push to all replicas": served,
-			"build alone": build, "starts of the replicas": starts, "migration": migration,
+			"push to Gitea's request": delivered.Sub(pushed), "request to the start of the deployment": d.GetStarted().AsTime().Sub(delivered),
+			"push to the first container": events[0].after,
+			"build alone":                 build, "starts of the replicas": starts, "migration": migration,
 			"above the build and the starts": served - build - starts, "above those and the migration": served - build - starts - migration,
 		} {
 			figures[name] = append(figures[name], value)
@@ -56,6 +60,16 @@ func TestBenchPush(t *testing.T) {
 		slices.Sort(values)
 		t.Logf("%s: median %.2f s, from %.2f to %.2f", name, values[rounds/2].Seconds(), values[0].Seconds(), values[rounds-1].Seconds())
 	}
+}
+
+// observeHooks adds a second webhook, and returns the times of its requests.
+func (g *giteaForge) observeHooks(t *testing.T) <-chan time.Time {
+	t.Helper()
+	times := make(chan time.Time, 100)
+	server := g.Listen(t, func(http.ResponseWriter, *http.Request) { times <- time.Now() })
+	server.Start()
+	g.registerHook(t, server.URL)
+	return times
 }
 
 // lastOtherResponse returns when a page last lacked a text, once it has had it for three seconds.
