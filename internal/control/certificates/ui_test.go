@@ -45,7 +45,7 @@ func TestUIKeyIsNeverShared(t *testing.T) {
 			w.pass(wait)
 			_, err := w.admin.ServeUI(w.t.Context(), &skepv1.ServeUIRequest{Ui: &skepv1.UISettings{Host: shop}})
 			if err == nil || !strings.Contains(err.Error(), "routing nodes have had the key") {
-				w.t.Fatalf("after %d days, the name of a former route gives %v", days, err)
+				w.t.Fatalf("after %s, the name of a former route gives %v", wait, err)
 			}
 		}
 		w.pass(32 * 24 * time.Hour)

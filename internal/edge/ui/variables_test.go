@@ -1,6 +1,7 @@
 package ui_test
 
 import (
+	"crypto/rand"
 	"net/http"
 	"net/url"
 	"testing"
@@ -9,28 +10,36 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // serveVariables serves some variables of the stack shop. It returns a form for them, and the last request to change
 // them.
-func (b *bench) serveVariables() (url.Values, *skepv1.SetVariablesRequest) {
+func (b *bench) serveVariables(t *testing.T) (url.Values, *skepv1.SetVariablesRequest) {
+	t.Helper()
 	stored := &skepv1.StackVariables{
 		Stack: "shop", Values: map[string]string{"KEY": "hunter2\nmore", "MODE": "slow", "OLD": "1"},
 		Authors: map[string]*skepv1.VariableAuthor{"KEY": {User: "root", Admin: true}, "MODE": {User: "olga"}},
 	}
+	form := url.Values{"action": {"variables"}, "stack": {"shop"}}
+	b.change(t, func(tx *store.Tx) error { return variables.Records().Put(tx, rand.Reader, "shop", stored) })
 	b.serve("GET /skep/v1/variables", nil, func(*http.Request) (proto.Message, error) {
+		if form.Get("button") != "values" {
+			t.Error("a plan that shows no values is audited as a read of them")
+		}
 		return &skepv1.ListVariablesResponse{Stacks: []*skepv1.StackVariables{stored}}, nil
 	})
 	req := new(skepv1.SetVariablesRequest)
 	b.serve("POST /skep/v1/variables/{name}", req, func(*http.Request) (proto.Message, error) {
 		return &skepv1.SetVariablesResponse{Changed: true}, nil
 	})
-	return url.Values{"action": {"variables"}, "stack": {"shop"}}, req
+	return form, req
 }
 
 func TestVariablesDialog(t *testing.T) {
 	b := newShop(t)
-	form, sent := b.serveVariables()
+	form, sent := b.serveVariables(t)
 	wantTexts(t, b.plan(t, form), "KEY=(hidden)", "!hunter2", "MODE (olga)", "Show values", "!plan-apply")
 	for text, want := range map[string]string{
 		"KEY":              "has no value",
@@ -62,7 +71,7 @@ func TestSaveAndApply(t *testing.T) {
 	control := b.serveControl(func() {
 		b.putSummary(t, &skepv1.DeploymentSummary{Id: "again", Attempt: "first", Commit: commit, State: deployments.Preparing})
 	})
-	form, sent := b.serveVariables()
+	form, sent := b.serveVariables(t)
 	b.plan(t, form)
 	form.Set("variables", "KEY=(hidden)\nMODE=fast\nOLD=(hidden)\n")
 	wantTexts(t, b.plan(t, form), ">Save and apply<", ">Save<", "3f2a91c Add search", "skep env apply shop")
