@@ -39,7 +39,7 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	if err != nil || len(names) == 0 {
 		return v, err
 	}
-	switch err := d.awaitRollbacks(ctx, v.run, names); deploy.StateOf(err) { //nolint:exhaustive // the others are failures
+	switch err := d.awaitRollbacks(ctx, v.run, names); deploy.StateOf(err) {
 	case deployments.Deployed, deployments.Replaced:
 		v.state = deployments.RolledBack
 	default:
