@@ -124,7 +124,7 @@ func printHeadlines(w io.Writer, rows []row) error {
 			return fmt.Errorf("the results have no row %q", h.row)
 		}
 		unit, _, _ := strings.Cut(rows[i].Unit, " ") // the headline names the ratio's baseline
-		if rows[i].Unit == "% of a core" {
+		if rows[i].Unit == "% of a core" || rows[i].Unit == "round trips" {
 			unit = rows[i].Unit
 		}
 		limit := ""

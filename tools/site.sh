@@ -9,7 +9,7 @@ trap 'rm -rf "$work"' EXIT
 
 # The pages link to each other and to the examples by their paths in the repository, so the site keeps those.
 mkdir "$work/docs"
-git ls-files -z --cached --others --exclude-standard docs examples ':(glob)*.md' e2e/README.md tools/prerequisites.txt .ci/skips.txt LICENSE | xargs -0 cp --parents -t "$work/docs"
+git ls-files -z --cached --others --exclude-standard docs examples ':(glob)*.md' 'bench/*.md' e2e/README.md tools/prerequisites.txt .ci/skips.txt LICENSE | xargs -0 cp --parents -t "$work/docs"
 mv "$work/docs/.ci" "$work/docs/ci" # MkDocs leaves out hidden directories
 sed -i 's|\.ci/skips.txt)|ci/skips.txt)|' "$work"/docs/{CONTRIBUTING.md,e2e/README.md}
 
