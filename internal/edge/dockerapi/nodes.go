@@ -21,7 +21,7 @@ func (a *API) nodeRoutes() []httpapi.Route {
 	return []httpapi.Route{
 		{Pattern: "GET /nodes", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(listNodes)},
 		{Pattern: "GET /nodes/{id}", Role: users.Viewer, Auditors: true, Discovery: true, Scope: httpapi.Filtered, Handler: a.onLeader(getNode)},
-		{Pattern: "POST /nodes/{id}/update", Role: users.Admin, Summary: "updated node", Handler: a.onLeader(updateNode)},
+		{Pattern: "POST /nodes/{id}/update", Role: users.Admin, Summary: "updated node", Handler: a.onLeader(a.updateNode)},
 		{Pattern: "DELETE /nodes/{id}", Role: users.Admin, Summary: "removed node", Handler: a.onLeader(removeNode)},
 	}
 }
@@ -63,7 +63,7 @@ func getNode(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r 
 	return httpapi.WriteJSON(w, http.StatusOK, convert.DockerNode(n))
 }
 
-func updateNode(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
+func (a *API) updateNode(ctx context.Context, c api.ControlClient, w http.ResponseWriter, r *http.Request) error {
 	var spec swarm.NodeSpec
 	if err := httpapi.ReadJSON(w, r, &spec); err != nil {
 		return err
@@ -82,6 +82,9 @@ func updateNode(ctx context.Context, c api.ControlClient, w http.ResponseWriter,
 	}
 	auditChange(r, n.GetSpec(), stored)
 	_, err = c.UpdateNode(ctx, &api.UpdateNodeRequest{NodeId: n.GetId(), NodeVersion: version, Spec: stored})
+	if n.GetId() == a.swarm.Status().NodeID && stored.GetDesiredRole() == api.NodeRole_WORKER {
+		return a.confirmOwnDemotion(ctx, err)
+	}
 	return err
 }
 

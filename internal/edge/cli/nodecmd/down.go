@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/platform/process"
 	"github.com/skep-dev/skep/internal/platform/programs"
 )
@@ -191,12 +192,15 @@ func leaveSwarm(ctx context.Context, a *cmdutil.App, i installation) error {
 
 // demote makes this manager a worker and waits until it is one.
 func demote(ctx context.Context, c *client.Client, id string) error {
-	n, err := c.NodeInspect(ctx, id, client.NodeInspectOptions{})
-	if err != nil {
-		return fmt.Errorf("demote this manager: %w", err)
-	}
-	n.Node.Spec.Role = swarm.NodeRoleWorker
-	if _, err := c.NodeUpdate(ctx, id, client.NodeUpdateOptions{Version: n.Node.Version, Spec: n.Node.Spec}); err != nil {
+	if err := deploy.RetryConflict(ctx, func() error {
+		n, err := c.NodeInspect(ctx, id, client.NodeInspectOptions{})
+		if err != nil {
+			return err
+		}
+		n.Node.Spec.Role = swarm.NodeRoleWorker
+		_, err = c.NodeUpdate(ctx, id, client.NodeUpdateOptions{Version: n.Node.Version, Spec: n.Node.Spec})
+		return err
+	}); err != nil {
 		return fmt.Errorf("demote this manager: %w", err)
 	}
 	for {
