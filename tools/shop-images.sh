@@ -79,10 +79,11 @@ mkdir -p postgres/usr/local/bin owned/var/{lib/postgresql/data,run/postgresql}
 chmod 0700 owned/var/lib/postgresql/data
 cat >postgres/usr/local/bin/entrypoint <<'END'
 #!/bin/sh
-# Initializes an empty data directory from POSTGRES_PASSWORD_FILE, POSTGRES_DB and /docker-entrypoint-initdb.d, and runs the command.
+# Initializes an empty data directory from POSTGRES_PASSWORD or its _FILE, POSTGRES_DB and /docker-entrypoint-initdb.d, and runs the command.
 set -eu
 if [ "$1" = postgres ] && [ ! -s "$PGDATA/PG_VERSION" ]; then
-	initdb --username=postgres --pwfile="$POSTGRES_PASSWORD_FILE" --auth-local=trust --auth-host=scram-sha-256 \
+	password=${POSTGRES_PASSWORD:-$(cat "$POSTGRES_PASSWORD_FILE")}
+	printf '%s\n' "$password" | initdb --username=postgres --pwfile=/dev/stdin --auth-local=trust --auth-host=scram-sha-256 \
 		--encoding=UTF8 --locale=C --no-instructions
 	echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
 	echo "listen_addresses = '*'" >>"$PGDATA/postgresql.conf"
