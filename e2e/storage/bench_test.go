@@ -22,7 +22,7 @@ import (
 	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// The test in this file measures the figures of `make bench-storage`. docs/benchmarks.md describes the method.
+// The test in this file measures the figures of `make bench-storage`. bench/features.md describes the method.
 
 // benchWriter notes the time 20 times a second, and changes the beginning of each large file.
 const benchWriter = `trap exit TERM

@@ -25,7 +25,7 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime/fake"
 )
 
-// The tests in this file measure the figures of `make bench-workloads`. docs/benchmarks.md describes the method.
+// The tests in this file measure the figures of `make bench-workloads`. bench/features.md describes the method.
 
 func skipUnlessBench(t *testing.T) {
 	t.Helper()

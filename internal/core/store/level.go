@@ -77,7 +77,7 @@ func (tx *Tx) checkKind(o model.Object) error {
 	needed, ok := feature.KindLevel(kind)
 	switch {
 	case !ok:
-		return model.Errorf(model.Internal, "resources of kind %s belong to no level: add the kind to Levels in core/model", kind)
+		return model.Errorf(model.Internal, "resources of kind %s belong to no level: add the kind to Levels in core/feature", kind)
 	case !tx.Snapshot().Allows(needed):
 		return model.Errorf(model.Precondition, "not all managers know resources of kind %s: upgrade those that `skep status` names", kind)
 	default:
