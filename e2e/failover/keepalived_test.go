@@ -65,8 +65,45 @@ func TestKeepalived(t *testing.T) {
 			t.FailNow()
 		}
 	}
+	if !t.Run("Collision", func(t *testing.T) {
+		// A node that forwards the client's packets to the winner would hide that the client has the wrong MAC address.
+		nft(t, s, "m1", "table ip firewall { chain forward { type filter hook forward priority 0; ip daddr "+address+" drop; }; }")
+		// The node with the highest IP address wins. A periodic announcement may hide one collision, but not three in a row.
+		for _, node := range []string{"m3", "m1", "m1", "m1"} {
+			began := time.Now()
+			collide(t, s, node, address)
+			if holder := wantHolders(t, s, address, 1)[0]; holder != "m3" {
+				t.Fatalf("%s has won the address", holder)
+			}
+			wantSuccesses(t, successes)
+			wantGapWithin(t, 2*time.Second, began, successes()) // no failure has to be detected first
+		}
+	}) {
+		e.Sh(t, "skep logs entry")
+	}
 	e.Follow(t, "Removing")
 	wantHolders(t, s, address, 0)
+}
+
+// collide makes a node hold the address beside another. It then receives the other's advertisement before one of its own
+// gets through. If it yields, it has sent the last announcement, as can happen when two nodes take over at the same moment.
+func collide(t *testing.T, s *harness.Swarm, node, address string) {
+	t.Helper()
+	nft(t, s, node, `table ip collision {
+		set received { type ipv4_addr; flags dynamic; }
+		chain deaf { type filter hook input priority 0; ip protocol 112 drop; }
+		chain input { type filter hook input priority 1; ip protocol 112 add @received { ip daddr }; }
+		chain output { type filter hook output priority 0; ip protocol 112 ip daddr != @received drop; }
+	}`)
+	defer nft(t, s, node, "delete table ip collision")
+	wantHolders(t, s, address, 2)
+	nft(t, s, node, "flush chain ip collision deaf")
+	wantHolders(t, s, address, 1)
+}
+
+func nft(t *testing.T, s *harness.Swarm, node, script string) {
+	t.Helper()
+	harness.Run(t, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, node, "nft", script)
 }
 
 // hangRouter suspends a node's router, which the daemon notices later than the address must move.
