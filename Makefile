@@ -199,8 +199,9 @@ full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## upgrades to each featu
 full-v1: deps-full-upgrade build buildkit $(BIN)/gotestsum ## an upgrade from 1.0.0, with scenarios for what has changed since (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV1$$' ./e2e/upgrade
 
-full-compat: deps-full-compat e2e-programs ## third-party clients, compose keys, and the test suites of Docker Engine and docker-py (root)
+full-compat: deps-full-compat e2e-programs $(BIN)/dockerfile-frontend ## third-party clients, compose keys, Dockerfile frontends, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose
+	SKEP_FULL=1 $(E2ETEST) -run '^TestExternalFrontend$$' ./e2e/images
 	SKEP_FULL=1 $(E2ETEST) ./e2e/compat
 
 full-https: deps-full-https e2e-programs $(BIN)/oauth2proxy ## the HTTPS router under load and failures, and each method of obtaining a certificate (root)
@@ -403,6 +404,10 @@ $(BIN)/pebble: tools/pebble/go.mod
 $(BIN)/oauth2proxy: tools/oauth2-proxy/go.mod
 	@mkdir -p $(BIN)
 	cd tools/oauth2-proxy && $(GOBUILD) -o ../../$(BIN)/oauth2proxy github.com/oauth2-proxy/oauth2-proxy/v7
+
+$(BIN)/dockerfile-frontend: buildkit/go.mod
+	@mkdir -p $(BIN)
+	cd buildkit && $(GOBUILD) -ldflags "-s -w" -o "$(abspath $@)" github.com/moby/buildkit/frontend/dockerfile/cmd/dockerfile-frontend
 
 $(BIN)/gotestsum: tools/gotestsum/go.mod
 	@mkdir -p $(BIN)

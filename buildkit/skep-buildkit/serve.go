@@ -78,7 +78,7 @@ func newServer(ctx context.Context, cfg *config) (*server, error) {
 	s.control, err = control.NewController(control.Opt{
 		SessionManager: s.sessions, WorkerController: workers,
 		Frontends: map[string]frontend.Frontend{
-			"dockerfile.v0": forwarder.NewGatewayForwarder(workers.Infos(), dockerfile.Build), "gateway.v0": images,
+			"dockerfile.v0": forwarder.NewGatewayForwarder(workers.Infos(), dockerfile.Build), "gateway.v0": externalFrontend{images},
 		},
 		ResolveCacheExporterFuncs: map[string]remotecache.ResolveCacheExporterFunc{
 			"registry": registry.ResolveCacheExporterFunc(s.sessions, d.registry), "local": local.ResolveCacheExporterFunc(s.sessions),

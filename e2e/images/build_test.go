@@ -35,16 +35,8 @@ import (
 func builds(t *testing.T) (d *harness.Daemon, client string) {
 	t.Helper()
 	d = harness.NewDaemon(t)
-	for _, program := range []string{"skep-buildkit", "buildkit-testclient"} {
-		path, err := filepath.Abs("../../bin/" + program)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := os.Stat(path); err != nil {
-			t.Skipf("bin/%s is not built: make e2e builds it", program)
-		}
-		client = path
-	}
+	builtProgram(t, "skep-buildkit")
+	client = builtProgram(t, "buildkit-testclient")
 	d.Start(t)
 	d.Docker(t, "load", "-i", harness.Images(t))
 	return d, client

@@ -124,7 +124,8 @@ func explainBuild(err error) error {
 	case errdefs.IsPermissionDenied(err):
 		return fmt.Errorf("%w\nnothing was deployed: push the image to a registry and name it with the key image, "+
 			"or use --no-build if an admin has built it", err)
-	case err != nil && strings.Contains(err.Error(), "failed to resolve source metadata"):
+	case err != nil && strings.Contains(err.Error(), "failed to resolve source metadata") &&
+		!strings.Contains(err.Error(), "cannot pull the Dockerfile frontend"): // the builder has added the next step to that
 		return fmt.Errorf("%w\nnothing was deployed: a base image must be in a registry, or on the manager that builds. "+
 			"For git, that is the leader. A private one needs `docker login`, or for git `skep registry login`", err)
 	case err != nil:
