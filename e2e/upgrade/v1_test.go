@@ -26,6 +26,7 @@ func TestFromV1(t *testing.T) {
 	checkout := newDamagedCheckout(t, u)
 	secretVariable := newFirstSecretVariable(t, u)
 	scenarios := []v1Scenario{
+		newOldApplications(t, u, checkout.Host), // first, so that it sees the status before others cause problems
 		newOldConnection(t, u, checkout.Host), checkout, newRenamedVolumes(t, u), newStateBackups(t, u),
 		newFirstGrant(t, u), newOldProjectFiles(t, u), newOldVariables(t, u), secretVariable,
 		newOldTokenURL(t, u, checkout.Host), newOldBranch(t, u, checkout.Host),

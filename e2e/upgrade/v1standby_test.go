@@ -26,17 +26,17 @@ func newOldStandby(t *testing.T, u *upgrade) oldStandby {
 		u.Docker(t, "m1", strings.Fields("service update -d --no-resolve-image --label-add skep.standby=5s --constraint-rm node.role==worker "+
 			"--constraint-add node.hostname!=m3 --constraint-add node.hostname!="+other+" "+service)...)
 	}
-	s.wantRounds(t)
+	wantRounds(t, u, "unverified", "verified")
 	return s
 }
 
-// wantRounds waits until both services have a copy that is newer than the call.
-func (s oldStandby) wantRounds(t *testing.T) {
+// wantRounds waits until services have a standby copy that is newer than the call.
+func wantRounds(t *testing.T, u *upgrade, services ...string) {
 	t.Helper()
 	since := time.Now()
-	for _, service := range []string{"unverified", "verified"} {
+	for _, service := range services {
 		harness.Eventually(t, time.Minute, service+" has a new standby copy", func() error {
-			out, err := s.u.Skep(t, "m1", "explain", service)
+			out, err := u.Skep(t, "m1", "explain", service)
 			if found := standbyTime.FindStringSubmatch(out); found != nil {
 				if at, _ := time.Parse(time.RFC3339, found[1]); at.After(since) {
 					return nil
@@ -49,7 +49,7 @@ func (s oldStandby) wantRounds(t *testing.T) {
 
 // mixed checks that rounds continue between old and new nodes.
 func (s oldStandby) mixed(t *testing.T) {
-	s.wantRounds(t)
+	wantRounds(t, s.u, "unverified", "verified")
 	// Rounds do not resume while a standalone container mounts the volume, so m2 keeps the seal of the old program.
 	s.u.Docker(t, "w1", "create", "-v", "unverified:/data", testimage.V1)
 }
