@@ -61,14 +61,14 @@ func partnerNote(prefix string, partners []affinity.Partner) []string {
 
 // canaryNotes explains the tasks that run beside the others during a release, and what ends that.
 func canaryNotes(s *store.Snapshot, service *api.Service) []string {
-	var canaries, standby []string
+	var canaries, inactive []string
 	for t := range s.TasksByService(service.GetId()) {
 		switch {
 		case t.GetDesiredState() > api.TaskState_RUNNING:
 		case workload.IsCanary(t):
 			canaries = append(canaries, model.TaskName(t))
-		case workload.Standby(t):
-			standby = append(standby, model.TaskName(t))
+		case workload.Inactive(t):
+			inactive = append(inactive, model.TaskName(t))
 		}
 	}
 	var list []string
@@ -77,10 +77,10 @@ func canaryNotes(s *store.Snapshot, service *api.Service) []string {
 		list = append(list, fmt.Sprintf("canaries: %s; `skep promote %s` continues the update, and `skep rollback %[2]s` removes them",
 			health.FewOf(canaries), name))
 	}
-	if len(standby) > 0 {
+	if len(inactive) > 0 {
 		list = append(list, fmt.Sprintf(
 			"the old tasks run without traffic for five minutes after the switch: %s; `skep rollback %s` switches back",
-			health.FewOf(standby), name))
+			health.FewOf(inactive), name))
 	}
 	return list
 }

@@ -239,7 +239,7 @@ func (c *services) noteTask(old, updated *api.Task) {
 	}
 	if old == nil {
 		c.seen[updated.GetId()] = orch.Seen{Made: now, Changed: now}
-	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() || workload.Standby(old) != workload.Standby(updated) {
+	} else if before != after || old.GetDesiredState() != updated.GetDesiredState() || workload.Inactive(old) != workload.Inactive(updated) {
 		c.seen[updated.GetId()] = c.seen[updated.GetId()].Next(old, updated, c.began, now)
 	}
 	if updated.GetServiceId() == "" {

@@ -141,7 +141,7 @@ func stopsAll(spec *api.ServiceSpec, leaving int) bool {
 func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, moves map[string]*NodeMove, now time.Time) {
 	heirs := map[string]*api.Task{} // by id
 	for id, t := range left {
-		if m := moves[t.GetServiceId()]; m.Global || m.Data || workload.Standby(t) || replaced(s, t) {
+		if m := moves[t.GetServiceId()]; m.Global || m.Data || workload.Inactive(t) || replaced(s, t) {
 			continue
 		}
 		heir := orch.NewTask(s.Service(t.GetServiceId()), s.Cluster(), t.GetSlot(), "", api.TaskState_RUNNING, "after "+id, now)

@@ -22,11 +22,11 @@ func TestUnreadyTask(t *testing.T) {
 	w.want(111, health.Healthy)
 }
 
-// The standby of a blue/green release has not served since the switch, so an outage does not date from then.
-func TestOutageBesideStandby(t *testing.T) {
+// The inactive task of a blue/green release has not served since the switch, so an outage does not date from then.
+func TestOutageBesideInactiveTask(t *testing.T) {
 	w := newWorld(t, nil)
 	old, serving := w.add(0, 1, "n1", running, running), w.add(100, 1, "n2", running, running)
-	w.put(110, workload.WithTaskLabel(w.state.Task(old), workload.StandbyLabel, "true"))
+	w.put(110, workload.WithTaskLabel(w.state.Task(old), workload.InactiveLabel, "true"))
 	w.set(200, serving, shutdown, api.TaskState_FAILED, "task: non-zero exit (1)")
 	w.add(200, 1, "n2", api.TaskState_READY, api.TaskState_READY)
 	w.wantSince(w.want(202, health.Down, "tasks-missing: service web"), 200)

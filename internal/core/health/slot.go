@@ -66,7 +66,7 @@ func (e *evaluation) serves(t *api.Task) bool { return e.runs(t) && workload.Rea
 
 // runs reports whether a task is running and is meant to serve, whether or not it is ready.
 func (e *evaluation) runs(t *api.Task) bool {
-	return wanted(t) && !workload.Standby(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
+	return wanted(t) && !workload.Inactive(t) && orch.Runs(t, e.State.Node(t.GetNodeId()))
 }
 
 func isGlobal(v *api.Service) bool {
@@ -268,7 +268,7 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 		node, stopped := e.State.Node(t.GetNodeId()), timeOf(e.Observed.GetTaskStopped()[t.GetId()])
 		running := t.GetStatus().GetState() == api.TaskState_RUNNING
 		switch {
-		case workload.Standby(t): // it does not serve
+		case workload.Inactive(t): // it does not serve
 			continue
 		case running && isDown(node):
 			return model.Earlier(stopped, e.nodeSince(node))

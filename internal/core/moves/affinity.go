@@ -70,16 +70,16 @@ func yields(s *store.Snapshot, rules affinity.Rules, service *api.Service, p aff
 	return false
 }
 
-// nodesOf returns the nodes that have a task of a service, and whether one of those tasks is ready. Blue/green standby
-// tasks count only if standby is set.
-func nodesOf(s *store.Snapshot, serviceID string, standby bool) (nodes map[string]bool, ready bool) {
+// nodesOf returns the nodes that have a task of a service, and whether one of those tasks is ready. Inactive blue/green
+// tasks count only if inactive is set.
+func nodesOf(s *store.Snapshot, serviceID string, inactive bool) (nodes map[string]bool, ready bool) {
 	nodes = map[string]bool{}
 	if serviceID == "" {
 		return nodes, false
 	}
 	for t := range s.TasksByService(serviceID) {
 		if model.HoldsResources(t) && t.GetDesiredState() <= api.TaskState_COMPLETE && !orch.Lost(s.Node(t.GetNodeId())) &&
-			(standby || !workload.Standby(t)) {
+			(inactive || !workload.Inactive(t)) {
 			nodes[t.GetNodeId()], ready = true, ready || workload.Ready(t)
 		}
 	}
@@ -97,8 +97,8 @@ func enforceAffinity(v View) model.Plan {
 		for _, found := range Violations(v.State, rules, service) {
 			t := found.Task
 			misplaced[t.GetId()] = true
-			// The orchestrator replaces canaries and standby tasks soon enough.
-			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || workload.IsCanary(t) || workload.Standby(t) {
+			// The orchestrator replaces canaries and inactive tasks soon enough.
+			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || workload.IsCanary(t) || workload.Inactive(t) {
 				continue
 			}
 			if scheduler == nil {

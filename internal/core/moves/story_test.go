@@ -33,7 +33,7 @@ import (
 //	label NAME LABEL=VALUE       a service gets a label, if the rules allow it
 //	stop TASK, end TASK          a task is told to stop, or has ended and is replaced
 //	crash TASK                   a task has failed, and is not replaced yet
-//	standby TASK NODE            a task gets a successor, and becomes its blue/green standby
+//	switch TASK NODE             a blue/green switch gives a task a successor, and makes it inactive
 //	plan [NAME…]                 what `skep rebalance --plan` shows
 //	decide                       the leader requests moves
 //	finish, fail                 the requested moves succeed or fail
@@ -93,11 +93,11 @@ func (w *world) run(words []string) []string {
 		t := model.Clone(w.named(args[0]))
 		t.DesiredState, t.Status.State = api.TaskState_SHUTDOWN, api.TaskState_FAILED
 		w.apply(model.Change{Kind: model.Update, Object: t})
-	case "standby":
+	case "switch":
 		old := w.named(args[0])
 		fresh := model.Clone(old)
 		fresh.Id, fresh.NodeId, fresh.Meta = old.GetId()+"-new", args[1], nil
-		w.apply(model.Change{Kind: model.Update, Object: workload.WithTaskLabel(old, workload.StandbyLabel, "true")},
+		w.apply(model.Change{Kind: model.Update, Object: workload.WithTaskLabel(old, workload.InactiveLabel, "true")},
 			model.Change{Kind: model.Create, Object: fresh})
 	case "stop", "end":
 		t := model.Clone(w.named(args[0]))

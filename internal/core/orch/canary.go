@@ -70,7 +70,7 @@ func (w *work) lostItsNode(i *item) bool {
 
 // fitsCanaryPhase reports whether a canary has another task in its slot, and is of the kind that the service asks for.
 func (w *work) fitsCanaryPhase(s *slot, i *item) bool {
-	return len(s.tasks) != 1 && workload.Standby(i.Task) == w.canary.All
+	return len(s.tasks) != 1 && workload.Inactive(i.Task) == w.canary.All
 }
 
 // inCanaryPhase reports whether a rollout has old tasks to protect, and has not been promoted.
@@ -202,7 +202,7 @@ func (w *work) addCanary(s *slot) {
 		model.SetTaskLabel(s.canary.Task, workload.StartsBesideLabel, old.GetId())
 	}
 	if w.canary.All {
-		model.SetTaskLabel(s.canary.Task, workload.StandbyLabel, "true")
+		model.SetTaskLabel(s.canary.Task, workload.InactiveLabel, "true")
 	}
 }
 

@@ -90,7 +90,7 @@ func (w *work) outlasted(i *item) bool {
 
 // monitorEnd returns when the monitor period of a running task ends, or zero while its node does not report. The period
 // starts again after an outage of the node or an election: meanwhile, exits went unreported, and health checks may not
-// have run. For a standby task, it starts with its first requests.
+// have run. For an inactive task, it starts with its first requests.
 func (w *work) monitorEnd(i *item) time.Time {
 	if w.Nodes[i.GetNodeId()].GetStatus().GetState() != api.NodeStatus_READY {
 		return time.Time{}

@@ -14,8 +14,8 @@ type slot struct {
 	number uint64
 	node   string
 	tasks  []*item // oldest first
-	// aside are tasks that the rules for restarts and updates do not see: the replacement of a move, a canary, a standby,
-	// and the records of those that failed.
+	// aside are tasks that the rules for restarts and updates do not see: the replacement of a move, a canary, an
+	// inactive blue/green task, and the records of those that failed.
 	aside  []*item
 	move   *move // nil unless a move is in progress
 	canary *item // may be nil

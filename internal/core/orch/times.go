@@ -14,11 +14,11 @@ import (
 // Seen records when the current leader observed a task's events, by its own clock. A zero time means that the event
 // happened before this leader took over.
 type Seen struct {
-	Made    time.Time
-	Ran     time.Time // when it started running; also set if that predates this leader
-	Changed time.Time // when its observed state last changed
-	Stopped time.Time // when its desired state changed to stop it
-	Standby time.Time // when it got or lost workload.StandbyLabel
+	Made     time.Time
+	Ran      time.Time // when it started running; also set if that predates this leader
+	Changed  time.Time // when its observed state last changed
+	Stopped  time.Time // when its desired state changed to stop it
+	Switched time.Time // when it got or lost workload.InactiveLabel
 }
 
 // Next returns s updated for a change to the task's record, observed at now by a leader that took over at began.
@@ -26,8 +26,8 @@ func (s Seen) Next(old, updated *api.Task, began, now time.Time) Seen {
 	if old.GetDesiredState() <= api.TaskState_COMPLETE && updated.GetDesiredState() > api.TaskState_COMPLETE {
 		s.Stopped = now
 	}
-	if old != nil && workload.Standby(old) != workload.Standby(updated) {
-		s.Standby = now
+	if old != nil && workload.Inactive(old) != workload.Inactive(updated) {
+		s.Switched = now
 	}
 	before, after := old.GetStatus().GetState(), updated.GetStatus().GetState()
 	if before == after {

@@ -437,8 +437,8 @@ func role(t *api.Task) (text string) {
 	if workload.IsCanary(t) {
 		text += ", canary"
 	}
-	if workload.Standby(t) {
-		text += ", standby"
+	if workload.Inactive(t) {
+		text += ", inactive"
 	}
 	return text
 }

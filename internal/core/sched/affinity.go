@@ -43,11 +43,11 @@ func (s *State) affinities(t *api.Task) []filter {
 	return out
 }
 
-// serves reports whether the node has an active task of a service that is not a blue/green standby.
+// serves reports whether the node has an active task of a service, other than one that blue/green keeps without traffic.
 func (n *node) serves(service string) bool {
 	if n.byService[service] > 0 {
 		for _, t := range n.tasks {
-			if t.GetServiceId() == service && active(t) && !workload.Standby(t) {
+			if t.GetServiceId() == service && active(t) && !workload.Inactive(t) {
 				return true
 			}
 		}

@@ -338,7 +338,7 @@ func (s *State) setTask(t *api.Task) {
 // sameHold reports whether two versions of a task are equivalent for resource accounting.
 func sameHold(a, b *api.Task) bool {
 	return a.GetNodeId() == b.GetNodeId() && active(a) == active(b) && a.GetServiceId() == b.GetServiceId() &&
-		sameResources(a, b) && workload.Standby(a) == workload.Standby(b)
+		sameResources(a, b) && workload.Inactive(a) == workload.Inactive(b)
 }
 
 func add[K comparable](index map[K]map[string]*api.Task, key K, t *api.Task) {

@@ -99,8 +99,8 @@ func (v *view) tasksCard(explained *skepv1.ExplainResponse, used usage) section 
 		name := cell{taskLink(task)}
 		if workload.IsCanary(task) {
 			name = append(name, text(" "), tag("canary"))
-		} else if workload.Standby(task) {
-			name = append(name, text(" "), tag("standby"))
+		} else if workload.Inactive(task) {
+			name = append(name, text(" "), tag("inactive"))
 		}
 		cells := []cell{name, {v.taskBadge(task)}, {v.nodeLink(task.GetNodeId(), "")}, {ago(e.GetSince().AsTime())}}
 		if reasons {

@@ -22,7 +22,7 @@ const (
 
 const (
 	// StandbyIntervalLabel is the interval at which a service's volumes are copied to another node.
-	// On a task, the same key is workload.StandbyLabel.
+	// On a task, the same key is workload.InactiveLabel.
 	StandbyIntervalLabel = "skep.standby"
 	// StandbyPauseLabel limits for how long that may pause its tasks.
 	StandbyPauseLabel = StandbyIntervalLabel + ".pause"

@@ -14,15 +14,16 @@ import (
 const (
 	// CanaryTaskLabel marks a task of a new revision that runs beside the old task of its slot until it is promoted.
 	CanaryTaskLabel = "skep.canary-task"
-	// StandbyLabel marks a task that runs without traffic: the new set before a blue/green switch, and the old one after.
-	StandbyLabel = "skep.standby"
+	// InactiveLabel marks a task that runs without traffic: the new set before a blue/green switch, and the old one after.
+	// The key is stored, and older nodes read it. It is unrelated to the standby copies of volumes.
+	InactiveLabel = "skep.standby"
 )
 
 // IsCanary reports whether a task has CanaryTaskLabel.
 func IsCanary(t *api.Task) bool { return t.GetAnnotations().GetLabels()[CanaryTaskLabel] != "" }
 
-// Standby reports whether a task has StandbyLabel.
-func Standby(t *api.Task) bool { return t.GetAnnotations().GetLabels()[StandbyLabel] != "" }
+// Inactive reports whether a task has InactiveLabel.
+func Inactive(t *api.Task) bool { return t.GetAnnotations().GetLabels()[InactiveLabel] != "" }
 
 // Canary is the value of CanaryLabel. Exactly one of Tasks, Percent and All is set.
 type Canary struct {

@@ -30,5 +30,5 @@ func Ready(t *api.Task) bool {
 
 // Routable reports whether a task may get new connections and requests, provided that its node is up.
 func Routable(t *api.Task) bool {
-	return Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING && !Standby(t)
+	return Ready(t) && t.GetDesiredState() <= api.TaskState_RUNNING && !Inactive(t)
 }

@@ -201,8 +201,8 @@ func taskRows(tasks []swarm.Task, names names) [][]string {
 		switch {
 		case t.Labels[workload.CanaryTaskLabel] != "":
 			state += " (canary)"
-		case t.Labels[workload.StandbyLabel] != "" && !finished(t.Status.State):
-			state += " (standby)"
+		case t.Labels[workload.InactiveLabel] != "" && !finished(t.Status.State):
+			state += " (inactive)"
 		}
 		rows = append(rows, []string{
 			cmdutil.ShortID(t.ID), names.task(t), node, state, string(t.DesiredState), cmdutil.Ago(t.Status.Timestamp), t.Status.Err,
