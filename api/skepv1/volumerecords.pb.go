@@ -141,7 +141,9 @@ type RecordedCopy struct {
 	Bytes      int64                  `protobuf:"varint,10,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	WrittenAt  *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=written_at,json=writtenAt,proto3" json:"written_at,omitempty"`
 	// True if it appeared when an extra replica of a service started on the node, so that it had only the files of the image.
-	Seeded        bool `protobuf:"varint,12,opt,name=seeded,proto3" json:"seeded,omitempty"`
+	Seeded bool `protobuf:"varint,12,opt,name=seeded,proto3" json:"seeded,omitempty"`
+	// True if its node was removed and has joined again while no consumer referred to it, until it is used or dismissed.
+	Rejoined      bool `protobuf:"varint,13,opt,name=rejoined,proto3" json:"rejoined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -256,6 +258,13 @@ func (x *RecordedCopy) GetWrittenAt() *timestamppb.Timestamp {
 func (x *RecordedCopy) GetSeeded() bool {
 	if x != nil {
 		return x.Seeded
+	}
+	return false
+}
+
+func (x *RecordedCopy) GetRejoined() bool {
+	if x != nil {
+		return x.Rejoined
 	}
 	return false
 }
@@ -700,7 +709,7 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	"homeNodeId\x88\x01\x01\x12%\n" +
 	"\x0esuperseded_ids\x18\x05 \x03(\tR\rsupersededIds\x12\"\n" +
 	"\fpredecessors\x18\x06 \x03(\tR\fpredecessorsB\x0f\n" +
-	"\r_home_node_id\"\xe9\x02\n" +
+	"\r_home_node_id\"\x85\x03\n" +
 	"\fRecordedCopy\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -716,7 +725,8 @@ const file_skep_v1_volumerecords_proto_rawDesc = "" +
 	" \x01(\x03R\x05bytes\x129\n" +
 	"\n" +
 	"written_at\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\twrittenAt\x12\x16\n" +
-	"\x06seeded\x18\f \x01(\bR\x06seeded\"\xee\x03\n" +
+	"\x06seeded\x18\f \x01(\bR\x06seeded\x12\x1a\n" +
+	"\brejoined\x18\r \x01(\bR\brejoined\"\xee\x03\n" +
 	"\n" +
 	"VolumeUser\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +

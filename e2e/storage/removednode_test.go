@@ -60,6 +60,10 @@ func TestRemovedNodeReturns(t *testing.T) {
 		out, _ := s.Skep(t, s.m, "volume", "ls", "db")
 		return out, strings.Contains(out, "m3") && !strings.Contains(out, "node removed")
 	})
+	eventually("status notes its copy", func() (string, bool) {
+		out, _ := s.Skep(t, s.m, "status")
+		return out, strings.Contains(out, "has rejoined with another copy") && strings.Contains(out, "skep volume assign db.1 m3")
+	})
 	s.must(t, "volume assign db m3", "")
 	eventually("the task runs there", func() (string, bool) { return "", s.Docker(t, "m3", "ps", "-q") != "" })
 	s.wantRows(t, "db", "orders")

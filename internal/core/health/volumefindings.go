@@ -75,6 +75,9 @@ func describeFinding(f volumes.Finding) (code, text string) {
 	case volumes.Unused:
 		return problemcode.VolumeUnused, fmt.Sprintf("%s uses volume %s on node %s, and node %s has another copy",
 			slot, f.Volume, f.Node, f.OtherNode)
+	case volumes.Rejoined:
+		return problemcode.VolumeUnused, fmt.Sprintf("%s uses volume %s on node %s. Node %s has rejoined with another copy, "+
+			"which may have writes that the one in use lacks", slot, f.Volume, f.Node, f.OtherNode)
 	case volumes.Duplicate:
 		return problemcode.VolumeTwoWriters, fmt.Sprintf("%s runs the same program as %s on volume %s on node %s, which corrupts a database",
 			slot, other, f.Volume, f.Node)

@@ -65,6 +65,9 @@ func Dismiss(tx *store.Tx, random io.Reader, slot Slot) error {
 	rs := open(tx.Snapshot())
 	for _, u := range rs.uses(slot) {
 		retireFound(u.record)
+		for _, c := range u.record.GetCopies() {
+			c.Rejoined = false
+		}
 		mounted := !rs.isFormer(u.consumer) // otherwise, how others share it is not this slot's concern
 		for _, o := range u.record.GetUsers() {
 			isSelf := o == u.consumer

@@ -27,6 +27,8 @@ const (
 	ReplicatedAndUsed
 	// Unused is a copy with data that no service uses, beside one that is used.
 	Unused
+	// Rejoined is like Unused, for a copy that has returned with a node that had been removed.
+	Rejoined
 	// Unmounted is a volume that a service has stopped mounting, and that no other uses.
 	Unmounted
 	// Duplicate is a copy to which two services write with the same program, as after a rename without --prune.
@@ -185,12 +187,15 @@ func (rs *recordSet) unused(r *record) []Finding {
 	if c == nil {
 		return nil
 	}
+	if c.GetRejoined() {
+		return []Finding{finding(Rejoined, r, reference, c)}
+	}
 	return []Finding{finding(Unused, r, reference, c)}
 }
 
-// isUnclaimed reports whether a node has only reported a copy, and no task mounts it.
+// isUnclaimed reports whether a node has only reported a copy or has rejoined with it, and no task mounts it.
 func (rs *recordSet) isUnclaimed(r *record, c *nodeCopy) bool {
-	return c.GetFound() && len(consumersOn(r, c.GetNodeId())) == 0 && len(rs.tasksOn(c)) == 0
+	return (c.GetFound() || c.GetRejoined()) && len(consumersOn(r, c.GetNodeId())) == 0 && len(rs.tasksOn(c)) == 0
 }
 
 // isAbandoned reports whether a copy without active consumers matters, until that is dismissed: it is the home, or has the

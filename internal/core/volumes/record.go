@@ -74,6 +74,7 @@ func bind(u *consumer, c *nodeCopy) {
 	}
 	if u.Unconfirmed = false; writes(u) {
 		c.Found, c.Empty, c.Seeded, c.MeasuredAt, c.Bytes, c.WrittenAt = false, false, false, nil, 0, nil
+		c.Rejoined = false
 	}
 }
 

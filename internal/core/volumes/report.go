@@ -116,7 +116,7 @@ func (p *report) sameHost(r *record, c *nodeCopy) bool {
 
 // rename gives a copy the ID of the node, in place of another entry for the same volume.
 func (p *report) rename(r *record, c *nodeCopy) {
-	id, isHome := p.node.GetId(), c == homeOf(r)
+	id, isHome, wasRemoved := p.node.GetId(), c == homeOf(r), p.s.Node(c.GetNodeId()) == nil
 	if twin := copyOn(r, id); twin != nil {
 		c.Found, isHome = c.GetFound() && twin.GetFound(), isHome || twin == homeOf(r)
 		r.Copies = slices.DeleteFunc(r.Copies, func(o *nodeCopy) bool { return o == twin })
@@ -131,6 +131,9 @@ func (p *report) rename(r *record, c *nodeCopy) {
 		u.Left = slices.DeleteFunc(u.Left, func(f *skepv1.FormerUse) bool { return f.GetNodeId() == u.GetNodeId() && !f.GetLost() })
 	}
 	c.NodeId = id
+	if wasRemoved && !referenced(r, c) && p.s.Allows(feature.LevelSafeguards) {
+		c.Rejoined = true
+	}
 	if isHome {
 		setHome(r, c)
 	}

@@ -31,6 +31,8 @@ import (
 //	stop SLOT                         removes the task of a slot
 //	down NODE, up NODE                changes the state of a node
 //	remove-node NODE
+//	rejoin NODE                       the host of a removed node joins with the ID NODE-new, and reports its volumes
+//	restore SLOT NODE                 completes a restore of the slot's volumes, whose node is lost
 //	found NODE VOLUME                 the node reports a volume with files that no task has created
 //	assign SLOT NODE, release SLOT, dismiss SLOT
 //	move SLOT NODE                    stops the tasks on the slot's node, and completes a move of its volumes
@@ -135,6 +137,10 @@ func (w *world) execute(tx *store.Tx, command string, args []string) ([]string, 
 		return nil, tx.Update(n)
 	case "join":
 		return nil, tx.Create(node(args[0], args[0], args[0], api.NodeStatus_READY))
+	case "rejoin":
+		return nil, w.rejoin(tx, args[0])
+	case "restore":
+		return nil, w.restore(tx, w.slot(args[0]), args[1])
 	case "found":
 		w.create(args[0], args[1])
 		return nil, w.report(tx, args[:1])
@@ -289,6 +295,28 @@ func (w *world) move(tx *store.Tx, slot *skepv1.Slot, to string) error {
 	return errors.Join(stopped, volumes.Switch(tx, rand.Reader, t), w.report(tx, []string{from.GetNodeId()}))
 }
 
+func (w *world) rejoin(tx *store.Tx, host string) error {
+	n, req := node(host+"-new", host, host, api.NodeStatus_READY), &skepv1.ReportVolumesRequest{Complete: true}
+	w.must(tx.Create(n))
+	for _, name := range w.disks[host] {
+		req.Volumes = append(req.Volumes, &skepv1.LocalVolume{Name: name, Id: name + "@" + host})
+	}
+	update, _ := volumes.Report(tx.Snapshot(), n, req)
+	_, err := update.Save(tx, rand.Reader, math.MaxInt)
+	return err
+}
+
+func (w *world) restore(tx *store.Tx, slot *skepv1.Slot, to string) error {
+	from := volumes.Find(w.s, slot.GetService(), slot.GetSlot()).GetCurrent()
+	t := &skepv1.VolumeTransfer{
+		Kind: skepv1.VolumeTransfer_RESTORE, Slots: []*skepv1.Slot{slot}, FromNodeId: from.GetNodeId(), FromLost: true, ToNodeId: to, To: to,
+	}
+	for _, v := range from.GetVolumes() {
+		t.Volumes = append(t.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), NewId: w.create(to, v.GetName())})
+	}
+	return volumes.Switch(tx, rand.Reader, t)
+}
+
 func (w *world) locate(slots []string) (out []string) {
 	for _, name := range slots {
 		at := volumes.Locate(w.s, w.nextTask(w.slot(name)))
@@ -334,6 +362,7 @@ func listCopies(s *store.Snapshot) (out []string) {
 	kinds := map[volumes.FindingKind]string{
 		volumes.Split: "split", volumes.KeptApart: "kept apart", volumes.Replicated: "replicated",
 		volumes.ReplicatedAndUsed: "replicated and used", volumes.Unused: "unused", volumes.Unmounted: "unmounted",
+		volumes.Rejoined: "rejoined",
 	}
 	for _, f := range volumes.Findings(s) {
 		out = append(out, fmt.Sprintf("finding: %s: %s on %s, other copy on %s", kinds[f.Kind], volumes.SlotName(f.Slot), f.Node, f.OtherNode))
