@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/hostname"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -116,6 +117,20 @@ func AuthServer(s *store.Snapshot, site Site) (Site, *skepv1.Route, error) {
 	}
 	return Site{}, nil, errors.New("deploy a service with that route and the label " + AuthServerLabel +
 		"=true, in the same team or in none, or correct the label " + AuthLabel)
+}
+
+// AuthWarning returns a warning if the routes of a service, which may be nil, have no authentication server, or "".
+func AuthWarning(s *store.Snapshot, service *api.Service) string {
+	if service.GetSpec().GetAnnotations().GetLabels()[AuthLabel] == "" || !Settings().Get(s).GetEnabled() {
+		return ""
+	}
+	for _, site := range SitesOf(s, service) {
+		if _, _, err := AuthServer(s, site); site.Auth.Enabled() && err != nil {
+			return fmt.Sprintf("service %s will refuse all requests, because the authentication server at %s is missing: %v",
+				site.Name(), site.Auth.Address(), err)
+		}
+	}
+	return ""
 }
 
 // answers reports whether a server with an owner, which may be "", answers the checks of a tenant. It is shared only if

@@ -37,6 +37,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/standby"
@@ -120,15 +121,32 @@ func (t *stackTrial) run(req *skepv1.PlanStackRequest) error {
 		t.others(specdiff.PlanLeave)
 	}
 	t.listMissingGrants()
-	return t.warnOfSharing()
-}
-
-// warnOfSharing adds the warnings and notes about volumes that depend on the other services of the deployment.
-func (t *stackTrial) warnOfSharing() error {
 	after, err := t.State().Read(t.ctx)
 	if err != nil {
 		return err
 	}
+	t.warnOfSharing(after)
+	t.warnOfAuthServers(after)
+	return nil
+}
+
+// warnOfAuthServers warns of the services whose authentication server is missing after the deployment.
+func (t *stackTrial) warnOfAuthServers(after *store.Snapshot) {
+	if slices.ContainsFunc(t.steps, func(step *skepv1.PlannedStep) bool { return step.GetAction() == specdiff.PlanRefuse }) {
+		return // the server may be what was refused
+	}
+	for _, step := range t.steps {
+		if step.GetKind() != "service" {
+			continue
+		}
+		if text := routes.AuthWarning(after, after.Service(after.IDByName(model.Services, step.GetName()))); text != "" {
+			warn(step, warning.Auth, text)
+		}
+	}
+}
+
+// warnOfSharing adds the warnings and notes about volumes that depend on the other services of the deployment.
+func (t *stackTrial) warnOfSharing(after *store.Snapshot) {
 	specOf := func(s *store.Snapshot, name string) *api.ServiceSpec {
 		return s.Service(s.IDByName(model.Services, name)).GetSpec()
 	}
@@ -142,7 +160,6 @@ func (t *stackTrial) warnOfSharing() error {
 		}
 		warn(step, warning.Volume, volumes.SharingWarnings(after, old, spec)...)
 	}
-	return nil
 }
 
 // specs decodes messages of one type.

@@ -1,7 +1,9 @@
 package releases_test
 
 import (
+	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/sim/fixture"
@@ -249,6 +252,43 @@ func TestPlanOfGlobalConstraints(t *testing.T) {
 		warned := strings.Contains(strings.Join(step.GetWarnings(), "\n"), "all its tasks stop")
 		if step.GetRemoved() != stopped || step.GetReplaced() != 0 || warned != (stopped == 2) {
 			t.Errorf("%s: want %d tasks to stop, got %v", constraint, stopped, step)
+		}
+	}
+}
+
+func TestPlanWarnsOfMissingAuthServer(t *testing.T) {
+	routed := func(name, label, value string) *api.ServiceSpec {
+		spec := fixture.ShopService("shop_"+name, name+":1", 1)
+		spec.Annotations.Labels[routes.Label], spec.Annotations.Labels[label] = name+".test=80", value
+		return spec
+	}
+	web, login := routed("web", routes.AuthLabel, "login.test/check"), routed("login", routes.AuthServerLabel, "true")
+	state := fixture.NewState(t, fixture.Cluster())
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return routes.Settings().Put(tx, rand.Reader, &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443})
+	}); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		services []*api.ServiceSpec
+		warns    bool
+	}{
+		"without a server":           {[]*api.ServiceSpec{web}, true},
+		"the server is created next": {[]*api.ServiceSpec{web, login}, false},
+	} {
+		plan, err := releases.NewPlans(ops.New(ops.Config{State: state, Membership: fixture.Members{}})).PlanStack(t.Context(),
+			&skepv1.PlanStackRequest{
+				Stack: "shop", Services: fixture.Encoded(t, c.services...),
+				Networks: fixture.Encoded(t, &api.NetworkSpec{Annotations: fixture.OfShop("shop_default")}),
+			})
+		if err != nil {
+			t.Fatal(err)
+		}
+		warns := strings.Contains(strings.Join(plan.GetSteps()[1].GetWarnings(), "\n"), "server at login.test/check is missing")
+		isRefused := slices.ContainsFunc(plan.GetSteps(), func(s *skepv1.PlannedStep) bool { return s.GetRefusal() != "" })
+		if warns != c.warns || isRefused {
+			t.Errorf("%s: %v", name, plan)
 		}
 	}
 }
