@@ -41,7 +41,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		switch f := e.authFault(site); {
 		case f.text == "" || !e.lasted(f.since, Grace):
 		case f.missing:
-			noServer.Add(f.text, name, f.since)
+			noServer.Add(f.text, name, time.Time{}) // the state does not record when the server was removed
 		default:
 			badServer.Add(f.text, name, f.since)
 		}

@@ -115,6 +115,9 @@ func TestAuthServerProblems(t *testing.T) {
 	protected.Spec.Annotations.Labels[routes.AuthLabel] = "login.test/check"
 	w.put(20, protected)
 	w.wantRoute(31, "route-auth-missing: at login.test/check is missing: deploy a service", "is missing")
+	if p := evaluate(t, w.input(31), at(31)).GetDetails()[0]; p.GetSince() != nil {
+		t.Errorf("the problem has the age of the protected service, although the server may have been removed later: %v", p)
+	}
 
 	server := &api.Service{Id: "login", Spec: model.Clone(protected).GetSpec()}
 	server.Spec.Annotations = &api.Annotations{Name: "login", Labels: map[string]string{routes.Label: "login.test=80"}}
