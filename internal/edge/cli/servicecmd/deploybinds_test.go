@@ -17,10 +17,18 @@ import (
 // swarmWithoutPaths serves a swarm whose nodes have no source of a bind mount, and counts the archives that it loads.
 func swarmWithoutPaths(t *testing.T) (host string, loads *atomic.Int32) {
 	t.Helper()
+	return swarmThatFinds(t, "{}")
+}
+
+// swarmThatFinds is swarmWithoutPaths with a response to the search for paths.
+func swarmThatFinds(t *testing.T, paths string) (host string, loads *atomic.Int32) {
+	t.Helper()
 	swarm, loads := fakeswarm.New(), new(atomic.Int32)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case strings.HasSuffix(r.URL.Path, "/host-paths/find"), r.URL.Path == "/skep/v1/volumes":
+		case strings.HasSuffix(r.URL.Path, "/host-paths/find"):
+			_, _ = io.WriteString(w, paths)
+		case r.URL.Path == "/skep/v1/volumes":
 			_, _ = io.WriteString(w, "{}")
 		case strings.HasSuffix(r.URL.Path, "/images/load"):
 			loads.Add(1)
@@ -61,5 +69,17 @@ func TestImagesAreLoadedAfterTheCheckOfSources(t *testing.T) {
 	}
 	if clitest.Must(t, host, "deploy", "--resolve-image=never", "--load", archive, file); loads.Load() != 1 {
 		t.Errorf("a deployment that only warns has loaded %d archives", loads.Load())
+	}
+}
+
+func TestOldNodeRaisesNoDoubtAboutDeployedSource(t *testing.T) {
+	host, _ := swarmThatFinds(t, `{"unanswered": ["w1"]}`)
+	file := clitest.WriteCompose(t, "{name: s, services: {a: {image: x, volumes: ['/srv/a:/a']}}}")
+	const doubt = "no node is known to have /srv/a (no answer from w1)"
+	if out := clitest.Must(t, host, "deploy", "--resolve-image=never", file); !strings.Contains(out, doubt) {
+		t.Errorf("a new source: %s", out)
+	}
+	if out := clitest.Must(t, host, "deploy", "--resolve-image=never", file); strings.Contains(out, doubt) {
+		t.Errorf("a source that the stack already mounts: %s", out)
 	}
 }
