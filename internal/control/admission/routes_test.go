@@ -215,3 +215,15 @@ func TestSecretsOfRoutes(t *testing.T) {
 		t.Errorf("after the rotation, the users are %v", users)
 	}
 }
+
+func TestNameOfWebUICannotBeGranted(t *testing.T) {
+	s, _ := newRouteSwarm(t)
+	s.store(func(tx *store.Tx) error {
+		settings := routes.Settings().Get(tx.Snapshot())
+		settings.Ui = &skepv1.UISettings{Host: "admin.shop.test"}
+		return routes.Settings().Put(tx, rand.Reader, settings)
+	})
+	_, err := s.grant(&skepv1.ChangeGrantsRequest{Hosts: []string{"Admin.shop.test"}, Stack: "shop"})
+	s.want(err, "host admin.shop.test is the name of the web UI")
+	s.mustGrant("*.shop.test", "shop") // its other names can be used
+}

@@ -38,12 +38,16 @@ func Grants(s *store.Snapshot) []*skepv1.HostGrant {
 }
 
 // CheckOwners rejects a change of teams, users or grants that ends a route as a side effect. Only removing the grant of
-// a host ends its routes.
+// a host ends its routes. It also rejects a new grant of the web UI's name, which no service could use.
 func CheckOwners(s *store.Snapshot, before teams.Owners) error {
+	after, ui := teams.Of(s), UIHost(s)
+	isOfUI := func(g *skepv1.HostGrant) bool { return g.GetHost() == ui }
+	if slices.ContainsFunc(after.Policy().GetHosts(), isOfUI) && !slices.ContainsFunc(before.Policy().GetHosts(), isOfUI) {
+		return checkReserved(ui, ui)
+	}
 	if !Settings().Get(s).GetEnabled() {
 		return nil
 	}
-	after := teams.Of(s)
 	for _, service := range labeled(s) {
 		name := model.NameOf(service)
 		spec, _ := Parse(service.GetSpec().GetAnnotations().GetLabels()) // no hosts after an error
