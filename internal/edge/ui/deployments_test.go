@@ -24,6 +24,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -212,4 +213,16 @@ func (b *bench) connect(t *testing.T, status *skepv1.GitStatus) {
 		return errors.Join(tx.Create(job),
 			gitsource.Records().Put(tx, rand.Reader, "shop", &skepv1.GitRecord{Source: source, ServiceId: "job", Status: status}))
 	})
+}
+
+func TestStackServesAfterFailedMigration(t *testing.T) {
+	web, migrate := ofShop("web"), ofShop("migrate")
+	web.Spec.GetReplicated().Replicas, migrate.Spec.GetReplicated().Replicas = 1, 1
+	migrate.Spec.Annotations.Labels[workload.RunOnceLabel] = "true"
+	migrate.Spec.Task.Restart = &api.RestartPolicy{Condition: api.RestartPolicy_NONE}
+	failed := task("t2", migrate, 1, api.TaskState_FAILED)
+	failed.DesiredState = api.TaskState_SHUTDOWN
+	b := newBench(t, node("n1"), web, migrate, task("t1", web, 1, api.TaskState_RUNNING), failed)
+	wantTexts(t, b.page(t, "stacks"), "Job failed", "!Failed")
+	wantTexts(t, newBench(t, node("n1"), migrate, failed).page(t, "stacks"), "Failed")
 }

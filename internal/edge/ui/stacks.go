@@ -52,8 +52,15 @@ func (v *view) stackBadge(name string, s stack) span {
 	} else if d != nil || slices.ContainsFunc(v.summaries(name), deployments.IsOpen) {
 		list = append(list, badge(Changing, "Deploying"))
 	}
+	serves := slices.ContainsFunc(s, func(o *skepv1.ServiceOverview) bool {
+		return o.GetHealth() == health.Healthy || o.GetHealth() == health.Degraded
+	})
 	for _, o := range s {
-		list = append(list, healthBadge(o.GetHealth()))
+		if o.GetHealth() == health.Failed && serves { // only jobs and migrations have that health
+			list = append(list, badge(Warning, "Job failed"))
+		} else {
+			list = append(list, healthBadge(o.GetHealth()))
+		}
 	}
 	return slices.MinFunc(list, func(a, b span) int { return compareStates(a.State, b.State) })
 }
