@@ -67,6 +67,12 @@ func TestGate(t *testing.T) {
 		"Cookie", cookie); strings.HasPrefix(w.Body.String(), "/containers") {
 		t.Errorf("more than the pages can be reached: %s", w.Body)
 	}
+	for _, wrong := range []string{"", "overview/", "stack/shop"} {
+		w := request(g, "GET", here, strings.Replace(page, "overview", wrong, 1), "", "Cookie", cookie, "Accept", "text/html")
+		if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "Page not found") {
+			t.Errorf("the path %q: %d %s", wrong, w.Code, w.Body)
+		}
+	}
 	if w := request(g, "GET", here, page, ""); w.Code != http.StatusForbidden {
 		t.Errorf("without a cookie: %d", w.Code)
 	}

@@ -8,6 +8,7 @@ package uigate
 import (
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 )
 
@@ -47,7 +48,7 @@ func (g *rules) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == g.pages+"signout" && r.Method == http.MethodPost:
 		g.leave(w, r)
-	case strings.HasPrefix(r.URL.Path, g.pages) && !strings.Contains(r.URL.Path, ".."): // ".." would escape the prefix
+	case g.isPage(r.URL.Path):
 		g.serve(w, r)
 	case pattern != "":
 		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
@@ -55,6 +56,15 @@ func (g *rules) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		g.show(w, r, page{Status: http.StatusNotFound, Title: "Page not found", Text: "The web UI has no page at this address.", Retry: "/"})
 	}
+}
+
+// pagePath matches the form of the web UI's paths. The API answers others with JSON.
+var pagePath = regexp.MustCompile(`^(live/|file/)?[^/]+$`)
+
+// isPage reports whether the web UI answers a path, if only with its own error page.
+func (g *rules) isPage(path string) bool {
+	rest, ok := strings.CutPrefix(path, g.pages)
+	return ok && pagePath.MatchString(rest) && !strings.Contains(path, "..") // ".." would escape the prefix
 }
 
 // isCrossOrigin reports whether another origin has caused a request, other than by following a link. That includes
