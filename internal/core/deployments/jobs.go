@@ -14,7 +14,7 @@ import (
 func RunningJob(s *store.Snapshot, stack string) string {
 	for service := range s.ServicesOfStack(stack) {
 		spec := service.GetSpec()
-		runsToCompletion := (model.IsJob(spec) || workload.RunsOnce(spec)) && !workload.HasRuns(spec)
+		runsToCompletion := workload.RunsToCompletion(spec) && !workload.HasRuns(spec)
 		if runsToCompletion && stackname.FromLabel(spec.GetAnnotations()) == stack && isAtWork(s, service) {
 			return model.NameOf(service)
 		}

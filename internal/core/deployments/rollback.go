@@ -6,7 +6,6 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -30,7 +29,7 @@ func whyKept(change history.Change, run *skepv1.Deployment) string {
 	switch {
 	case change.Service == nil:
 		return "it was removed"
-	case model.IsJob(spec) || workload.RunsOnce(spec) || workload.RunsOnce(previous):
+	case workload.RunsToCompletion(spec) || workload.RunsOnce(previous):
 		return "it is a job or a migration"
 	case change.IsNew || previous == nil:
 		return "it is new"

@@ -62,7 +62,7 @@ func completeApply(s *store.Snapshot, order *skepv1.GitOrder) {
 	for service := range s.ServicesOfStack(r.GetSource().GetStack()) {
 		spec := service.GetSpec()
 		isCommand := spec.GetAnnotations().GetLabels()[workload.RunLabel] != "" // of skep run
-		if !serves(spec) && !workload.Scheduled(spec) && !isCommand {
+		if workload.RunsToCompletion(spec) && !workload.Scheduled(spec) && !isCommand {
 			order.SkippedJobs = append(order.SkippedJobs, model.NameOf(service))
 		}
 	}

@@ -71,9 +71,6 @@ func isDeployedCommit(d *skepv1.DeploymentSummary) bool {
 	return d.GetState() == deployments.Deployed && d.GetCommit() != nil
 }
 
-// serves reports whether a service is neither a job nor a migration.
-func serves(spec *api.ServiceSpec) bool { return !model.IsJob(spec) && !workload.RunsOnce(spec) }
-
 // countServices counts the serving services that have their spec from a commit, and the others.
 func countServices(s *store.Snapshot, stack string, summaries []*skepv1.DeploymentSummary, c *skepv1.GitCommit) (with, without int) {
 	hasSummary, changed := false, map[string]bool{}
@@ -87,7 +84,7 @@ func countServices(s *store.Snapshot, stack string, summaries []*skepv1.Deployme
 	}
 	for service := range s.ServicesOfStack(stack) {
 		switch revisions := history.Of(s, service.GetId()); {
-		case !serves(service.GetSpec()):
+		case workload.RunsToCompletion(service.GetSpec()):
 		case changed[service.GetId()], !hasSummary && len(revisions) > 0 && revisions[0].Message == Message(c):
 			with++
 		default:
@@ -146,7 +143,7 @@ func isCompleteDeployment(r history.StackRevision) bool {
 // servesSame reports whether two revisions differ only in their jobs and migrations.
 func servesSame(a, b history.StackRevision) bool {
 	serving := func(r history.StackRevision) []*api.ServiceSpec {
-		return slices.DeleteFunc(slices.Clone(r.Specs), func(spec *api.ServiceSpec) bool { return !serves(spec) })
+		return slices.DeleteFunc(slices.Clone(r.Specs), workload.RunsToCompletion)
 	}
 	return slices.EqualFunc(serving(a), serving(b), func(x, y *api.ServiceSpec) bool {
 		return proto.Equal(specdiff.Normal(x), specdiff.Normal(y))

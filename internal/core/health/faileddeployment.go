@@ -111,6 +111,5 @@ func (e *evaluation) isCausedBy(p *skepv1.Problem, d *skepv1.DeploymentSummary) 
 
 // runsOnce reports whether a service is a job or a migration.
 func (e *evaluation) runsOnce(name string) bool {
-	spec := e.serviceNamed(name).record.GetSpec()
-	return model.IsJob(spec) || workload.RunsOnce(spec)
+	return workload.RunsToCompletion(e.serviceNamed(name).record.GetSpec())
 }

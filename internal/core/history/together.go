@@ -48,7 +48,7 @@ func Companions(s *store.Snapshot, stack string) (failed *api.Service, others []
 	}
 	for _, m := range record.GetMembers() {
 		service, revisions := s.Service(m.GetServiceId()), Of(s, m.GetServiceId())
-		runsToCompletion := model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec())
+		runsToCompletion := workload.RunsToCompletion(service.GetSpec())
 		if service.GetPreviousSpec() == nil || runsToCompletion || len(revisions) < 2 || revisions[0].Who == AutomaticRollback {
 			continue
 		}

@@ -29,7 +29,7 @@ func Since(s *store.Snapshot, t *skepv1.VolumeTransfer) *skepv1.ChangesSinceBack
 				secrets.note(model.NameOf(secret), secret.GetMeta().GetCreatedAt().AsTime())
 			}
 		}
-		if model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec()) {
+		if workload.RunsToCompletion(service.GetSpec()) {
 			jobs.noteTasks(s, service)
 		}
 	}

@@ -20,7 +20,7 @@ const ServiceOutage = "service-outage"
 // timeline has recorded since a time is the same one.
 func (d *deriver) outage(lost *api.Task, since time.Time) {
 	service := d.state.Service(lost.GetServiceId())
-	if service == nil || model.IsJob(service.GetSpec()) || workload.RunsOnce(service.GetSpec()) ||
+	if service == nil || workload.RunsToCompletion(service.GetSpec()) ||
 		lost.GetStatus().GetState() != api.TaskState_RUNNING {
 		return
 	}

@@ -14,6 +14,9 @@ func RunsOnce(spec *api.ServiceSpec) bool {
 	return spec.GetAnnotations().GetLabels()[RunOnceLabel] == "true" && model.RestartCondition(spec.GetTask()) != api.RestartPolicy_ANY
 }
 
+// RunsToCompletion reports whether a service is a job or a migration.
+func RunsToCompletion(spec *api.ServiceSpec) bool { return model.IsJob(spec) || RunsOnce(spec) }
+
 // FailedLabel marks a task whose failure its rollout has counted.
 const FailedLabel = "skep.failed"
 
