@@ -20,7 +20,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
-	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 func main() { os.Exit(run()) }
@@ -91,8 +90,8 @@ func exitCode(ctx context.Context, command *cobra.Command, err error) int {
 	case errors.As(err, &exit):
 		return exit.Code
 	case ctx.Err() != nil && command.Name() != "daemon": // any error is a result of the cancellation
-		if errors.Is(err, deploy.ErrInterrupted) {
-			fmt.Fprintln(os.Stderr, "skep: "+deploy.ErrInterrupted.Error())
+		if text := cmdutil.InterruptText(err); text != "" {
+			fmt.Fprintln(os.Stderr, "skep: "+printable.Text(text))
 		}
 		return interrupted
 	default:

@@ -43,7 +43,7 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 	switch {
 	case ctx.Err() != nil && f.record.GetEnded() == nil:
 		f.warn(warning.Rollout, f.interrupted(ctx))
-		return context.Cause(ctx)
+		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
 	case started.GetId() == "" || notSupported(err):
 		p.warn(warning.Note, "note: the new leader is older than Skep 0.18.0, so this client continues the deployment")
 		p.supersedes = true

@@ -94,6 +94,9 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 				w.loseContact()
 			}
 			err := w.evaluate(ctx, readings[i])
+			if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+				return timeoutError(ctx, watches)
+			}
 			w.failed = err != nil
 			if w.failed && w.progress.name == "" {
 				return err

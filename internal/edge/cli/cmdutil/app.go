@@ -99,7 +99,8 @@ func (a *App) AddFlags(root *cobra.Command) {
 	root.PersistentFlags().BoolVar(&a.JSON, "json", false, "print JSON")
 }
 
-// DisconnectAfter makes c and its subcommands close the connection to the daemon when they return.
+// DisconnectAfter makes c and its subcommands close the connection to the daemon when they return, and explain
+// its loss.
 func (a *App) DisconnectAfter(c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		a.DisconnectAfter(sub)
@@ -107,7 +108,7 @@ func (a *App) DisconnectAfter(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, given []string) error {
 			defer a.disconnect()
-			return run(c, given)
+			return a.explainLoss(run(c, given))
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (a *App) LoadImages(ctx context.Context, d *client.Client, file string) err
 	defer resp.Close() //nolint:errcheck // read to the end below
 	lines := bufio.NewScanner(io.LimitReader(resp, 16<<20))
 	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
+	for lines.Scan() && lines.Err() == nil { // after an error, the last line is incomplete
 		var message struct{ Stream, Error string }
 		if err := json.Unmarshal(lines.Bytes(), &message); err != nil {
 			return fmt.Errorf("load %s: the daemon gave an unexpected answer: %q", file, lines.Text())

@@ -59,6 +59,8 @@ type watchdog struct {
 	uploaded atomic.Int64
 	// suspect is set when a connection has ended without a response, or the daemon has responded that it is unavailable.
 	suspect atomic.Bool
+	// lastBreak is the error of the last connection that has ended before the client closed it.
+	lastBreak atomic.Pointer[error]
 
 	mu       sync.Mutex
 	open     map[*watchedConn]struct{}
@@ -200,6 +202,9 @@ func (c *watchedConn) Write(p []byte) (int, error) {
 func (c *watchedConn) explain(err error) error {
 	if err != nil && c.timedOut.Load() {
 		return c.watchdog.failure()
+	}
+	if err != nil && !c.closed.Load() {
+		c.watchdog.lastBreak.Store(new(err))
 	}
 	return err
 }

@@ -64,13 +64,14 @@ func poll(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func
 		return nil, err
 	}
 	stack := info.GetSource().GetStack()
+	unfinished := fmt.Sprintf("the swarm continues with the request for stack %s: `skep git ls %[1]s` shows its state", stack)
 	for fine := time.Now(); ; {
 		if done, err := isDone(info); done || err != nil {
 			return info, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return nil, cmdutil.Unfinished(ctx.Err(), unfinished)
 		case <-time.After(pollEvery):
 		}
 		list, err := skepclient.New(d).ListGit(ctx, stack)
@@ -78,7 +79,9 @@ func poll(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo, isDone func
 			info = list.GetStacks()[0]
 		}
 		switch isLate := time.Since(fine) > outageTimeout; {
-		case err != nil && (isLate || !deploy.Transient(err)):
+		case err != nil && (ctx.Err() != nil || isLate && deploy.Transient(err)):
+			return nil, cmdutil.Unfinished(cmdutil.Unreachable(d, err), unfinished)
+		case err != nil && !deploy.Transient(err):
 			return nil, cmdutil.Unreachable(d, err)
 		case info.GetJobError() != "" && isLate:
 			return nil, fmt.Errorf("stack %s: %s", stack, info.GetJobError())

@@ -60,6 +60,9 @@ func growVolume(ctx context.Context, a *cmdutil.App, name, text string) error {
 		return err
 	}
 	grown, err := awaitVolume(ctx, d, v.ID, func(info *volume.Info) bool { return info.CapacityBytes >= size })
+	if err != nil && ctx.Err() != nil {
+		return cmdutil.Unfinished(err, "volume "+name+" continues to grow: `docker volume inspect "+name+"` shows its size")
+	}
 	if err != nil {
 		return fmt.Errorf("volume %s: %w. The swarm keeps trying", name, err)
 	}

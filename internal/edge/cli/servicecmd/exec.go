@@ -213,16 +213,14 @@ func runExec(ctx context.Context, a *cmdutil.App, d *client.Client, container st
 	} else {
 		_, err = stdcopy.StdCopy(cmdutil.Raw(a.Out), cmdutil.Raw(a.Err), stream.Reader)
 	}
-	if ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if err != nil {
-		return fmt.Errorf("run %s: %w", o.Cmd[0], err)
+	unfinished := "the output may be incomplete, and " + o.Cmd[0] + " may still run in its container: check that before you run it again"
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return cmdutil.Unfinished(fmt.Errorf("run %s: %w", o.Cmd[0], err), unfinished)
 	}
 	ended, err := d.ExecInspect(ctx, made.ID, client.ExecInspectOptions{})
 	switch {
 	case err != nil:
-		return fmt.Errorf("read the exit code of %s: %w", o.Cmd[0], err)
+		return cmdutil.Unfinished(fmt.Errorf("read the exit code of %s: %w", o.Cmd[0], cmdutil.Unreachable(d, err)), unfinished)
 	case ended.Running && (!o.TTY || !o.AttachStdin):
 		return fmt.Errorf("the connection was lost while %s was still running, so its output is incomplete: run it again", o.Cmd[0])
 	case ended.Running || ended.ExitCode == 0: // still running if the user typed the detach keys

@@ -60,7 +60,8 @@ With --service, the arguments are services. The next deployment of a file that h
 					break
 				}
 				if err := r.await(ctx, a, d); err != nil {
-					return cmdutil.Hint(err, r.name+" is removed; a task on a node that is down stops when the node returns: see `skep nodes`")
+					return cmdutil.Unfinished(err,
+						r.name+" is removed; a task on a node that is down stops when the node returns: see `skep nodes`")
 				}
 			}
 			return nil

@@ -98,7 +98,7 @@ func cancelRun(ctx context.Context, a *cmdutil.App, service string, detach bool)
 		started := &skepv1.StartRunResponse{ServiceId: canceled.GetServiceId(), ServiceName: name, Number: number}
 		run, err := (&runWatch{app: a, docker: d, started: started}).poll(ctx, func(string) {})
 		if err != nil {
-			return err
+			return cmdutil.Unfinished(err, result)
 		}
 		result = runs.Describe(run)
 	}
@@ -140,7 +140,7 @@ func (w *runWatch) wait(ctx context.Context) error {
 	})
 	stop()
 	following.Wait()
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || err != nil && !refused(err) {
 		w.say("the run continues: see `skep runs %s`, or stop it with `skep run --cancel %[1]s`", name)
 	}
 	if err != nil {
@@ -174,7 +174,7 @@ func (w *runWatch) poll(ctx context.Context, found func(taskID string)) (*skepv1
 		case err == nil:
 			answered = time.Now()
 		case ctx.Err() != nil || refused(err) || time.Since(answered) > runOutageLimit:
-			return nil, fmt.Errorf("follow run %d of job %s: %w", number, name, err)
+			return nil, fmt.Errorf("follow run %d of job %s: %w", number, name, cmdutil.Unreachable(w.docker, err))
 		}
 		for _, run := range list.GetRuns() {
 			if run.GetNumber() != number {

@@ -61,7 +61,7 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 		}
 		result, err := awaitResult(c.Context(), a, asked, req.GetTest())
 		if err != nil {
-			return fmt.Errorf("wait for the %s, which goes on: %w", what, err)
+			return cmdutil.Unfinished(err, "the "+what+" continues: `skep volume ls` shows its result")
 		}
 		if err := a.PrintResponse(result, nil); err != nil || result.GetError() != "" {
 			outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]

@@ -163,7 +163,7 @@ func runTransfer(ctx context.Context, a *cmdutil.App, start cmdutil.Request[*ske
 		return transfers.Ended(t)
 	})
 	if err != nil {
-		return fmt.Errorf("wait for the %s, which goes on: %w", transfers.Title(t), err)
+		return cmdutil.Unfinished(err, "the "+transfers.Title(t)+" continues: `skep volume ls` shows its progress")
 	}
 	// Only the first response has these.
 	t.Warnings, t.SinceBackup, t.Verification = started.GetWarnings(), started.GetSinceBackup(), started.GetVerification()

@@ -91,13 +91,14 @@ func (b *extraBackups) storeOnTargets(ctx context.Context, a *cmdutil.App) error
 
 // awaitSwarmCopy returns the backup that has served the last request to a target.
 func awaitSwarmCopy(ctx context.Context, a *cmdutil.App, name string) (*skepv1.BackupResult, error) {
+	const unfinished = "the backup continues: `skep volume target ls` shows its result"
 	for answered := time.Now(); backoff.Sleep(ctx, backupPollInterval) == nil; {
 		list, err := cmdutil.Call(ctx, a, (*skepclient.Client).ListBackupTargets)
 		if deploy.Transient(err) && time.Since(answered) < backupOutageTimeout {
 			continue
 		}
 		if err != nil {
-			return nil, err
+			return nil, cmdutil.Unfinished(err, unfinished)
 		}
 		answered = time.Now()
 		i := slices.IndexFunc(list.GetTargets(), func(t *skepv1.BackupTarget) bool { return t.GetName() == name && t.GetSwarm() })
@@ -112,5 +113,5 @@ func awaitSwarmCopy(ctx context.Context, a *cmdutil.App, name string) (*skepv1.B
 			return target.GetSwarmCopy(), nil
 		}
 	}
-	return nil, context.Cause(ctx)
+	return nil, cmdutil.Unfinished(context.Cause(ctx), unfinished)
 }

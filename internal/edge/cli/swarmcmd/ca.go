@@ -133,11 +133,12 @@ func (r *caRotation) run(ctx context.Context, a *cmdutil.App, d *client.Client, 
 			return ca, err
 		}
 	}
+	const unfinished = "the rotation continues: `skep ca` shows its progress"
 	for live, end := a.Live(), time.Now().Add(r.timeout); ; {
 		ca, err := readNodeCA(ctx, d)
 		switch isLate := time.Now().After(end); {
 		case err != nil && (isLate || !deploy.Transient(err)):
-			return ca, cmdutil.Hint(err, "the rotation continues: `skep ca` shows its progress")
+			return ca, cmdutil.Unfinished(err, unfinished)
 		case err != nil:
 		case !ca.Rotating:
 			live.Show([]string{"The rotation is complete. `skep token` shows the join command with the current token."})
@@ -151,7 +152,7 @@ func (r *caRotation) run(ctx context.Context, a *cmdutil.App, d *client.Client, 
 			live.Show([]string{ca.progress()})
 		}
 		if err := backoff.Sleep(ctx, moveInterval); err != nil {
-			return ca, err
+			return ca, cmdutil.Unfinished(err, unfinished)
 		}
 	}
 }

@@ -212,10 +212,13 @@ var errCanceled = errors.New("its availability was changed, which canceled the d
 // move are left.
 func (d *drain) wait(ctx context.Context, timeout time.Duration) ([]skepclient.DrainingTask, error) {
 	live, end := d.app.Live(), time.Now().Add(timeout)
+	unfinished := fmt.Sprintf("node %s continues to drain: repeat the command to follow that, or add --undo to cancel it", d.name)
 	for {
 		left, err := d.poll(ctx)
 		switch {
-		case err != nil && (!deploy.Transient(err) || time.Now().After(end)):
+		case err != nil && (ctx.Err() != nil || deploy.Transient(err) && time.Now().After(end)):
+			return nil, cmdutil.Unfinished(cmdutil.Unreachable(d.docker, err), unfinished)
+		case err != nil && !deploy.Transient(err):
 			return nil, fmt.Errorf("drain node %s: %w", d.name, err)
 		case err == nil:
 			live.Show(remaining(left))
@@ -225,7 +228,7 @@ func (d *drain) wait(ctx context.Context, timeout time.Duration) ([]skepclient.D
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("wait for node %s, which goes on draining: %w", d.name, context.Cause(ctx))
+			return nil, cmdutil.Unfinished(context.Cause(ctx), unfinished)
 		case <-time.After(moveInterval):
 		}
 	}

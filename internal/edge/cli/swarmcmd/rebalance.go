@@ -76,11 +76,15 @@ func rebalance(ctx context.Context, a *cmdutil.App, req *skepv1.RebalanceRequest
 	if err != nil {
 		return err
 	}
+	const unfinished = "the moves in progress continue, and no others start: `skep rebalance --plan` shows those that are left"
 	var started []*skepv1.TaskMove
 	for end := time.Now().Add(timeout); time.Now().Before(end); {
 		r, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).Rebalance, req))
-		if err != nil && (len(started) == 0 || !deploy.Transient(err)) {
+		switch {
+		case err != nil && len(started) == 0:
 			return err
+		case err != nil && !deploy.Transient(err):
+			return cmdutil.Unfinished(err, unfinished)
 		}
 		for _, m := range r.GetStarted() {
 			a.Infof("moving %s from %s to %s", m.GetTask(), m.GetFrom(), m.GetTo())
@@ -91,7 +95,7 @@ func rebalance(ctx context.Context, a *cmdutil.App, req *skepv1.RebalanceRequest
 			return a.PrintResponse(r, func() error { return printOutcome(a, r) })
 		}
 		if err := awaitAny(ctx, d, slices.Concat(r.GetRunning(), r.GetStarted()), end); err != nil {
-			return err
+			return cmdutil.Unfinished(err, unfinished)
 		}
 	}
 	return fmt.Errorf("the tasks are not balanced after %s: `skep rebalance --plan` shows the moves that are left", timeout)
