@@ -4,7 +4,7 @@
 # network with the address 10.99.0.1. It needs root.
 #
 # To connect several sandboxes, FRESH_LAN names a network namespace with the bridge br0. FRESH_NAME and FRESH_ADDR are
-# then the host name and address, and the directory FRESH_SHARE is mounted at /mnt/backups.
+# then the host name and address.
 set -euo pipefail
 if [ "${FRESH:-}" = "" ]; then
 	FRESH=$(mktemp -d)
@@ -33,7 +33,6 @@ ip link set lo up
 if [ -n "${FRESH_LAN:-}" ]; then
 	ip link add eth0 type veth peer name "$FRESH_NAME" netns "$FRESH_LAN"
 	nsenter --net="/run/netns/$FRESH_LAN" ip link set "$FRESH_NAME" master br0 up
-	mount --mkdir --bind "$FRESH_SHARE" mnt/backups
 else
 	ip link add eth0 type veth peer name eth0-peer
 	ip link set eth0-peer up

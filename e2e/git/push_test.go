@@ -23,22 +23,22 @@ services:
 
 const readShop = `skep exec shop_web sh -c 'echo "$GREETING $(cat /release /page.txt)"'`
 
-// TestPushOverSSH follows the guide, and then meets bad commits, rollbacks and changes of the server's keys.
+// TestPushOverSSH connects a repository, and then meets bad commits, rollbacks and changes of the server's keys.
 func TestPushOverSSH(t *testing.T) {
 	t.Parallel()
 	f := emptyForge(t, 1)
 	url := f.serveSSH(t)
 	first := f.Push(t, "First release", "compose.yaml", shop, "Dockerfile", "FROM IMAGE\nCOPY release /release\n", "release", "1", "page.txt", "a")
 	f.WantFailure(t, "skep git add shop "+url, "the host key is not confirmed", "skep git trust --yes shop")
-	f.Replacer = strings.NewReplacer("git@github.com:acme/shop.git", url+" --yes --every 5s")
-	out := f.Want(t, f.Commands(t, "docs/guide/git.md", "Connecting a repository"), "not a security boundary", "Add this deploy key")
+	out := f.Want(t, "skep env set shop GREETING=hello; skep allow builds --stack shop; skep git add shop --yes --every 5s "+url,
+		"not a security boundary", "Add this deploy key")
 	key := f.await(t, "m1", "shop", "refuses the deploy key").GetPublicKey()
 	if !strings.Contains(out, key) {
 		t.Errorf("the command did not print the key %q", key)
 	}
 	f.authorize(t, key)
-	f.Want(t, f.Commands(t, "docs/guide/git.md", "Releasing"), first+" First release (Test Author)", "deployed")
-	f.Want(t, f.Commands(t, "docs/guide/git.md", "Reading the log"), "building image", "created service shop_web", "by Test Author: deployed")
+	f.Want(t, "skep git sync shop; skep git ls", first+" First release (Test Author)", "deployed")
+	f.Want(t, "skep deployments shop last", "building image", "created service shop_web", "by Test Author: deployed")
 	f.Want(t, readShop, "hello 1a")
 	f.WantProblem(t, "m1", time.Minute)
 

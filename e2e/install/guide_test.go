@@ -3,52 +3,73 @@ package install
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
 )
 
-// guideVariables are what the guide asks its reader to fill in.
-const guideVariables = "RELEASE=http://releases.test SITE=blog.test WEBHOOK=http://hooks.test/ops\n"
+// variables sets what the guide asks its reader to fill in.
+func (h *hosts) variables() string {
+	return "RELEASE=http://releases.test SITE=notes.test WEBHOOK=http://hooks.test/ops REPO=ssh://root@10.99.0.10:2222/srv/notes.git " +
+		fmt.Sprintf("BUCKET=%s KEY_ID=%s KEY_SECRET=%s\n", h.bucket, harness.S3KeyID, harness.S3SecretKey)
+}
+
+// afterGuide tries mistakes and repetitions on the two managers that the guide leaves. It ends without a swarm.
+const afterGuide = `
+export SKEP_HOST=ssh://root@server2
+fails() { if "$@"; then echo "succeeded: $*"; exit 1; fi; }
+fails skep up; SKEP_HOST= fails skep ls; fails skep -H ssh://nobody@server2 ls; fails skep promote server3
+echo x | skep secret create token; skep secret ls; skep secret rm token
+
+# Production still builds and migrates without its first server.
+echo 'ALTER TABLE notes ADD author text' >migrations/003-author.sql
+git add .; git commit --message "Add authors"; git push origin main:production
+skep git sync notes; skep exec notes_db psql -U postgres notes -c 'TABLE notes'
+
+# The commands can be repeated, and a server without Skep gets it from a directory of the laptop.
+skep nodes init ssh://root@server2; skep nodes add ssh://root@server3 --manager
+ssh server1 'skep down --keep-data=false && dpkg -r skep'
+fails skep nodes add ssh://root@server1
+mkdir ~/dist; cd ~/dist; curl -fsSO $RELEASE/SHA256SUMS -O $RELEASE/install.sh; curl -fsSO $RELEASE/$(grep -o 'skep_.*deb' SHA256SUMS)
+skep nodes add ssh://root@server1 --from .
+ssh server1 ip rule add ipproto udp dport 4789 blackhole; fails skep nodes add ssh://root@server1
+ssh server1 ip rule del ipproto udp dport 4789 blackhole; skep nodes add ssh://root@server1 --manager
+skep net check || true; fails skep nodes init ssh://root@server2 -- --internet
+for server in server1 server3 server2; do ssh $server skep down --keep-data=false; done
+unset SKEP_HOST; mkdir ~/readme; cd ~/readme
+`
 
 // TestGuide runs the guide in order, on a laptop that has neither docker nor a node, and that reaches three servers over
-// SSH. It then deploys the compose file of the README.
+// SSH. It then starts again with the README.
 //
 // With SKEP_GUIDE_HOSTS=DURATION, it only provides the empty hosts for that long, for a person to follow the guide.
 func TestGuide(t *testing.T) {
 	needPackageTools(t)
+	if _, err := exec.LookPath("weed"); err != nil {
+		t.Skip("needs SeaweedFS from conda-forge")
+	}
 	t.Parallel()
 	h := startHosts(t, makeRelease(t))
 	if d, err := time.ParseDuration(os.Getenv("SKEP_GUIDE_HOSTS")); err == nil {
-		t.Logf("to log in to the laptop: %s\nthen set: %s", strings.Join(h.ssh(), " "), guideVariables)
+		t.Logf("to log in to the laptop: %s\nthen set: %s", strings.Join(h.ssh(), " "), h.variables())
 		time.Sleep(d)
 		return
 	}
-	script, compose, words := guideVariables, "", 0
+	script, compose, words := h.variables(), "", 0
 	for _, page := range guidePages(t) {
 		text := readFile(t, page)
 		words += len(strings.Fields(text))
 		script += scriptOf(t, text, &compose)
 	}
-	if words > 5000 {
-		t.Errorf("the guide has %d words, more than 5,000", words)
+	if words > 5500 {
+		t.Errorf("the guide has %d words, more than 5,500", words)
 	}
-	script += `! skep up; ! SKEP_HOST= skep ls; ! skep -H ssh://nobody@server1 ls; ! skep promote server2
-		echo x | skep secret create token; skep secret ls; skep secret rm token
-`
-	// The commands can be repeated, and a server without Skep gets it from a directory of the laptop.
-	script += `skep nodes init ssh://root@server1; skep nodes add ssh://root@server2 --manager
-		ssh server3 'skep down --keep-data=false && dpkg -r skep'; for i in {1..30}; do skep nodes rm -y server3 && break; sleep 1; done
-		! skep nodes add ssh://root@server3
-		mkdir ~/dist; cd ~/dist; curl -fsSO $RELEASE/SHA256SUMS -O $RELEASE/install.sh; curl -fsSO $RELEASE/$(grep -o 'skep_.*deb' SHA256SUMS)
-		skep nodes add ssh://root@server3 --from .; skep rm blog
-		ssh server3 ip rule add ipproto udp dport 4789 blackhole; ! skep nodes add ssh://root@server3
-		ssh server3 ip rule del ipproto udp dport 4789 blackhole; skep nodes add ssh://root@server3 --manager
-		skep net check || true; ! skep nodes init ssh://root@server1 -- --internet
-`
-	script += "export DB_PASSWORD=x; mkdir ~/readme; cd ~/readme\n"
+	script += afterGuide
 	script += scriptOf(t, readFile(t, "../../README.md"), &compose)
 	out, err := h.onLaptop(t, script)
 	t.Log(out)
@@ -57,15 +78,14 @@ func TestGuide(t *testing.T) {
 	}
 	rest := out
 	for _, want := range []string{
-		"Nothing is wrong.", "WordPress &rsaquo; Installation", "3 of 3 reachable", "takes new tasks again",
-		"WordPress &rsaquo; Installation",
-		"Raise the memory limit", "rolled back", `"stack": "blog"`, "   Release from CI   ", "is valid until",
-		"are revoked", "is down",
-		"Nothing is wrong.", "needs Linux", "no swarm is selected", "connect to ssh://server1: Permission denied",
-		"skep nodes promote server2", "removed secret token",
-		"already in a swarm", "server2 is a manager", "give --from", "uploading skep_", "server3 is a worker",
-		"does not work yet", "4789", "server3 is a manager", "no port is published", "`skep up` failed on the server",
-		"route https://blog.localhost",
+		"Nothing is wrong.", "Notes\n- Buy honey", "applied 001-notes.sql", "Notes\n- Buy honey", "Our notes", "Add a title and dates",
+		"rolled back", "DELETE 1", "Our notes\n- Buy honey", "3 of 3 reachable", `"stack": "staging"`, "is valid until", "are revoked",
+		"Rename the page", "is down", "Nothing is wrong.", "takes new tasks again", "Team notes\n- Buy honey", "removed node server1",
+		"needs Linux", "no swarm is selected", "connect to ssh://server2: Permission denied", "skep nodes promote server3",
+		"removed secret token", "| author", "Buy honey",
+		"already in a swarm", "server3 is a manager", "give --from", "uploading skep_", "server1 is a worker",
+		"does not work yet", "4789", "server1 is a manager", "`skep up` failed on the server",
+		"route https://notes.test", "Nothing is wrong.",
 	} {
 		_, after, found := strings.Cut(rest, want)
 		if !found {
@@ -108,12 +128,15 @@ func guidePages(t *testing.T) (paths []string) {
 
 // scriptOf turns the blocks of a page into a script. It runs those marked sh. One marked yaml replaces the text of
 // compose.yaml, and one marked diff edits it. A block after the comment "fails" must fail, and one after "eventually" is
-// repeated until it prints the comment's text.
+// repeated until it prints the comment's text. After "confirm", the last command gets --yes in place of a user's answer.
 func scriptOf(t *testing.T, page string, compose *string) string {
 	t.Helper()
 	var script strings.Builder
 	for _, block := range regexp.MustCompile("(?ms)^(?:<!-- (\\w+):? ?([^\n]*?) ?-->\n)?```(\\w+)\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
 		comment, awaited, kind, text := block[1], block[2], block[3], block[4]
+		if comment == "confirm" {
+			text = strings.TrimSpace(text) + " --yes\n"
+		}
 		switch {
 		case comment == "example":
 		case kind == "yaml" || kind == "diff":

@@ -25,10 +25,12 @@ import (
 )
 
 // hosts are a laptop and three servers without Skep, each a sandbox with sshd. Their network also has a web server with a
-// release, a mirror of Docker Hub with the images of examples/wordpress, and a webhook.
+// release, a mirror of Docker Hub with the images of the guide, an S3 server and a webhook.
 type hosts struct {
 	// lan is the name of the network namespace with their bridge, and key the path of the SSH key that all of them accept.
 	lan, key string
+	// bucket is the URL of an S3 bucket.
+	bucket string
 	// messages receives the bodies that are posted to the webhook.
 	messages chan string
 }
@@ -62,22 +64,27 @@ func startHosts(t *testing.T, release string) *hosts {
 	})
 	h.serve(t, "10.99.0.2:80", web)
 	h.serve(t, "10.99.0.2:5000", mirror(t))
-	share := t.TempDir()
+	h.bucket = harness.ServeS3(t, "/run/netns/"+h.lan, "10.99.0.2") + "/backups"
 	for i, host := range []string{"laptop", "server1", "server2", "server3"} {
-		h.start(t, "FRESH_NAME="+host, fmt.Sprint("FRESH_ADDR=10.99.0.", 10+i), "FRESH_LAN="+h.lan, "FRESH_SHARE="+share)
+		h.start(t, "FRESH_NAME="+host, fmt.Sprint("FRESH_ADDR=10.99.0.", 10+i), "FRESH_LAN="+h.lan)
 	}
 	return h
 }
 
-// mirror returns a registry with the images of examples/wordpress under the names of the official ones.
+// mirror returns a registry with stand-ins for the official images that the guide uses.
 func mirror(t *testing.T) http.Handler {
 	t.Helper()
-	archive := filepath.Join(harness.LastLine(shell(t, nil, "tools/wordpress-images.sh")), "images.tar")
+	archive := filepath.Join(t.TempDir(), "images.tar")
+	if !t.Run("Images", func(t *testing.T) { // ends the node that builds them
+		harness.NewSwarm(t, 1, 0).NewWebApp(t).Docker(t, "m1", "save", "--output", archive, "python:3.11-slim", "postgres:15")
+	}) {
+		t.FailNow()
+	}
 	handler := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
 	local := httptest.NewServer(handler)
 	defer local.Close()
-	for built, official := range map[string]string{"wordpress:6.1": "wordpress:latest", "mariadb:10.11": "mariadb:10.11"} {
-		from, _ := name.NewTag("skep.example/" + built)
+	for built, official := range map[string]string{"python:3.11-slim": "python:3.11-slim", "postgres:15": "postgres:17"} {
+		from, _ := name.NewTag(built)
 		to, _ := name.NewTag(strings.TrimPrefix(local.URL, "http://") + "/library/" + official)
 		image, err := tarball.ImageFromPath(archive, &from)
 		if err == nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -16,10 +15,7 @@ import (
 )
 
 const (
-	s3SecretKey = "n0t/f0r+anyone"
-	s3Keys      = "AWS_ACCESS_KEY_ID=skep\nAWS_SECRET_ACCESS_KEY=" + s3SecretKey + "\n"
-	s3Users     = `{"identities": [{"name": "skep", "credentials": [{"accessKey": "skep", "secretKey": "` + s3SecretKey + `"}],
-		"actions": ["Admin", "Read", "Write", "List"]}]}`
+	s3Keys = "AWS_ACCESS_KEY_ID=" + harness.S3KeyID + "\nAWS_SECRET_ACCESS_KEY=" + harness.S3SecretKey + "\n"
 	// startPostgres is a restore test that recovers the database.
 	startPostgres = "rm -f $PGDATA/postmaster.pid; pg_ctl -w start && psql -d shop -c 'TABLE orders LIMIT 1'"
 )
@@ -130,24 +126,8 @@ func (s *backedUpShop) mustQuery(t *testing.T, sql string) {
 // addS3Target adds the target offsite, on SeaweedFS in the swarm's LAN.
 func (s *backupSwarm) addS3Target(t *testing.T) {
 	t.Helper()
-	lan, dir := s.NewExternalHost(t), t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "users.json"), []byte(s3Users), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	harness.Run(t, "nsenter", "--net="+lan.NetNS, "ip", "link", "set", "lo", "up")
-	server := exec.CommandContext(t.Context(), "nsenter", "--net="+lan.NetNS, "weed", "server", "-dir="+dir, "-ip="+lan.Addr.String(),
-		"-master.volumeSizeLimitMB=64", "-volume.max=50", "-s3", "-s3.config="+filepath.Join(dir, "users.json"))
-	server.Dir = dir
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = server.Wait() })
-	url := "http://" + lan.Addr.String() + ":8333"
-	harness.Eventually(t, 2*time.Minute, "the S3 server answers", func() error {
-		_, err := harness.Try(t, 5*time.Second, "nsenter", "--net="+lan.NetNS, "curl", "-sS", "--noproxy", "*", url)
-		return err
-	})
-	s.location = "s3:" + url + "/bucket/prod"
+	lan := s.NewExternalHost(t)
+	s.location = "s3:" + harness.ServeS3(t, lan.NetNS, lan.Addr.String()) + "/bucket/prod"
 	s.Pipe(t, "m1", s3Keys, "secret", "create", "s3_keys", "-")
 	s.must(t, "volume target add offsite "+s.location+" --secret s3_keys -o "+s.key, "added backup target offsite")
 }
@@ -278,5 +258,5 @@ func TestBackupsToS3(t *testing.T) {
 	s.must(t, "volume backup db", "succeeded")
 	s.must(t, "volume test db", "succeeded")
 	s.WantProblem(t, "m1", time.Minute)
-	s.wantNoLeak(t, "db", s3SecretKey)
+	s.wantNoLeak(t, "db", harness.S3SecretKey)
 }
