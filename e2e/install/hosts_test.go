@@ -18,8 +18,10 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/partial"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
-	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/skep-dev/skep/e2e/harness"
 )
@@ -74,27 +76,43 @@ func startHosts(t *testing.T, release string) *hosts {
 // mirror returns a registry with stand-ins for the official images that the guide uses.
 func mirror(t *testing.T) http.Handler {
 	t.Helper()
-	archive := filepath.Join(t.TempDir(), "images.tar")
-	if !t.Run("Images", func(t *testing.T) { // ends the node that builds them
-		harness.NewSwarm(t, 1, 0).NewWebApp(t).Docker(t, "m1", "save", "--output", archive, "python:3.11-slim", "postgres:15")
-	}) {
-		t.FailNow()
-	}
 	handler := registry.New(registry.Logger(log.New(io.Discard, "", 0)))
 	local := httptest.NewServer(handler)
 	defer local.Close()
-	for built, official := range map[string]string{"python:3.11-slim": "python:3.11-slim", "postgres:15": "postgres:17"} {
-		from, _ := name.NewTag(built)
-		to, _ := name.NewTag(strings.TrimPrefix(local.URL, "http://") + "/library/" + official)
-		image, err := tarball.ImageFromPath(archive, &from)
-		if err == nil {
-			err = remote.Write(to, image)
+	if !t.Run("Images", func(t *testing.T) { // ends the node that builds them
+		builder := harness.NewSwarm(t, 1, 0).NewWebApp(t)
+		for built, official := range map[string]string{"python:3.11-slim": "python:3.11-slim", "postgres:15": "postgres:17"} {
+			dir := t.TempDir()
+			builder.Docker(t, "m1", "save", "--output", dir+"/image.tar", built)
+			harness.Run(t, "tar", "-C", dir, "-xf", dir+"/image.tar")
+			if err := pushLayout(dir, strings.TrimPrefix(local.URL, "http://")+"/library/"+official); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+	}) {
+		t.FailNow()
 	}
 	return handler
+}
+
+// pushLayout pushes the only image of an OCI layout.
+func pushLayout(dir, tag string) error {
+	to, err := name.NewTag(tag)
+	if err != nil {
+		return err
+	}
+	index, err := layout.ImageIndexFromPath(dir)
+	if err != nil {
+		return err
+	}
+	images, err := partial.FindImages(index, func(v1.Descriptor) bool { return true })
+	if err != nil {
+		return err
+	}
+	if len(images) != 1 {
+		return fmt.Errorf("the archive of %s has %d images", tag, len(images))
+	}
+	return remote.Write(to, images[0])
 }
 
 func (h *hosts) serve(t *testing.T, addr string, handler http.Handler) {
