@@ -57,3 +57,18 @@ volumes: {data: }
 		t.Errorf("Docker runs %q", names)
 	}
 }
+
+// TestAdoptBuiltImage adopts a service that has the key build and no image, and whose image only Docker has.
+func TestAdoptBuiltImage(t *testing.T) {
+	h := newComposeHost(t, 0)
+	h.write(t, "app/compose.yaml", "services: {web: {build: ., command: [serve]}}\n")
+	h.write(t, "app/Dockerfile", "FROM "+testimage.V1+"\nENV BUILT=later\n")
+	h.s.Docker(t, "d1", "create", "--name", "source", testimage.V1)
+	h.s.Docker(t, "d1", "commit", "--change", "ENV BUILT=earlier", "source", "app-web")
+	h.s.Docker(t, "d1", "rm", "source")
+	h.compose(t, "app", "up", "--detach", "--no-build")
+	h.importing(t, "--project app --stop-source --start", "skep deploy --name app --wait")
+	if got := execTask(t, h.s, "m1", "app_web", "echo $BUILT"); got != "earlier" {
+		t.Errorf("the task has the image that was built %s", got)
+	}
+}

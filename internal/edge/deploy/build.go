@@ -76,6 +76,8 @@ func imageOf(s compose.Service) string { return WithTag(s.Spec.TaskTemplate.Cont
 
 func (p *Deployment) buildService(ctx context.Context, s compose.Service, image string) error {
 	switch {
+	case p.o.Adopt != nil: // the import copies the image that runs on Docker, after it has planned the deployment
+		return nil
 	case p.o.NoBuild:
 		if _, err := p.docker.ImageInspect(ctx, image); !errdefs.IsNotFound(err) {
 			return nil // users with a scope may not inspect images
