@@ -47,13 +47,16 @@ func testPublicName(t *testing.T) {
 			<-r.Context().Done()
 		}
 	}))
-	set := func(host string, record *skepv1.HostCertificate) {
+	put := func(host string, record *skepv1.HostCertificate) {
 		if _, err := state.Update(ctx, func(tx *store.Tx) error {
 			settings := &skepv1.HTTPSSettings{Enabled: true, HttpsPort: 443, Ui: &skepv1.UISettings{Host: host}, TrustedProxies: []string{"192.0.2.9/32"}}
 			return errors.Join(routes.Settings().Put(tx, rand.Reader, settings), certs.Records().Put(tx, rand.Reader, host, record))
 		}); err != nil {
 			t.Error(err)
 		}
+	}
+	set := func(host string, record *skepv1.HostCertificate) {
+		put(host, record)
 		synctest.Wait()
 	}
 	client := &http.Client{Transport: &http.Transport{
@@ -85,8 +88,8 @@ func testPublicName(t *testing.T) {
 	want("https://admin.test"+challengePath+"first", "first.")
 	want("https://admin.test"+challengePath+"other", "404")
 	want("https://admin.test/", "no certificate yet")
-	late := time.AfterFunc(time.Second, func() {
-		set("admin.test", &skepv1.HostCertificate{Order: &skepv1.HostCertificate_Order{Token: "late"}})
+	late := time.AfterFunc(time.Second, func() { // only one goroutine may call synctest.Wait at a time
+		put("admin.test", &skepv1.HostCertificate{Order: &skepv1.HostCertificate_Order{Token: "late"}})
 	})
 	defer late.Stop()
 	want("https://admin.test"+challengePath+"late", "late.")
