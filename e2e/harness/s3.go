@@ -14,7 +14,8 @@ const (
 	S3SecretKey = "n0t/f0r+anyone"
 )
 
-// ServeS3 runs SeaweedFS at an address of a network namespace until the end of the test, and returns its URL.
+// ServeS3 runs SeaweedFS at an address of a network namespace until the end of the test, and returns its URL. Only one
+// can run on a host at a time, because SeaweedFS has sockets with fixed names in /tmp.
 func ServeS3(t *testing.T, netns, addr string) string {
 	t.Helper()
 	const users = `{"identities": [{"name": "skep", "credentials": [{"accessKey": "` + S3KeyID + `", "secretKey": "` + S3SecretKey + `"}],

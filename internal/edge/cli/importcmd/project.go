@@ -184,7 +184,7 @@ func (r *projectRun) adopt(ctx context.Context) error {
 	if err != nil {
 		return r.halfDone(ctx, err, "to continue, run the command again; to go back to Docker, run `"+r.again+" --back`")
 	}
-	deploys := "`skep deploy --name " + strings.Join(r.o.project.Projects, "` and `skep deploy --name ") + "`"
+	deploys := "`skep deploy --name " + strings.Join(r.o.project.Projects, " --wait` and `skep deploy --name ") + " --wait`"
 	r.status.say("\nThe project runs on Skep%s. From now on, use %s, and turn off whatever runs `docker compose up` for it.\n"+
 		"To go back, with all that was written since: %s --back", after(downtime), deploys, r.again)
 	return r.printSteps(plan.Steps)

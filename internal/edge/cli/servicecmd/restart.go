@@ -69,7 +69,7 @@ func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach
 	for _, name := range names {
 		found, err := d.ServiceInspect(ctx, name, client.ServiceInspectOptions{})
 		if errdefs.IsNotFound(err) {
-			return fmt.Errorf("restart %s: %w: name services, not stacks; `skep ls` lists them", name, err)
+			return fmt.Errorf("restart %s: %w: name a service in full, such as shop_web; `skep ls` lists them", name, err)
 		}
 		if err != nil {
 			return fmt.Errorf("restart %s: %w", name, err)
