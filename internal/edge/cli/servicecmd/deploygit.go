@@ -18,8 +18,9 @@ import (
 func gitConnection(ctx context.Context, skep *skepclient.Client, stack string) (*skepv1.GitInfo, error) {
 	list, err := skep.ListGit(ctx, stack)
 	response, _ := errors.AsType[*skepclient.Error](err)
+	isLeaderTooOld := response != nil && response.StatusCode == http.StatusNotImplemented
 	switch {
-	case errors.Is(err, skepclient.ErrNotSupported), response != nil && response.StatusCode == http.StatusNotFound:
+	case errors.Is(err, skepclient.ErrNotSupported), isLeaderTooOld, response != nil && response.StatusCode == http.StatusNotFound:
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("check whether stack %s follows a git branch: %w", stack, err)
