@@ -44,7 +44,7 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 	case ctx.Err() != nil && f.record.GetEnded() == nil:
 		f.warn(warning.Rollout, f.interrupted(ctx))
 		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
-	case started.GetId() == "" || notSupported(err):
+	case started.GetId() == "" || NotSupported(err):
 		p.warn(warning.Note, "note: the new leader is older than Skep 0.18.0, so this client continues the deployment")
 		p.supersedes = true
 		return p.Apply(ctx, planID)
@@ -87,7 +87,7 @@ func (f *follower) follow(ctx context.Context) error {
 			contact, f.request.Version = time.Now(), resp.GetVersion()
 			f.observe(resp.GetDeployment())
 			continue
-		case notSupported(err):
+		case NotSupported(err):
 			return err
 		case response != nil && !Transient(err) && response.StatusCode != http.StatusGatewayTimeout:
 			return fmt.Errorf("follow the deployment of stack %s: %w", f.stack.Name, err)

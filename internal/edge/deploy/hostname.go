@@ -76,7 +76,7 @@ func (p *Deployment) protects(ctx context.Context, spec swarm.ServiceSpec) (bool
 		return volumes.ProtectedByLabels(stored), nil
 	}
 	on, err := p.volumeProtection(ctx)
-	if err != nil && !notSupported(err) {
+	if err != nil && !NotSupported(err) {
 		return false, fmt.Errorf("read whether the swarm protects volumes: %w", err)
 	}
 	return on, nil

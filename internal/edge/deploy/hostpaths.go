@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"path"
@@ -11,7 +10,6 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
@@ -46,7 +44,7 @@ func (p *Deployment) findHostPaths(ctx context.Context, paths []string) (hostPat
 		switch {
 		case hasStatus(err, http.StatusForbidden):
 			return p.findPermittedPaths(ctx)
-		case errors.Is(err, skepclient.ErrNotSupported), hasStatus(err, http.StatusNotImplemented):
+		case NotSupported(err):
 			return p.noHostPaths(ctx)
 		case err != nil:
 			return hostPaths{}, fmt.Errorf("find the sources of bind mounts: %w", err)
@@ -115,9 +113,4 @@ func (p *Deployment) noHostPaths(ctx context.Context) (found hostPaths, _ error)
 	}
 	slices.Sort(found.unanswered)
 	return found, nil
-}
-
-func hasStatus(err error, code int) bool {
-	failure, ok := errors.AsType[*skepclient.Error](err)
-	return ok && failure.StatusCode == code
 }

@@ -2,9 +2,7 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -12,7 +10,6 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -21,12 +18,6 @@ import (
 
 // legacyNote is shown with the progress of a wait that uses readLegacy.
 const legacyNote = "note: the leader is older than Skep 0.17.0, so this wait relies on Docker's update status"
-
-// notSupported reports whether an error means that the manager, or the leader that it called, stores no rollouts.
-func notSupported(err error) bool {
-	response, ok := errors.AsType[*skepclient.Error](err)
-	return errors.Is(err, skepclient.ErrNotSupported) || ok && response.StatusCode == http.StatusNotImplemented
-}
 
 // readLegacy reads the progress of a service from a leader that stores no rollouts.
 func (w *watch) readLegacy(ctx context.Context, d *client.Client) (*skepv1.RolloutProgress, error) {

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -21,8 +20,7 @@ import (
 // swarm has none, and a user who may not read them cannot deploy either.
 func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) (map[string]compose.Stored, error) {
 	list, err := api.ListVariablesForDeployment(ctx, stack)
-	isRefused := hasStatus(err, http.StatusForbidden) || hasStatus(err, http.StatusNotImplemented)
-	if err != nil && !isRefused && !errors.Is(err, skepclient.ErrNotSupported) {
+	if err != nil && !hasStatus(err, http.StatusForbidden) && !NotSupported(err) {
 		return nil, fmt.Errorf("read the stored variables: %w", err)
 	}
 	stored := map[string]compose.Stored{}

@@ -203,7 +203,7 @@ func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Cli
 
 func (w *watch) read(ctx context.Context, d *client.Client, skep *skepclient.Client) (r reading) {
 	r.progress, r.err = skep.Rollout(ctx, w.request)
-	if w.legacy = notSupported(r.err); w.legacy {
+	if w.legacy = NotSupported(r.err); w.legacy {
 		r.progress, r.err = w.readLegacy(ctx, d)
 	}
 	return r

@@ -2,18 +2,16 @@ package cmdutil
 
 import (
 	"context"
-	"errors"
-	"net/http"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 // Teams returns the teams that the caller sees. A manager of an older version has none.
 func (a *App) Teams(ctx context.Context) ([]*skepv1.Team, error) {
 	answer, err := Call(ctx, a, With((*skepclient.Client).ListTeams, ""))
-	refusal, ok := errors.AsType[*skepclient.Error](err)
-	if errors.Is(err, skepclient.ErrNotSupported) || ok && refusal.StatusCode == http.StatusNotImplemented {
+	if deploy.NotSupported(err) {
 		return nil, nil
 	}
 	var list []*skepv1.Team

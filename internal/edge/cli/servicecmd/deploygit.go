@@ -10,6 +10,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/warning"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 // This file keeps a deployment by hand from replacing the commit of a git branch unnoticed.
@@ -18,9 +19,8 @@ import (
 func gitConnection(ctx context.Context, skep *skepclient.Client, stack string) (*skepv1.GitInfo, error) {
 	list, err := skep.ListGit(ctx, stack)
 	response, _ := errors.AsType[*skepclient.Error](err)
-	isLeaderTooOld := response != nil && response.StatusCode == http.StatusNotImplemented
 	switch {
-	case errors.Is(err, skepclient.ErrNotSupported), isLeaderTooOld, response != nil && response.StatusCode == http.StatusNotFound:
+	case deploy.NotSupported(err), response != nil && response.StatusCode == http.StatusNotFound:
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("check whether stack %s follows a git branch: %w", stack, err)
