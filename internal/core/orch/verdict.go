@@ -82,7 +82,7 @@ func (w *work) noteFirstFailure(slots []*slot) {
 	if w.rollout.GetCause() != nil {
 		return
 	}
-	once := workload.RunsOnce(w.service.GetSpec()) || model.IsJob(w.service.GetSpec())
+	once := workload.RunsToCompletion(w.service.GetSpec())
 	for _, s := range slots {
 		for _, i := range s.tasks {
 			if !w.inRollout(i) || !i.failedOrRejected() {
