@@ -208,5 +208,17 @@ func (t *tail) String() string {
 		words = append(words, strings.Fields(line)...)
 	}
 	text := strings.TrimSuffix(strings.Join(words, " "), ";")
-	return strings.ToValidUTF8(text[max(0, len(text)-maxText):], "")
+	return strings.ToValidUTF8(lastWords(text), "")
+}
+
+// lastWords shortens a text to about maxText bytes by omitting its beginning, at the end of a word if possible.
+func lastWords(text string) string {
+	if len(text) <= maxText {
+		return text
+	}
+	end := text[len(text)-maxText:]
+	if _, whole, found := strings.Cut(end, " "); found {
+		end = whole
+	}
+	return "... " + end
 }

@@ -99,6 +99,13 @@ func TestMessagesBecomeText(t *testing.T) {
 	}
 }
 
+func TestLongMessageBeginsWithAWord(t *testing.T) {
+	out := tail(strings.Repeat("retrying ", 100) + "refused")
+	if got := out.String(); !strings.HasPrefix(got, "... retrying ") || !strings.HasSuffix(got, " refused") || len(got) > maxText+4 {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestStackTraceDoesNotHideTheCause(t *testing.T) {
 	frame := "github.com/restic/restic/internal/backend/local.(*Local).Save\n\tgithub.com/restic/restic/internal/backend/local/local.go:171\n"
 	out := tail("write /nas/a: no space left on device\n" + strings.Repeat(frame, 10) + "main.main\nruntime.goexit\n\truntime/asm_amd64.s:1594\n")
