@@ -134,7 +134,8 @@ func TestOverview(t *testing.T) {
 		Level: &skepv1.LevelOverview{Level: 1, Newest: 1},
 		Problems: []string{
 			"node hostn2 (n2) is down: heartbeat failure",
-			"2 of 3 managers are reachable: losing one more stops all changes, so bring managers back or demote the lost ones",
+			"2 of 3 managers are reachable: losing one more stops all changes, so bring managers back, " +
+				"or remove the lost ones with `skep nodes rm NODE`",
 		},
 	}
 	want.Details = []*skepv1.Problem{

@@ -57,7 +57,7 @@ func (e *evaluation) quorumRisk() []*skepv1.Problem {
 		return nil
 	case q.GetReachable() == q.GetNeeded():
 		return withCommand("skep nodes", Type{problemcode.QuorumAtRisk, Impaired, OfSwarm}.Plain(reached+
-			"losing one more stops all changes, so bring managers back or demote the lost ones"))
+			"losing one more stops all changes, so bring managers back, or remove the lost ones with `skep nodes rm NODE`"))
 	default:
 		return Type{problemcode.QuorumLost, Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
 			"Bring managers back, with `skep net find ADDRESS` if their addresses have changed, or see `skep recover`")
