@@ -159,6 +159,7 @@ func TestReleaseOnFaultyNodeOnly(t *testing.T) {
 				}
 
 				m.engine.SetFault(fake.NoFault)
+				w.await("status sees the repair", time.Minute, w.problemsWith("the node no longer reports that fault: run `skep resume web`"))
 				m.must("POST", "/skep/v1/services/web/resume", nil, nil)
 				if state, message := w.updateEnd(web); state != swarm.UpdateStateCompleted {
 					t.Fatalf("after the repair, the update is %s: %s", state, message)

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -51,14 +52,22 @@ func (e *evaluation) judgeUpdate(v *service) {
 		u.code, u.text = problemcode.UpdatePaused, "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
 		if !rollout.PausedByFailure(r) {
 			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
-		} else if workload.RejectedByNode(e.State.Task(cause.GetTaskId())) {
-			u.advice = "the release is not the cause: repair the node, then run `skep resume SERVICE`"
+		} else if t := e.State.Task(cause.GetTaskId()); workload.RejectedByNode(t) {
+			u.advice = rejectionAdvice(e.State.Node(t.GetNodeId()))
 		}
 	case rollout.Replacing(r):
 		e.judgeWaiting(v)
 	case cmp.Or(u.failure, cause.GetDetail()) != "":
 		u.text = rolledBackText + cmp.Or(u.failure, cause.GetDetail())
 	}
+}
+
+// rejectionAdvice returns the next step for an update that is paused because a node could not start tasks.
+func rejectionAdvice(n *api.Node) string {
+	if model.NodeReady(n) && !nodespec.CannotStart(n) {
+		return "the node no longer reports that fault: run `skep resume SERVICE`"
+	}
+	return "the release is not the cause: repair the node, then run `skep resume SERVICE`"
 }
 
 // cause returns the failure for which the service's update is paused or was rolled back, or nil.
