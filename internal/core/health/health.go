@@ -102,6 +102,7 @@ func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, autoPruneNotes,
+		standbyManagerNotes,
 	}
 }
 

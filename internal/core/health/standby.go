@@ -59,6 +59,29 @@ func (e *evaluation) standbyFault(g standby.Group) (code, text string) {
 	}
 }
 
+// standbyManagerNotes names the services whose data is on the only manager. A failover needs a manager, so their
+// standbys are of no use when that node is lost.
+func standbyManagerNotes(e *evaluation) []*skepv1.Problem {
+	if len(e.Voters) != 1 || e.State.Scoped() { // only an admin can add managers
+		return nil
+	}
+	manager := e.State.Node(e.Voters[0].GetNodeId())
+	var services []string
+	for _, g := range standby.Groups(e.State) {
+		if g.Newest != nil && g.Failover.GetFromNodeId() == manager.GetId() {
+			services = append(services, g.Slot().GetService())
+		}
+	}
+	if services = slices.Compact(services); len(services) == 0 {
+		return nil
+	}
+	return []*skepv1.Problem{{
+		Code: problemcode.StandbyOneManager, Kind: OfServices, Names: services, Command: "skep nodes",
+		Text: fmt.Sprintf("%s cannot fail over to a standby copy if node %s is lost, because that is the only manager: run three managers",
+			listed("service", services), model.NodeName(manager)),
+	}}
+}
+
 // keptStandbyNotes names the standbys that are kept as the last copies of data which no replica uses any more.
 func keptStandbyNotes(e *evaluation) []*skepv1.Problem {
 	return e.advised(keptStandbys(e.State, "")...)

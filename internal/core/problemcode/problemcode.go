@@ -174,6 +174,7 @@ const (
 	ReadOnlyCopy        = "read-only-copy"
 	PrivilegedInput     = "privileged-input"
 	StandbyKept         = "standby-kept"
+	StandbyOneManager   = "standby-one-manager"
 	GitPaused           = "git-paused"
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
