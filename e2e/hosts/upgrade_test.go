@@ -97,7 +97,7 @@ func TestUpgrade(t *testing.T) {
 	upgrade += "{1..4} --yes --unlock-key /root/key"
 	t.Log(laptop.run(t, upgrade+` >/root/log 2>&1 &
 		until grep -q 'upgrading server3' /root/log; do kill -0 $! || { cat /root/log; exit 1; }; sleep 0.1; done
-		sleep 1; kill $!; wait $! || [ $? = 130 ]; cat /root/log`, "upgrading server2 from 1.0.0"))
+		sleep 1; kill $!; wait $! || [ $? = 130 ]; cat /root/log`, "upgrading server2 from 1.0.0", "repeat the command to upgrade"))
 	out := laptop.run(t, "no_proxy='*' "+upgrade+" --from http://198.51.100.10:81", "skip: it runs this version", ": server1, server4.")
 	if t.Log(out); strings.Contains(out, "upgrading server2") {
 		t.Error("server2 was upgraded twice")

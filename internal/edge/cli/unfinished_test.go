@@ -101,6 +101,7 @@ func TestInterruptedWait(t *testing.T) {
 		{"scale s_web=2", "rollout", updates},
 		{"restart s_web", "rollout", updates},
 		{"rm s", "/tasks", "s is removed"},
+		{"nodes add ssh://root@server2", "/swarm", "repeat the command, which skips what is done"},
 		{"git sync s", "GET /skep/v1/git", "`skep git ls s` shows its state"},
 		{"env apply s", "GET /skep/v1/git", "`skep git ls s` shows its state"},
 		{"volume move data --to w1", "GET /skep/v1/volumes/transfers", "continues: `skep volume ls` shows its progress"},

@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -31,6 +32,15 @@ func Unfinished(err error, advice string) error {
 		return nil
 	}
 	return &unfinishedError{err, advice}
+}
+
+// IfInterrupted is Unfinished for a command whose other errors already give a next step: it adds the advice only if
+// ctx has ended.
+func IfInterrupted(ctx context.Context, err error, advice string) error {
+	if ctx.Err() == nil {
+		return err
+	}
+	return Unfinished(err, advice)
 }
 
 // InterruptText returns what to print for the error of a command that a signal has ended, or "".

@@ -1,6 +1,7 @@
 package swarmcmd_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,17 +21,27 @@ func onManager(t *testing.T, command, disks string) error {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			t.Errorf("%s sent %s %s", command, r.Method, r.URL)
 		}
-		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(w, map[string]string{
-			"info":  `{"Swarm": {"NodeID": "id1", "LocalNodeState": "active", "ControlAvailable": true}}`,
-			"m1":    `{"ID": "id1", "Spec": {"Role": "manager"}}`,
-			"disks": disks,
-		}[path.Base(r.URL.Path)])
+		respondAsManager(w, r, disks)
 	}))
 	defer server.Close()
+	return runOn(t.Context(), server, command)
+}
+
+// respondAsManager serves the manager m1 of a swarm whose worker w1 is down.
+func respondAsManager(w http.ResponseWriter, r *http.Request, disks string) {
+	w.Header().Set("Content-Type", "application/json")
+	fmt.Fprint(w, map[string]string{
+		"info":  `{"Swarm": {"NodeID": "id1", "LocalNodeState": "active", "ControlAvailable": true}}`,
+		"m1":    `{"ID": "id1", "Spec": {"Role": "manager"}}`,
+		"w1":    `{"ID": "id2", "Spec": {"Role": "worker"}, "Status": {"State": "down"}}`,
+		"disks": disks,
+	}[path.Base(r.URL.Path)])
+}
+
+func runOn(ctx context.Context, server *httptest.Server, command string) error {
 	root := cli.New(cmdutil.Env{Out: io.Discard, Err: io.Discard, Getenv: func(string) string { return "" }, Environ: func() []string { return nil }})
 	root.SetArgs(append([]string{"--host", "tcp://" + server.Listener.Addr().String()}, strings.Fields(command)...))
-	return root.ExecuteContext(t.Context())
+	return root.ExecuteContext(ctx)
 }
 
 func TestRemovalOfTheConnectedManager(t *testing.T) {
@@ -47,5 +58,23 @@ func TestDiskFailsWithoutAnyNode(t *testing.T) {
 		if err := onManager(t, command, `[{"error": "no response"}, {}]`); err != nil {
 			t.Errorf("%s with one node: %v", command, err)
 		}
+	}
+}
+
+func TestInterruptedRemoval(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			interrupt()
+			<-r.Context().Done()
+			return
+		}
+		respondAsManager(w, r, "")
+	}))
+	defer server.Close()
+	err := runOn(ctx, server, "nodes rm --yes w1")
+	if text := cmdutil.InterruptText(err); !strings.Contains(text, "if `skep nodes` still lists it, repeat the command") {
+		t.Errorf("got %q for the error %v", text, err)
 	}
 }

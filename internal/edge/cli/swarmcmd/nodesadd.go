@@ -32,10 +32,11 @@ which has no tasks, publishes one meanwhile. The join token appears in no proces
   # In a script, add a worker that runs ufw
   skep nodes add ssh://admin@server4 --from dist --open-firewall`,
 		RunE: func(c *cobra.Command, _ []string) error {
+			role := swarm.NodeRoleWorker
 			if manager {
-				return addNode(c.Context(), a, &s, swarm.NodeRoleManager)
+				role = swarm.NodeRoleManager
 			}
-			return addNode(c.Context(), a, &s, swarm.NodeRoleWorker)
+			return cmdutil.IfInterrupted(c.Context(), addNode(c.Context(), a, &s, role), setupUnfinished)
 		},
 	}
 	s.bind(c)

@@ -24,6 +24,9 @@ traffic, the command asks before it adds rules. Flags after -- are passed to ske
 
 After a failure, repeat the command: it skips what is done.`
 
+// setupUnfinished is shown after an interrupt.
+const setupUnfinished = "the server may be partly set up: repeat the command, which skips what is done"
+
 // serverSetup is what `skep nodes init` and `skep nodes add` have in common.
 type serverSetup struct {
 	address, from string
@@ -142,7 +145,7 @@ func nodesInitCommand(a *cmdutil.App) *cobra.Command {
 			defer s.host.Shell.Close()
 			info, err := s.start(c.Context(), a, "", "")
 			if err != nil {
-				return err
+				return cmdutil.IfInterrupted(c.Context(), err, setupUnfinished)
 			}
 			if !info.ControlAvailable {
 				return fmt.Errorf("%s is not a working manager: see `skep -H %[1]s status`", s.address)

@@ -62,7 +62,8 @@ those that will start without their data. It also says how to save the node's au
 				return err
 			}
 			if err := removeNode(c.Context(), d, found.Node); err != nil {
-				return fmt.Errorf("remove node %s: %w", given[0], err)
+				return cmdutil.IfInterrupted(c.Context(), fmt.Errorf("remove node %s: %w", given[0], err),
+					"the node may be demoted or removed already: if `skep nodes` still lists it, repeat the command")
 			}
 			if a.JSON {
 				return a.PrintJSON(found.Node)

@@ -104,7 +104,7 @@ func (u *nodesUpgrade) run(ctx context.Context, addresses []string) (err error) 
 			return err
 		}
 		if err := u.apply(ctx); err != nil {
-			return err
+			return cmdutil.IfInterrupted(ctx, err, "an installation that has begun continues: repeat the command to upgrade the other nodes")
 		}
 		u.printResult(steps)
 	}
