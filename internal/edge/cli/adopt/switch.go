@@ -58,6 +58,9 @@ func (a *Adoption) Switch(ctx context.Context) (downtime time.Duration, _ error)
 	if err := a.checkUnchanged(ctx, true); err != nil {
 		return 0, err
 	}
+	if err := a.acceptCopies(ctx); err != nil {
+		return 0, err
+	}
 	up, err := a.deployAll(ctx)
 	if err == nil && a.hasOtherNodes() {
 		err = a.unpin(ctx)
