@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/skep-dev/skep/internal/edge/cli"
@@ -76,5 +77,25 @@ func TestInterruptedRemoval(t *testing.T) {
 	err := runOn(ctx, server, "nodes rm --yes w1")
 	if text := cmdutil.InterruptText(err); !strings.Contains(text, "if `skep nodes` still lists it, repeat the command") {
 		t.Errorf("got %q for the error %v", text, err)
+	}
+}
+
+func TestRemovalOfANodeThatHasJustStopped(t *testing.T) {
+	states := []string{"ready", "ready", "unknown", "down"}
+	var inspections, removals atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.Method == http.MethodDelete:
+			removals.Add(1)
+		case path.Base(r.URL.Path) == "w2":
+			state := states[min(int(inspections.Add(1)), len(states))-1]
+			fmt.Fprintf(w, `{"ID": "w2", "Spec": {"Role": "worker"}, "Status": {"State": %q}}`, state)
+		default:
+			respondAsManager(w, r, "")
+		}
+	}))
+	defer server.Close()
+	if err := runOn(t.Context(), server, "nodes rm --yes w2"); err != nil || removals.Load() != 1 || inspections.Load() < 4 {
+		t.Errorf("%d removals after %d inspections: %v", removals.Load(), inspections.Load(), err)
 	}
 }

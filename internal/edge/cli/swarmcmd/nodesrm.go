@@ -12,11 +12,17 @@ import (
 
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
-// demoteTimeout is how long a lost manager may take to leave the raft group.
-const demoteTimeout = 30 * time.Second
+const (
+	// demoteTimeout is how long a lost manager may take to leave the raft group.
+	demoteTimeout = 30 * time.Second
+	// The leader marks a node as down within readyTimeout of its last heartbeat, or within unknownTimeout of an election.
+	readyTimeout   = 10 * time.Second
+	unknownTimeout = 30 * time.Second
+)
 
 func nodesRemoveCommand(a *cmdutil.App) *cobra.Command {
 	var force, yes bool
@@ -49,6 +55,11 @@ those that will start without their data. It also says how to save the node's au
 				return fmt.Errorf("node %s is the manager that this command is connected to, so nothing was changed: "+
 					"run the command on another manager, or select one with -H", given[0])
 			}
+			if !force {
+				if found.Node, err = awaitDown(c.Context(), a, d, found.Node); err != nil {
+					return fmt.Errorf("wait until node %s is down: %w", given[0], err)
+				}
+			}
 			if found.Node.Status.State != swarm.NodeStateDown && !force {
 				printAuditAdvice(a, found.Node)
 				return fmt.Errorf("node %s is not down: run `skep drain %[1]s`, and then `skep down` there, or give --force", given[0])
@@ -75,6 +86,28 @@ those that will start without their data. It also says how to save the node's au
 	c.Flags().BoolVar(&force, "force", false, "remove the node even if it is not down")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
 	return c
+}
+
+// awaitDown gives the leader the time to notice that a node has stopped, and returns the node as it is then. A node cannot
+// report its own stop if it loses power, or has no session, as just after its demotion.
+func awaitDown(ctx context.Context, a *cmdutil.App, d *client.Client, n swarm.Node) (swarm.Node, error) {
+	timeouts := map[swarm.NodeState]time.Duration{swarm.NodeStateReady: readyTimeout, swarm.NodeStateUnknown: unknownTimeout}
+	if timeouts[n.Status.State] > 0 {
+		a.Infof("node %s is not down yet: waiting, in case it has just stopped", n.Description.Hostname)
+	}
+	for began := time.Now(); time.Since(began) < timeouts[n.Status.State]; {
+		if err := backoff.Sleep(ctx, 200*time.Millisecond); err != nil {
+			return n, err
+		}
+		found, err := d.NodeInspect(ctx, n.ID, client.NodeInspectOptions{})
+		if err != nil && !deploy.Transient(err) { // the leader may be changing
+			return n, err
+		}
+		if err == nil {
+			n = found.Node
+		}
+	}
+	return n, nil
 }
 
 // printAuditAdvice says that a node's audit log is not replicated. A worker's may be from its time as a manager.
