@@ -216,7 +216,7 @@ full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backu
 full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wordpress, as their READMEs describe them (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^Test(WebApp|WordPress)$$' ./e2e/storage
 
-full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages and go install (root)
+full-install: deps-full-install e2e-programs $(BIN)/cyclonedx-gomod ## the .rpm, reproducible packages, go install, and the README of examples/shop (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/install
 
 full-hosts: deps-full-hosts e2e-programs ## installation, an upgrade from 1.0.0 and failover on imitations of rented and home servers (root)

@@ -6,10 +6,13 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/skep-dev/skep/e2e/harness"
 )
 
 // TestShopTutorial installs the Debian package in a sandbox, and runs the commands of the README of examples/shop.
 func TestShopTutorial(t *testing.T) {
+	harness.SkipUnlessFull(t)
 	needPackageTools(t)
 	t.Parallel()
 	dir := t.TempDir()

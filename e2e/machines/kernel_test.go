@@ -33,26 +33,16 @@ const (
 // fastKernel turns off what is slow in an emulator, and has no bearing on the tests.
 const fastKernel = "mitigations=off no5lvl init_on_alloc=0 hardened_usercopy=off randomize_kstack_offset=off"
 
-// encryptionTests returns a pattern for the data plane's tests that run in the guest: with SKEP_FULL all that need its
-// kernel, otherwise the most demanding ones.
-func encryptionTests() string {
-	if harness.Full() {
-		return "^(TestEncrypted|TestClosedEncrypted|TestFastPath|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
-	}
-	return "^(TestEncrypted(AcrossNodes|Probes|KeysRotate|IsRepaired|TakesOnlyItsOwn|KeepsForgedOut|ByESP(IsRepaired|ComesAndGoes))|" +
-		"TestEncryptedIngress(KeepsClientAddress|KeysRotate|IsRepaired|WithoutEncryption|ByESP)|TestClosedEncryptedNetwork|TestFastPath|" +
-		"TestESPOneChangeIsFlat|TestSCTP)$"
-}
+// encryptionTests matches the data plane's tests that need the guest's kernel.
+const encryptionTests = "^(TestEncrypted|TestClosedEncrypted|TestFastPath|TestESP|TestSCTP|TestIPvlan|TestMacvlan)"
 
-// TestGuestKernel runs the data plane's encryption tests in a virtual machine, and with SKEP_FULL a swarm that encrypts
-// with ESP. Its kernel has WireGuard and ESP, like production hosts, while the test host's may not.
+// TestGuestKernel runs the data plane's encryption tests in a virtual machine, and then a swarm that encrypts with ESP.
+// Its kernel has WireGuard and ESP, like production hosts, while the test host's may not.
 func TestGuestKernel(t *testing.T) {
-	if testing.Short() {
-		t.Skip("boots a virtual machine")
-	}
+	harness.SkipUnlessFull(t)
 	qemu, err := exec.LookPath("qemu-system-x86_64")
 	if err != nil {
-		t.Skip("needs qemu-system-x86_64: make deps-e2e")
+		t.Skip("needs qemu-system-x86_64: make deps-machines")
 	}
 	if _, err := exec.LookPath("apt-get"); err != nil {
 		t.Skip("needs apt-get to fetch Debian's kernel")
@@ -67,13 +57,11 @@ func TestGuestKernel(t *testing.T) {
 	root := filepath.Join(dir, "root")
 	guestRoot(t, root, kernel)
 	programs := []guestProgram{
-		{"dataplane", "../../internal/worker/dataplane", "-test.run " + encryptionTests() + " -test.timeout " + guestDataplane.String()},
+		{"dataplane", "../../internal/worker/dataplane", "-test.run " + encryptionTests + " -test.timeout " + guestDataplane.String()},
 		{"xfrm", "../../internal/worker/dataplane/encrypt/esp/xfrm", "-test.run ^TestKernel$"},
+		{"e2e/network", "../network", "-test.run ^TestESP$ -test.timeout " + guestSwarmTest.String()},
 	}
-	if harness.Full() { // three emulated daemons need the host's CPUs for themselves
-		guestSwarm(t, root)
-		programs = append(programs, guestProgram{"e2e/network", "../network", "-test.run ^TestESP$ -test.timeout " + guestSwarmTest.String()})
-	}
+	guestSwarm(t, root)
 	for _, p := range programs {
 		p.add(t, root)
 	}
