@@ -68,7 +68,7 @@ cp /etc/ssl/certs/ca-certificates.crt "$root/usr/local/share/ca-certificates/hos
 cp /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/"
 echo "127.0.0.1 localhost fresh" >"$root/etc/hosts"
 echo "nameserver 192.168.254.3" >"$root/etc/resolv.conf" # slirp4netns forwards to the host's
-git clone --quiet --no-hardlinks . "$root/root/skep"
+git clone --quiet --no-local . "$root/root/skep" # also copies the objects that this clone borrows from another
 git -C "$root/root/skep" checkout --quiet --detach "$(git rev-parse HEAD)"
 
 unshare --mount --pid --fork --kill-child --net --uts --ipc --propagation private \
