@@ -78,7 +78,7 @@ func (s *Swarm) CreateService(t *testing.T, m, name string, flags []string, args
 // Exec runs a command in the container of a service's only task on a node.
 func (s *Swarm) Exec(t *testing.T, node, service string, command ...string) (string, error) {
 	t.Helper()
-	id := s.Docker(t, node, "ps", "-q", "--filter", "name="+service+".")
+	id := s.Docker(t, node, "ps", "-q", "--filter", "name="+service+`\.`)
 	if len(strings.Fields(id)) != 1 {
 		t.Fatalf("containers of %s on %s: %q", service, node, id)
 	}

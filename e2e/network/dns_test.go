@@ -36,7 +36,7 @@ func testEachOther(t *testing.T, s *harness.Swarm) {
 	const format = `{{.State.Pid}} {{.Id}} {{.Name}} {{.Config.Hostname}} {{(index .NetworkSettings.Networks "back").IPAddress}}`
 	pids, called := map[string]int{}, map[string][]string{} // by address
 	for _, n := range s.Nodes {
-		fields := strings.Fields(s.Docker(t, n.Name, "inspect", "--format", format, s.Docker(t, n.Name, "ps", "-q", "--filter", "name=kv.")))
+		fields := strings.Fields(s.Docker(t, n.Name, "inspect", "--format", format, s.Docker(t, n.Name, "ps", "-q", "--filter", `name=kv\.`)))
 		if len(fields) != 5 {
 			t.Fatalf("container on %s: %q", n.Name, fields)
 		}
@@ -71,7 +71,7 @@ func testNamesWithoutDaemon(t *testing.T, s *harness.Swarm) {
 		"--dns", node.Addr, testimage.V1)
 	vip := s.Docker(t, "m1", "service", "inspect", "--format", "{{(index .Endpoint.VirtualIPs 0).Addr}}", "web")
 	pid, err := strconv.Atoi(s.Docker(t, "m1", "inspect", "--format", "{{.State.Pid}}",
-		s.Docker(t, "m1", "ps", "-q", "--filter", "name=probe.")))
+		s.Docker(t, "m1", "ps", "-q", "--filter", `name=probe\.`)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -159,7 +159,7 @@ func testEncryptedDaemonKilled(t *testing.T, s *harness.Swarm, _ string) {
 // ownAddress returns the address in the network sealed of a service's task on a node.
 func ownAddress(t *testing.T, s *harness.Swarm, node, service string) string {
 	t.Helper()
-	id := s.Docker(t, node, "ps", "-q", "--filter", "name="+service+".")
+	id := s.Docker(t, node, "ps", "-q", "--filter", "name="+service+`\.`)
 	return s.Docker(t, node, "inspect", "--format", "{{.NetworkSettings.Networks.sealed.IPAddress}}", id)
 }
 
@@ -238,7 +238,7 @@ func vxlanOf(vni uint32, from, to [4]byte, payload string) []byte {
 func testNoForgedPacketIn(t *testing.T, s *harness.Swarm, m string) {
 	const forged, control = "FORGED-into-the-sealed-network", "REAL-in-the-sealed-network"
 	victim, other := s.Node(t, s.ByRole("worker")[0]), s.Node(t, s.ByRole("worker")[1])
-	id := s.Docker(t, victim.Name, "ps", "-q", "--filter", "name=api.")
+	id := s.Docker(t, victim.Name, "ps", "-q", "--filter", `name=api\.`)
 	var pid int
 	if _, err := fmt.Sscan(s.Docker(t, victim.Name, "inspect", "--format", "{{.State.Pid}}", id), &pid); err != nil {
 		t.Fatal(err)

@@ -142,7 +142,7 @@ type traffic struct {
 func startTraffic(t *testing.T, s *harness.Swarm, node string, command ...string) *traffic {
 	t.Helper()
 	tr := &traffic{command: strings.Join(command, "\x00"), result: make(chan string, 1)}
-	id := s.Docker(t, node, "ps", "-q", "--filter", "name=api.")
+	id := s.Docker(t, node, "ps", "-q", "--filter", `name=api\.`)
 	go func() {
 		out, err := s.TryDocker(t, 10*time.Minute, node, append([]string{"exec", id}, command...)...)
 		if err != nil {
@@ -323,7 +323,7 @@ func testESPPowerLost(t *testing.T, s *harness.Swarm, m string) {
 // hasContainer returns an error unless one container of a service runs on a node.
 func hasContainer(t *testing.T, s *harness.Swarm, node, service string) error {
 	t.Helper()
-	id, err := s.TryDocker(t, 20*time.Second, node, "ps", "-q", "--filter", "name="+service+".")
+	id, err := s.TryDocker(t, 20*time.Second, node, "ps", "-q", "--filter", "name="+service+`\.`)
 	if err == nil && len(strings.Fields(id)) != 1 {
 		err = fmt.Errorf("containers of %s on %s: %q", service, node, id)
 	}

@@ -162,7 +162,7 @@ func testNoRequestLost(t *testing.T, s *harness.Swarm, m string) {
 		return harness.Try(t, 2*time.Minute, harness.SkepBinary(t), "dev", "exec", "--name", s.Name, m, "--", app, "load",
 			"http://"+address+":8080/", length, "500")
 	})
-	probe := s.Docker(t, m, "ps", "-q", "--filter", "name=probe.")
+	probe := s.Docker(t, m, "ps", "-q", "--filter", `name=probe\.`)
 	client("name", func() (string, error) {
 		return s.TryDocker(t, 2*time.Minute, m, "exec", probe, "/bin/testapp", "load", "http://web/", length, "500")
 	})

@@ -180,7 +180,7 @@ func (s *sites) findTasks() {
 	s.WantRunning(s.t, "m1", "api", len(s.Nodes), time.Minute)
 	for _, n := range s.Nodes {
 		var task siteTask
-		id := s.Docker(s.t, n.Name, "ps", "-q", "--filter", "name=api.")
+		id := s.Docker(s.t, n.Name, "ps", "-q", "--filter", `name=api\.`)
 		out := s.Docker(s.t, n.Name, "inspect", "--format", "{{.State.Pid}} {{.NetworkSettings.Networks.back.IPAddress}}", id)
 		if _, err := fmt.Sscan(out, &task.pid, &task.addr); err != nil {
 			s.t.Fatal(harness.Unexpected(out, err))

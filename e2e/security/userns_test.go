@@ -90,7 +90,7 @@ func usernsTasks(t *testing.T, s *harness.Swarm, lan *harness.ExternalHost) {
 	if len(roots) != 2 || roots[0] == roots[1] || roots[0] == "0" {
 		t.Fatalf("root in the two tasks is %v on the host", roots)
 	}
-	id := strings.Fields(s.Docker(t, "m1", "ps", "-q", "--filter", "name=app."))[0]
+	id := strings.Fields(s.Docker(t, "m1", "ps", "-q", "--filter", `name=app\.`))[0]
 	inside := func(script string) string { return s.ExecIn(t, "m1", id, "sh", "-ec", script) }
 	wantOutput(t, "owners", inside("busybox stat -c %u / /bin/busybox /etc/hosts /data /conf /run/secrets/key /host/key"),
 		"0 0 0 0 0 1000 65534")

@@ -154,7 +154,7 @@ func testCutAndHeal(t *testing.T, s *harness.Swarm, m string) {
 				here++
 			}
 		}
-		if n := len(strings.Fields(s.Docker(t, w, "ps", "-q", "--filter", "name=web."))); n != here || len(up) != 5 {
+		if n := len(strings.Fields(s.Docker(t, w, "ps", "-q", "--filter", `name=web\.`))); n != here || len(up) != 5 {
 			return fmt.Errorf("%d containers, %d tasks here, %d in all", n, here, len(up))
 		}
 		return nil
@@ -281,7 +281,7 @@ func testLeaveAndRemove(t *testing.T, s *harness.Swarm, m string) {
 	s.Docker(t, m, "service", "rm", "web")
 	harness.Eventually(t, 60*time.Second, "everything of the service is gone", func() error {
 		for _, n := range s.Nodes {
-			if left := s.Docker(t, n.Name, "ps", "-a", "--no-trunc", "--filter", "name=web.", "--format", "{{.Names}} {{.Status}}"); left != "" {
+			if left := s.Docker(t, n.Name, "ps", "-a", "--no-trunc", "--filter", `name=web\.`, "--format", "{{.Names}} {{.Status}}"); left != "" {
 				return fmt.Errorf("%s has %s", n.Name, left)
 			}
 		}
