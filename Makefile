@@ -178,7 +178,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 	$(SKIPCHECK)
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
-FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-compat full-https full-workloads full-storage full-examples full-install full-ui full-faults full-internet full-kernel \
+FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-v11 full-compat full-https full-workloads full-storage full-examples full-install full-ui full-faults full-internet full-kernel \
 	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
@@ -198,6 +198,9 @@ full-upgrade: deps-full-upgrade build $(BIN)/gotestsum ## upgrades to each featu
 
 full-v1: deps-full-upgrade build buildkit $(BIN)/gotestsum ## an upgrade from 1.0.0, with scenarios for what has changed since (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV1$$' ./e2e/upgrade
+
+full-v11: deps-full-v11 build $(BIN)/gotestsum ## an upgrade from 1.1.0, with scenarios for what has changed since (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestFromV11$$' ./e2e/upgrade
 
 full-compat: deps-full-compat e2e-programs $(BIN)/dockerfile-frontend ## third-party clients, compose keys, Dockerfile frontends, and the test suites of Docker Engine and docker-py (root)
 	SKEP_FULL=1 $(GO) test -count=1 -run '^TestKeys$$' ./internal/edge/compose

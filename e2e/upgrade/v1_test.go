@@ -10,7 +10,7 @@ import (
 // v1Commit is version 1.0.0.
 const v1Commit = "d4d53a4e"
 
-// v1Scenario checks one change since 1.0.0. Its constructor runs while all nodes have the old program.
+// v1Scenario checks one change since an earlier release. Its constructor runs while all nodes have the old program.
 type v1Scenario interface {
 	// mixed runs while the leader m1 is upgraded, and the other nodes are not.
 	mixed(t *testing.T)

@@ -63,9 +63,11 @@ const (
 	LevelStandby Level = 20
 	// LevelSafeguards has all that version 1.1 adds, such as standbys that are kept as the last copy of their data.
 	LevelSafeguards Level = 21
+	// LevelRecovery has all that version 1.2 adds, such as the compose files that an imported stack remembers.
+	LevelRecovery Level = 22
 
 	// LevelNewest is the newest level that this version supports.
-	LevelNewest = LevelSafeguards
+	LevelNewest = LevelRecovery
 )
 
 // LevelSpec lists what a level introduces.
@@ -182,6 +184,7 @@ func Levels() []LevelSpec {
 			"skep.v1.ControlGitRequest.rolls_back", "skep.v1.ControlGitRequest.protect", "skep.v1.ControlGitRequest.held_commit",
 			"skep.v1.GitRecord.requester", "skep.v1.NotifyTarget.deployments", "skep.v1.NotificationItem.url",
 		}},
+		{Level: LevelRecovery, Since: "1.2.0"},
 	}
 }
 

@@ -1,0 +1,31 @@
+package upgrade
+
+import (
+	"testing"
+
+	"github.com/skep-dev/skep/e2e/harness"
+)
+
+// v11Commit is version 1.1.0.
+const v11Commit = "9ae8772c"
+
+// TestFromV11 upgrades a swarm of version 1.1.0 node by node, with the data that its scenarios have written.
+func TestFromV11(t *testing.T) {
+	harness.SkipUnlessFull(t)
+	u := newUpgrade(t, harness.ProgramAt(t, v11Commit), 3, 1)
+	u.LoadImages(t)
+	var scenarios []v1Scenario
+
+	u.upgradeNode("m1")
+	u.lead("m1")
+	for _, s := range scenarios {
+		s.mixed(t)
+	}
+	for _, node := range []string{"m2", "m3", "w1"} {
+		u.upgradeNode(node)
+	}
+	u.lead("m1")
+	for _, s := range scenarios {
+		s.upgraded(t)
+	}
+}
