@@ -12,10 +12,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/stackname"
-	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -32,9 +30,6 @@ type Adoption struct {
 	// Socket is the path of the node's socket, which replaces that of Docker.
 	Socket string
 }
-
-// noDigest is the value of labels.AdoptedImage for an image that has been in no registry.
-const noDigest = "local"
 
 func setLabel(spec *swarm.ServiceSpec, key, value string) {
 	spec.Labels = maps.Clone(spec.Labels)
@@ -67,13 +62,7 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 		}
 	}
 	ready.spec.TaskTemplate.Networks = networks
-	placement := *cmp.Or(ready.spec.TaskTemplate.Placement, new(swarm.Placement))
-	hasVolume := slices.ContainsFunc(ready.spec.TaskTemplate.ContainerSpec.Mounts, isNamedVolume)
-	pinsVolume := p.o.Adopt != nil && p.o.Adopt.PinVolumes && hasVolume
-	if needsHost(ready.spec) && !slices.ContainsFunc(placement.Constraints, namesNode) || pinsVolume {
-		placement.Constraints = append(slices.Clone(placement.Constraints), "node.id=="+node)
-		ready.spec.TaskTemplate.Placement = &placement
-	}
+	p.keepHost(ready, node)
 }
 
 // ComposeName returns the name that Compose generates for the first container of a service, or "" if the files name it.
@@ -114,71 +103,4 @@ func (p *Deployment) checkAdoptedName(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func namesNode(constraint string) bool {
-	key, _, equals := strings.Cut(constraint, "==")
-	return equals && slices.Contains([]string{"node.id", "node.hostname"}, strings.TrimSpace(key))
-}
-
-func isNamedVolume(m mount.Mount) bool { return m.Type == mount.TypeVolume && m.Source != "" }
-
-// needsHost reports whether a service uses files, ports or the network of the host that it runs on.
-func needsHost(spec swarm.ServiceSpec) bool {
-	hostFiles := func(m mount.Mount) bool {
-		bindsVolume := m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil && m.VolumeOptions.DriverConfig.Options["type"] == "none"
-		return m.Type == mount.TypeBind && m.Source != "/etc/localtime" && m.Source != "/etc/timezone" || bindsVolume
-	}
-	hostNetwork := func(n swarm.NetworkAttachmentConfig) bool { return n.Target == "host" }
-	hostPort := func(p swarm.PortConfig) bool { return p.PublishMode == swarm.PortConfigPublishModeHost }
-	task := spec.TaskTemplate
-	return slices.ContainsFunc(task.ContainerSpec.Mounts, hostFiles) || slices.ContainsFunc(task.Networks, hostNetwork) ||
-		spec.EndpointSpec != nil && slices.ContainsFunc(spec.EndpointSpec.Ports, hostPort)
-}
-
-// writesData reports whether a service may write files that outlive its tasks.
-func writesData(spec swarm.ServiceSpec) bool {
-	return slices.ContainsFunc(spec.TaskTemplate.ContainerSpec.Mounts, func(m mount.Mount) bool {
-		return !m.ReadOnly && (isNamedVolume(m) || m.Type == mount.TypeBind && hostpath.MayHoldData(m.Source))
-	})
-}
-
-// pinAdopted is pin for a service that may still have the image with which it was adopted. Compose does not look for newer
-// images, so the tag of a database may mean another major version by now.
-func (p *Deployment) pinAdopted(ctx context.Context, s *readyService) error {
-	digests := s.labelBefore(labels.AdoptedImage)
-	if digests == "" {
-		return p.pin(ctx, s)
-	}
-	if !p.keepsAdoptedImage(ctx, s, strings.Split(digests, ",")) {
-		if err := p.pin(ctx, s); err != nil {
-			return err
-		}
-	}
-	if s.spec.TaskTemplate.ContainerSpec.Image == s.before.Spec.TaskTemplate.ContainerSpec.Image {
-		setLabel(&s.spec, labels.AdoptedImage, digests)
-	}
-	return nil
-}
-
-// keepsAdoptedImage gives a service its current image if that is what its tag means, or if it writes data. digests are
-// those that the image has had in registries, since its copy has another.
-func (p *Deployment) keepsAdoptedImage(ctx context.Context, s *readyService, digests []string) bool {
-	image := WithTag(s.spec.TaskTemplate.ContainerSpec.Image)
-	sameLine := s.labelBefore(compose.LabelImage) == s.spec.Labels[compose.LabelImage]
-	if !sameLine || !p.resolves(ctx, image) || p.o.Resolve == ResolveChanged {
-		return false
-	}
-	found, err := p.registryImage(ctx, image, s.auth)
-	if err != nil { // as for an image that was built by hand, and may have been loaded again
-		return p.runs(ctx, image, s.before.Spec) && keepImage(&s.spec, s.before.Spec)
-	}
-	if !slices.Contains(digests, found.Descriptor.Digest.String()) {
-		if !writesData(s.spec) || p.o.Resolve == ResolveAlways {
-			return false
-		}
-		p.warn(warning.Note, fmt.Sprintf("note: service %s keeps the image that it had on Docker, because it writes data. The registry has "+
-			"another %s: change the line to a version, or deploy with --resolve-image always", s.spec.Name, image))
-	}
-	return keepImage(&s.spec, s.before.Spec)
 }
