@@ -242,7 +242,7 @@ func mixedPublishedPorts(t *testing.T, s *harness.Swarm, d *dockerEngine) {
 // inside runs a command in one of the engine's namespaces, which are visible only in its mount namespace.
 func (e *dockerEngine) inside(t *testing.T, ns string, command ...string) (string, error) {
 	t.Helper()
-	unshare := strconv.Itoa(e.cmd.Process.Pid)
+	unshare := strconv.Itoa(e.Cmd.Process.Pid)
 	children, err := os.ReadFile(filepath.Join("/proc", unshare, "task", unshare, "children"))
 	pids := strings.Fields(string(children))
 	if err != nil || len(pids) == 0 {

@@ -64,7 +64,7 @@ skep() {
 	cmd := exec.CommandContext(ctx, "nsenter", "--net=/run/netns/"+h.netns(), "unshare", "--mount", "--uts",
 		"sh", "-ec", prelude+paths.Replace(script), h.node.Name)
 	cmd.Env = append(os.Environ(), "PROGRAM="+harness.SkepBinary(t), "SOCKET=unix://"+h.skepSocket(), "DATA="+h.dataRoot(),
-		"EXEC="+h.execRoot, "CGROUP="+h.cgroup()+"/skep", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin",
+		"EXEC="+h.execRoot, "CGROUP="+h.Cgroup()+"/skep", "PATH="+os.Getenv("PATH")+":/usr/sbin:/sbin",
 		"DOCKER_HOST=unix://"+h.node.Socket, "DOCKER_CONTEXT=", "DOCKER_CONFIG="+filepath.Join(h.node.Dir, "client"))
 	cmd.WaitDelay = 5 * time.Second
 	return cmd
@@ -97,7 +97,7 @@ func stopDocker(t *testing.T, hosts ...*takeoverHost) {
 	t.Helper()
 	for _, h := range hosts {
 		// The PID file has the daemon's PID in its own namespace.
-		pid := h.cmd.Process.Pid
+		pid := h.Cmd.Process.Pid
 		children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
 		if err != nil {
 			t.Fatal(err)
@@ -111,13 +111,13 @@ func stopDocker(t *testing.T, hosts ...*takeoverHost) {
 		}
 	}
 	for _, h := range hosts {
-		cmd := h.cmd
+		cmd := h.Cmd
 		timeout := time.AfterFunc(90*time.Second, func() { _ = cmd.Process.Kill() })
 		if err := cmd.Wait(); err != nil {
 			t.Logf("Docker on %s: %v", h.node.Name, err)
 		}
 		timeout.Stop()
-		h.cmd = nil
+		h.Cmd = nil
 	}
 }
 
