@@ -78,6 +78,8 @@ type NodeMove struct {
 	Outage bool `json:"outage,omitempty"`
 	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
 	Blocked string `json:"blocked,omitempty"`
+	// Pinned explains the constraint that keeps the tasks of an imported service in Wait, with the steps to another node.
+	Pinned string `json:"pinned,omitempty"`
 }
 
 // PlanNode returns which tasks an update of a node would start, stop and move.

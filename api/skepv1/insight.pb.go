@@ -94,6 +94,8 @@ const (
 	TaskFault_KIND_NOT_LISTENING TaskFault_Kind = 4
 	// One of its volumes is on a file system of its own, which is nearly full.
 	TaskFault_KIND_VOLUME_FULL TaskFault_Kind = 5
+	// A container of Docker Engine can write to a path of the host that the task of an imported service writes to.
+	TaskFault_KIND_DOCKER_WRITER TaskFault_Kind = 6
 )
 
 // Enum value maps for TaskFault_Kind.
@@ -105,6 +107,7 @@ var (
 		3: "KIND_LOG_SERVER",
 		4: "KIND_NOT_LISTENING",
 		5: "KIND_VOLUME_FULL",
+		6: "KIND_DOCKER_WRITER",
 	}
 	TaskFault_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -113,6 +116,7 @@ var (
 		"KIND_LOG_SERVER":    3,
 		"KIND_NOT_LISTENING": 4,
 		"KIND_VOLUME_FULL":   5,
+		"KIND_DOCKER_WRITER": 6,
 	}
 )
 
@@ -412,13 +416,15 @@ func (x *DismissedPaths) GetPaths() []string {
 
 // TaskFault is a fault of a task that keeps running.
 type TaskFault struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Kind          TaskFault_Kind         `protobuf:"varint,2,opt,name=kind,proto3,enum=skep.v1.TaskFault_Kind" json:"kind,omitempty"`
-	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TaskId string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Kind   TaskFault_Kind         `protobuf:"varint,2,opt,name=kind,proto3,enum=skep.v1.TaskFault_Kind" json:"kind,omitempty"`
+	Detail string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Since  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	// For KIND_DOCKER_WRITER, the short IDs of those containers, sorted. Scoped users do not get them.
+	DockerContainers []string `protobuf:"bytes,5,rep,name=docker_containers,json=dockerContainers,proto3" json:"docker_containers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskFault) Reset() {
@@ -475,6 +481,13 @@ func (x *TaskFault) GetDetail() string {
 func (x *TaskFault) GetSince() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Since
+	}
+	return nil
+}
+
+func (x *TaskFault) GetDockerContainers() []string {
+	if x != nil {
+		return x.DockerContainers
 	}
 	return nil
 }
@@ -2315,19 +2328,21 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
 	"\apartial\x18\x05 \x01(\bR\apartial\"&\n" +
 	"\x0eDismissedPaths\x12\x14\n" +
-	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xac\x02\n" +
+	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xf1\x02\n" +
 	"\tTaskFault\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.skep.v1.TaskFault.KindR\x04kind\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x8e\x01\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12+\n" +
+	"\x11docker_containers\x18\x05 \x03(\tR\x10dockerContainers\"\xa6\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11KIND_HEALTH_CHECK\x10\x01\x12\x16\n" +
 	"\x12KIND_OUT_OF_MEMORY\x10\x02\x12\x13\n" +
 	"\x0fKIND_LOG_SERVER\x10\x03\x12\x16\n" +
 	"\x12KIND_NOT_LISTENING\x10\x04\x12\x14\n" +
-	"\x10KIND_VOLUME_FULL\x10\x05\"\x10\n" +
+	"\x10KIND_VOLUME_FULL\x10\x05\x12\x16\n" +
+	"\x12KIND_DOCKER_WRITER\x10\x06\"\x10\n" +
 	"\x0eReportResponse\"\x10\n" +
 	"\x0eObserveRequest\"\xbf\x06\n" +
 	"\fObservations\x12<\n" +

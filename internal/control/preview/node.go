@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/limits"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -46,6 +48,8 @@ type NodeMove struct {
 	Outage bool `json:"outage,omitempty"`
 	// Blocked is why a paced drain would wait forever although other nodes accept the tasks; "" if it would not.
 	Blocked string `json:"blocked,omitempty"`
+	// Pinned explains the constraint that keeps the tasks of an imported service in Wait, with the steps to another node.
+	Pinned string `json:"pinned,omitempty"`
 }
 
 // PlanNode returns, for each service, what would happen to its tasks on a node if the node were updated.
@@ -176,6 +180,10 @@ func settle(s *store.Snapshot, updated *api.Node, left map[string]*api.Task, mov
 			m := moves[heir.GetServiceId()]
 			m.Wait++
 			m.Why = why
+			if service := s.Service(heir.GetServiceId()); adoptedspec.Node(service.GetSpec()) == updated.GetId() {
+				m.Pinned = adopted.Explain(s, service, "")
+				continue // a move would be refused
+			}
 			if slot := anchor(s, heir, updated); slot != "" {
 				m.Anchors = slices.Compact(slices.Sorted(slices.Values(append(m.Anchors, slot))))
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -90,6 +91,7 @@ func valuesOfFailedRotation(s *store.Snapshot, service *api.Service, next *api.S
 // Restored returns the spec that a rollback to a revision writes.
 func Restored(s *store.Snapshot, revision *api.ServiceSpec) *api.ServiceSpec {
 	service := s.Service(s.IDByName(model.Services, revision.GetAnnotations().GetName()))
+	revision = adoptedspec.Keep(service.GetSpec(), revision)
 	if failedRotation(s, service) && orch.SameTemplate(revision, service.GetPreviousSpec()) {
 		return model.Clone(revision)
 	}

@@ -4,10 +4,12 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
+	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -30,6 +32,9 @@ type Write struct {
 // it is, except that an identical spec resumes it, as in Docker, and so does another reaction to its failures.
 func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 	record, old := rollout.Of(tx.Snapshot(), s), s.GetSpec()
+	if adopted.Lost(tx.Snapshot(), w.Spec) { // a restore may have replaced the node since the author read the service
+		w.Spec = adoptedspec.Keep(old, w.Spec)
+	}
 	failedValues := valuesOfFailedRotation(tx.Snapshot(), s, w.Spec)
 	current, same, sameTemplate := rollout.Current(record), history.Same(old, w.Spec), orch.SameTemplate(old, w.Spec)
 	if !sameTemplate {
@@ -163,7 +168,7 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	}
 	verdict := verdictOf(record, s)
 	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), s.GetPreviousSpec())
-	s.Spec, s.PreviousSpec = autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()), s.GetSpec()
+	s.Spec, s.PreviousSpec = adoptedspec.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), s.GetPreviousSpec())), s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
 	start := startOf(tx, s, rollout.Rollback, nil)
 	if start.Stable, start.Trigger = stable || hasRun(tx.Snapshot(), s), trigger; trigger != nil {

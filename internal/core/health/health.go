@@ -62,7 +62,7 @@ func sources() []source {
 		reportOnly(managerProblems, nodeProblems, startFaultProblems, pathProblems, networkProblems),
 		lostVolumeProblems, serviceProblems, updateProblems, taskProblems, portModeProblems, addressProblems, moveProblems, stackRollbackProblems,
 		reportOnly(cloneProblems),
-		volumeProblems, bindProblems,
+		pinnedProblems, volumeProblems, bindProblems,
 		reportOnly(secretProblems, machineProblems, rotationProblems),
 		scheduleProblems,
 		reportOnly(notifyProblems, followProblems),
@@ -76,7 +76,7 @@ func sources() []source {
 		reportOnly(clusterVolumeProblems),
 		transferProblems,
 		reportOnly(backupProblems, standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
-		staleDirectoryProblems,
+		staleDirectoryProblems, dockerWriterProblems,
 	}
 }
 
@@ -200,7 +200,7 @@ func Notes(in Input, v *api.Service, now time.Time) []string {
 	// The remedies for its data come before the errors of its tasks, which may advise to start without it.
 	return slices.Concat(e.explained(volumeProblemsOf(in.State, s.GetName())), s.notes(), e.failingNotes(v, ""), e.scaleNotes(s),
 		e.taskNotes(s), e.serviceBindNotes(v.GetId()), transferNotes(in.State, s.GetName()), e.backupNotes(v), standbyNotes(in.State, v),
-		e.explained(keptStandbys(in.State, s.GetName())), e.clusterVolumeNotes(v))
+		e.explained(keptStandbys(in.State, s.GetName())), e.clusterVolumeNotes(v), e.pinnedNotes(v))
 }
 
 // degrade marks the services that have all their tasks but are named by a problem.

@@ -50,7 +50,7 @@ func routeProblems(e *evaluation) []*skepv1.Problem {
 		}
 		for _, f := range closed[v.GetId()] {
 			if since := timeOf(f.GetSince()); e.lasted(since, Grace) {
-				deaf.Add(faultText(f), name, since)
+				deaf.Add(e.faultText(f), name, since)
 			}
 		}
 	}

@@ -42,7 +42,7 @@ func (e *evaluation) taskFaults() iter.Seq2[*api.Task, *skepv1.TaskFault] {
 	}
 }
 
-func faultText(f *skepv1.TaskFault) string {
+func (e *evaluation) faultText(f *skepv1.TaskFault) string {
 	switch f.GetKind() {
 	case skepv1.TaskFault_KIND_HEALTH_CHECK:
 		return strings.TrimSuffix("the health check is failing: "+f.GetDetail(), ": ")
@@ -55,6 +55,8 @@ func faultText(f *skepv1.TaskFault) string {
 			". The program must listen at 0.0.0.0, at the port in the label skep.https (HOST=PORT)"
 	case skepv1.TaskFault_KIND_VOLUME_FULL:
 		return f.GetDetail() + ", so writes fail or soon will: delete files, or enlarge the disk"
+	case skepv1.TaskFault_KIND_DOCKER_WRITER:
+		return e.dockerWriterText(f)
 	default:
 		return f.GetDetail()
 	}
@@ -72,13 +74,13 @@ func taskProblems(e *evaluation) []*skepv1.Problem {
 			if e.OmitOutput {
 				f = &skepv1.TaskFault{Kind: kind}
 			}
-			details[name] = faultText(f)
+			details[name] = e.faultText(f)
 		case kind == skepv1.TaskFault_KIND_OUT_OF_MEMORY && !e.lasted(since, oomNotice):
-			killed.Add(faultText(f), name, since)
+			killed.Add(e.faultText(f), name, since)
 		case kind == skepv1.TaskFault_KIND_LOG_SERVER && e.lasted(since, Grace):
-			unlogged.Add(faultText(f), name, since)
+			unlogged.Add(e.faultText(f), name, since)
 		case kind == skepv1.TaskFault_KIND_VOLUME_FULL:
-			full.Add("on node "+model.NodeName(e.State.Node(t.GetNodeId()))+", "+faultText(f), name, since)
+			full.Add("on node "+model.NodeName(e.State.Node(t.GetNodeId()))+", "+e.faultText(f), name, since)
 		}
 	}
 	describe := func(text string, names []string) *skepv1.Problem {
@@ -99,7 +101,7 @@ func (e *evaluation) taskNotes(v *service) []string {
 	for t, f := range e.taskFaults() {
 		if t.GetServiceId() == v.GetId() && len(list) < MaxNamed {
 			list = append(list, fmt.Sprintf("task %s on %s: %s",
-				strings.TrimSuffix(model.TaskName(t), "."+t.GetId()), model.NodeName(e.State.Node(t.GetNodeId())), faultText(f)))
+				strings.TrimSuffix(model.TaskName(t), "."+t.GetId()), model.NodeName(e.State.Node(t.GetNodeId())), e.faultText(f)))
 		}
 	}
 	return list

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
@@ -372,8 +373,8 @@ const (
 	ImportSocket = "skep.import.socket"
 	// ImportTrial marks a service that was started with --live.
 	ImportTrial = "skep.import.trial"
-	// Adopted marks a service that comes from a Compose project. The value is the ID of the node on whose host that ran.
-	Adopted = "skep.adopted"
+	// Adopted marks a service that comes from a Compose project. The value is the ID of its node.
+	Adopted = adoptedspec.Label
 	// AdoptedImage marks such a service while it has the image that it had then. The value lists the digests of that image in
 	// registries.
 	AdoptedImage = "skep.adopted.image"

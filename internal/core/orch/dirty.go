@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
@@ -93,7 +94,7 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	switch {
 	case d.other || d.pull && !pulled:
 		return true
-	case !d.placement:
+	case !d.placement, model.Finished(t) && onlyPinnedElsewhere(s.GetSpec(), t):
 		return false
 	case n == nil:
 		return true
@@ -101,6 +102,12 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	// A task can stay if its node also satisfies the new constraints.
 	constraints, err := constraint.ParseConstraints(s.GetSpec().GetTask().GetPlacement().GetConstraints())
 	return err != nil || !constraint.MatchAll(constraints, n)
+}
+
+// onlyPinnedElsewhere reports whether the placement of a task differs from that of an imported service at most in the node on
+// which that is kept. That is no reason to repeat finished work, such as seeding a database.
+func onlyPinnedElsewhere(spec *api.ServiceSpec, t *api.Task) bool {
+	return adoptedspec.Node(spec) != "" && !differs(spec.GetTask(), adoptedspec.Keep(spec, adoptedspec.OfTask(t)).GetTask()).placement
 }
 
 func sameEndpoint(a, b *api.EndpointSpec) bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/autoscale"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
@@ -171,7 +172,8 @@ func (w *work) mostOf(spec *api.ServiceSpec) *uint64 {
 // as far as the stack's quota allows.
 func (w *work) rollBack() {
 	s, failed := w.editService(), w.rollout
-	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), routespec.KeepAuth(s.GetSpec(), s.GetPreviousSpec())), NextSpecVersion(s)
+	restored := adoptedspec.Keep(s.GetSpec(), routespec.KeepAuth(s.GetSpec(), s.GetPreviousSpec()))
+	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), restored), NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())

@@ -27,6 +27,7 @@ const (
 // Area: tasks.
 const (
 	TasksMissing         = "tasks-missing"
+	ImportedNode         = "imported-node"
 	TasksNotReady        = "tasks-not-ready"
 	CrashLoop            = "crash-loop"
 	GaveUp               = "gave-up"
@@ -95,6 +96,7 @@ const (
 	DirectoryLeftBehind = "directory-left-behind"
 	DirectorySplit      = "directory-split"
 	DirectoryStale      = "directory-stale"
+	DirectoryTwoWriters = "directory-two-writers"
 )
 
 // Area: backups.

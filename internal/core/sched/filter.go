@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
@@ -53,6 +54,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 	all = append(
 		all,
 		filter{"Overlay", func(n int) string { return plural(unshared(t) + " and does not reach %s with Docker Engine")(n) }, overlays(t)},
+		importedNode(t),
 		filter{"Constraint", plural("scheduling constraints not satisfied on %s"), constraints(t.GetSpec().GetPlacement().GetConstraints())},
 		filter{"Platform", plural("unsupported platform on %s" + wantedPlatforms(t)), platforms(t)},
 		filter{portFilter, plural("host-mode port already in use on %s"), freePorts(t)},
@@ -237,6 +239,19 @@ func constraints(list []string) func(*node) bool {
 		return func(*node) bool { return false }
 	}
 	return func(n *node) bool { return constraint.MatchAll(parsed, n.Node) }
+}
+
+// importedNode repeats the constraint that keeps an imported service on its node, to say where that comes from.
+func importedNode(t *api.Task) filter {
+	id := adoptedspec.Node(adoptedspec.OfTask(t))
+	if id == "" {
+		return filter{}
+	}
+	why := func(n int) string {
+		return plural("scheduling constraints not satisfied on %s")(n) + ": the import has added " + adoptedspec.Constraint(id) +
+			", see `skep explain " + t.GetServiceAnnotations().GetName() + "`"
+	}
+	return filter{"Constraint", why, constraints([]string{adoptedspec.Constraint(id)})}
 }
 
 func platforms(t *api.Task) func(*node) bool {

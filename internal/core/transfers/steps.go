@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -141,6 +142,11 @@ func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	if err := volumes.Switch(tx, random, t); err != nil {
 		return err
+	}
+	for _, slot := range t.GetSlots() {
+		if err := adopted.ReplaceLost(tx, volumes.Service(tx.Snapshot().Whole(), slot), t.GetToNodeId()); err != nil {
+			return err
+		}
 	}
 	if err := updateStandbys(tx, random, t); err != nil {
 		return err

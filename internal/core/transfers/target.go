@@ -6,8 +6,10 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
@@ -20,6 +22,10 @@ func standIn(s *store.Snapshot, t *skepv1.VolumeTransfer, slot *skepv1.Slot) *ap
 	service := volumes.Service(s, slot)
 	if service == nil || workload.OneOffOf(service.GetSpec().GetAnnotations()) != "" {
 		return nil
+	}
+	if adopted.Lost(s, service.GetSpec()) { // the target node replaces it
+		service = model.Clone(service)
+		service.Spec = adoptedspec.WithNode(service.GetSpec(), "")
 	}
 	task := orch.NewTask(service, s.Cluster(), slot.GetSlot(), t.GetToNodeId(), api.TaskState_RUNNING,
 		t.GetId()+"/"+volumes.SlotName(slot), time.Time{})
@@ -76,10 +82,23 @@ func followers(s *store.Snapshot, t *skepv1.VolumeTransfer) []*skepv1.Slot {
 	return slices.DeleteFunc(volumes.Followers(s, t.GetFromNodeId(), Names(t)), func(slot *skepv1.Slot) bool { return Involves(t, slot) })
 }
 
+// explainPinned explains why one of the stand-ins for a transfer, that of an imported service, cannot go to its target.
+// It returns "" if the snapshot shows no such service.
+func explainPinned(s *store.Snapshot, t *skepv1.VolumeTransfer, standIns []*api.Task) string {
+	for _, task := range standIns {
+		id, service := adoptedspec.Node(adoptedspec.OfTask(task)), s.Service(task.GetServiceId())
+		excludesTarget := id == t.GetFromNodeId() || t.GetToNodeId() != "" && id != t.GetToNodeId()
+		if id != "" && service != nil && excludesTarget {
+			return adopted.Explain(s, service, t.GetToNodeId())
+		}
+	}
+	return ""
+}
+
 // Place returns a node that accepts the tasks of all slots of a transfer: its target node if it has one, and otherwise the
 // least loaded one that is not in avoid. scheduler is changed.
 func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, avoid []string) (*api.Node, error) {
-	s = s.Whole()
+	visible, s := s, s.Whole()
 	if to := s.Node(t.GetToNodeId()); to != nil && (len(t.GetSlots()) == 0 || t.GetToNodeId() == t.GetFromNodeId()) {
 		return to, nil
 	}
@@ -96,9 +115,12 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		}
 		return id != t.GetFromNodeId() && Supports(s.Node(id)) && !slices.Contains(avoid, id)
 	})
-	switch {
-	case id != "":
+	if id != "" {
 		return s.Node(id), nil
+	}
+	switch pinned := explainPinned(visible, t, tasks); {
+	case pinned != "":
+		return nil, model.Errorf(model.Precondition, "%s", pinned)
 	case IsFailover(t) && t.GetFromLost():
 		return nil, model.Errorf(model.Precondition, "node %s has the standby copy, but does not accept the tasks: %s. "+
 			"Change the constraints, reservations or team rules that exclude it, and try again", t.GetTo(), why)

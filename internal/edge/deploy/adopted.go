@@ -43,8 +43,7 @@ func (s *readyService) labelBefore(key string) string {
 	return s.before.Spec.Labels[key]
 }
 
-// keepAdoption labels a service that is or was adopted, and keeps the name of its container, and its host while it
-// needs that.
+// keepAdoption labels a service that is or was adopted, and keeps the name of its container.
 func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 	node, adopts := ready.labelBefore(labels.Adopted), p.o.Adopt != nil && ready.before == nil
 	if adopts {
@@ -62,7 +61,6 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 		}
 	}
 	ready.spec.TaskTemplate.Networks = networks
-	p.keepHost(ready, node)
 }
 
 // ComposeName returns the name that Compose generates for the first container of a service, or "" if the files name it.

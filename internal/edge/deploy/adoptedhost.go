@@ -2,22 +2,55 @@ package deploy
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 )
 
-// keepHost constrains an adopted service to the node on whose host it ran, while it needs that host.
-func (p *Deployment) keepHost(ready *readyService, node string) {
+// keepHost constrains an adopted service to the node in its label, while it needs that host. It must follow keepAdoption.
+//
+// A constraint on a removed node stays, or the service could start where its files are missing or outdated. It is never added.
+func (p *Deployment) keepHost(ctx context.Context, ready *readyService) error {
+	node := ready.spec.Labels[adoptedspec.Label]
+	if node == "" {
+		return nil
+	}
 	placement := *cmp.Or(ready.spec.TaskTemplate.Placement, new(swarm.Placement))
 	hasVolume := slices.ContainsFunc(ready.spec.TaskTemplate.ContainerSpec.Mounts, isNamedVolume)
 	pinsVolume := p.o.Adopt != nil && p.o.Adopt.PinVolumes && hasVolume
-	if needsHost(ready.spec) && !slices.ContainsFunc(placement.Constraints, namesNode) || pinsVolume {
-		placement.Constraints = append(slices.Clone(placement.Constraints), "node.id=="+node)
-		ready.spec.TaskTemplate.Placement = &placement
+	pinsHost := needsHost(ready.spec) && !slices.ContainsFunc(placement.Constraints, namesNode)
+	if !pinsHost && !pinsVolume {
+		return nil
 	}
+	if ready.before != nil && pinnedNode(ready.before.Spec) != node {
+		if exists, err := hasNode(ctx, p.docker, node); !exists {
+			return err
+		}
+	}
+	placement.Constraints = append(slices.Clone(placement.Constraints), adoptedspec.Constraint(node))
+	ready.spec.TaskTemplate.Placement = &placement
+	return nil
+}
+
+// pinnedNode returns the ID of the node on which an adopted service is kept, or "".
+func pinnedNode(spec swarm.ServiceSpec) string {
+	return adoptedspec.NodeOf(spec.Labels, cmp.Or(spec.TaskTemplate.Placement, new(swarm.Placement)).Constraints)
+}
+
+func hasNode(ctx context.Context, d *client.Client, id string) (bool, error) {
+	_, err := d.NodeInspect(ctx, id, client.NodeInspectOptions{})
+	if err != nil && !errdefs.IsNotFound(err) {
+		return false, fmt.Errorf("find node %s: %w", id, err)
+	}
+	return err == nil, nil
 }
 
 func namesNode(constraint string) bool {

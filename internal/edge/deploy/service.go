@@ -81,6 +81,9 @@ func (p *Deployment) prepare(ctx context.Context) error {
 			return err
 		}
 		p.keepAdoption(s, one)
+		if err := p.keepHost(ctx, one); err != nil {
+			return err
+		}
 		unknown = append(unknown, p.pinAdopted(ctx, one))
 	}
 	return p.explainImages(unknown)

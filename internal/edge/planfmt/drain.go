@@ -15,6 +15,8 @@ func DrainAction(m skepclient.NodeMove) (action, blocker string) {
 		return "wait until the job ends", ""
 	case m.Global:
 		return "stop last (global)", ""
+	case m.Pinned != "":
+		return "cannot move", m.Pinned
 	case m.Wait > 0:
 		return "cannot move", fmt.Sprintf("%s would have nowhere to go: %s%s", Plural(m.Wait, "task"), m.Why, volumeHint(m))
 	case m.Blocked != "":

@@ -86,6 +86,9 @@ type use struct {
 
 func usesOf(t *api.Task) (list []use) {
 	for _, m := range t.GetSpec().GetContainer().GetMounts() {
+		if m.GetType() == api.Mount_BIND {
+			continue
+		}
 		list = append(list, use{strings.ReplaceAll(m.GetSource(), "{{.Task.Slot}}", fmt.Sprint(t.GetSlot())), m.GetReadonly()})
 	}
 	return list

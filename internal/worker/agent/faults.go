@@ -77,7 +77,8 @@ func (f *faults) setTasks(found []*skepv1.TaskFault) {
 	for i, now := range found {
 		now.Since = stamp(time.Now())
 		if known := slices.IndexFunc(f.tasks, func(k *skepv1.TaskFault) bool {
-			return k.GetTaskId() == now.GetTaskId() && k.GetKind() == now.GetKind()
+			return k.GetTaskId() == now.GetTaskId() && k.GetKind() == now.GetKind() &&
+				slices.Equal(k.GetDockerContainers(), now.GetDockerContainers())
 		}); known >= 0 {
 			found[i] = f.tasks[known]
 		}
@@ -168,6 +169,7 @@ func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
 	all := slices.SortedFunc(maps.Values(w.tasks), func(a, b *managed) int { return cmp.Compare(a.id, b.id) })
 	w.mu.Unlock()
 	var found []*skepv1.TaskFault
+	var running []*api.Task
 	for _, m := range all {
 		task, _ := m.current()
 		id := task.GetStatus().GetContainer().GetContainerId()
@@ -176,9 +178,10 @@ func (w *worker) taskFaults(ctx context.Context) []*skepv1.TaskFault {
 		}
 		if c, err := w.cfg.Engine.Inspect(ctx, id); err == nil && c.State.Running {
 			w.anonymous.add(m.id, c) // if an earlier daemon has started it
-			found = append(found, w.containerFaults(task, c)...)
+			found, running = append(found, w.containerFaults(task, c)...), append(running, task)
 		}
 	}
+	found = append(w.dockerWriters.faults(w.cfg.Docker, running), found...)
 	return found[:min(len(found), health.MaxFaults)]
 }
 

@@ -62,6 +62,8 @@ type worker struct {
 	// slots are held while a task that must run alone in its slot starts.
 	slots     keyed.Locks
 	anonymous anonymousVolumes
+	// dockerWriters serves the node's report.
+	dockerWriters dockerWriters
 	// confirmed is set once this process has applied a complete list of its tasks.
 	confirmed atomic.Bool
 

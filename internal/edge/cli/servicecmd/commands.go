@@ -22,6 +22,7 @@ func Commands(a *cmdutil.App) []*cobra.Command {
 		logsCommand(a),
 		lsCommand(a),
 		pauseCommand(a),
+		pinCommand(a),
 		promoteCommand(a),
 		psCommand(a),
 		resumeCommand(a),
