@@ -493,7 +493,9 @@ type Warning struct {
 	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	// For mount-removed and mount-replaced: the path in the container.
-	Target        string `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
+	Target string `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`
+	// For those, in a plan: true if the mount has data, and its service is protected.
+	Protected     bool `protobuf:"varint,4,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -549,6 +551,13 @@ func (x *Warning) GetTarget() string {
 	return ""
 }
 
+func (x *Warning) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
 var File_skep_v1_plan_proto protoreflect.FileDescriptor
 
 const file_skep_v1_plan_proto_rawDesc = "" +
@@ -597,11 +606,12 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
-	"\x02to\x18\x03 \x01(\tR\x02to\"I\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\"g\n" +
 	"\aWarning\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
-	"\x06target\x18\x03 \x01(\tR\x06target2^\n" +
+	"\x06target\x18\x03 \x01(\tR\x06target\x12\x1c\n" +
+	"\tprotected\x18\x04 \x01(\bR\tprotected2^\n" +
 	"\x05Plans\x12U\n" +
 	"\tPlanStack\x12\x19.skep.v1.PlanStackRequest\x1a\x12.skep.v1.StackPlan\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"

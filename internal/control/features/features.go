@@ -74,6 +74,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterPlansServer(s, history.Plans)
 	skepv1.RegisterPoliciesServer(s, policies.NewRules(state, rand.Reader))
 	skepv1.RegisterProjectVolumesServer(s, projects.New(state, rand.Reader))
+	skepv1.RegisterImportedProjectsServer(s, projects.New(state, rand.Reader))
 	skepv1.RegisterRegistriesServer(s, registries.New(state, rand.Reader))
 	skepv1.RegisterSecretsServer(s, releases.NewRotation(state, rand.Reader))
 	skepv1.RegisterSwarmPoliciesServer(s, teamadmin.New(state, rand.Reader))

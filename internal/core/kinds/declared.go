@@ -38,6 +38,7 @@ func All() []Kind {
 		{model.DeploymentKind, Stack, Operators, SpecAdmitted, Listed, stackInKey},
 		{model.EndedDeploymentsKind, Stack, Operators, NoInput, Unlisted, stackInKey},
 		{model.DeploymentHistoryKind, Stack, Operators, NoInput, Unlisted, stackInKey},
+		{model.ImportedProjectKind, Stack, Operators, NoInput, Unlisted, stackInKey}, // only names
 		{model.LimitKind, Stack, Everyone, NoInput, Unlisted, nil},
 
 		// Services.

@@ -18,6 +18,8 @@ const (
 	GitKind = "skep.git"
 	// VariablesKind is the kind of the resources that hold the variables of a stack. Each is named KIND/STACK.
 	VariablesKind = "skep.variables"
+	// ImportedProjectKind is the kind of the resources that list the files of an imported project. Each is named KIND/STACK.
+	ImportedProjectKind = "skep.imported-project"
 	// ProjectVolumeKind is the kind of the resources that list the initial files of a volume. Each is named KIND/VOLUME.
 	ProjectVolumeKind = "skep.project-volume"
 	// DefaultsKind is the kind and name of the resource that holds the default security options for containers.

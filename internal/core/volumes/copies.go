@@ -160,3 +160,11 @@ func CopyWithID(s *store.Snapshot, name, id string) (*skepv1.RecordedCopy, []*sk
 func HasDataOn(s *store.Snapshot, name, nodeID string) bool {
 	return hasData(copyOn(open(s).get(name), nodeID))
 }
+
+// MayHaveData reports whether some node has a copy of a volume that is not known to be empty. A template has no record, so
+// it may have data too.
+func MayHaveData(s *store.Snapshot, name string) bool {
+	return strings.Contains(name, "{{") || slices.ContainsFunc(open(s).get(name).GetCopies(), func(c *nodeCopy) bool {
+		return hasData(c) || c.GetExternal()
+	})
+}

@@ -10,11 +10,13 @@ import (
 // Code identifies the kind of a warning.
 type Code string
 
-// The codes of changes after which a service no longer sees its data.
+// The codes of changes after which a service may no longer see its data.
 const (
 	MountRemoved      Code = "mount-removed"
 	MountReplaced     Code = "mount-replaced"
 	VolumeBecomesCopy Code = "volume-becomes-copy"
+	// InputsDiffer is for a deployment of an imported stack that lacks one of its files, env files or profiles.
+	InputsDiffer Code = "inputs-differ"
 )
 
 // The codes of other risks to data and files.
@@ -65,6 +67,8 @@ type Warning struct {
 	Text string `json:"text"`
 	// Target is the path in the container, for MountRemoved and MountReplaced.
 	Target string `json:"target,omitempty"`
+	// Protected is set for those if the mount has data, and its service is protected.
+	Protected bool `json:"protected,omitempty"`
 }
 
 // List returns a warning for each text.
@@ -108,9 +112,9 @@ func Filter(list []Warning, matches func(Warning) bool) []Warning {
 	return slices.DeleteFunc(slices.Clone(list), func(w Warning) bool { return !matches(w) })
 }
 
-// HidesData reports whether a service would no longer see data that it has written.
+// HidesData reports whether a service may no longer see data that it has written.
 func (w Warning) HidesData() bool {
-	return w.Code == MountRemoved || w.Code == MountReplaced || w.Code == VolumeBecomesCopy
+	return w.Code == MountRemoved || w.Code == MountReplaced || w.Code == VolumeBecomesCopy || w.Code == InputsDiffer
 }
 
 // IsNote reports whether the code is that of a note.

@@ -9,7 +9,7 @@ import (
 // ToProto converts warnings to messages of the API.
 func ToProto(list []Warning) (messages []*skepv1.Warning) {
 	for _, w := range list {
-		messages = append(messages, &skepv1.Warning{Code: string(w.Code), Text: w.Text, Target: w.Target})
+		messages = append(messages, &skepv1.Warning{Code: string(w.Code), Text: w.Text, Target: w.Target, Protected: w.Protected})
 	}
 	return messages
 }
@@ -17,7 +17,7 @@ func ToProto(list []Warning) (messages []*skepv1.Warning) {
 // FromProto is the inverse of ToProto.
 func FromProto(messages []*skepv1.Warning) (list []Warning) {
 	for _, m := range messages {
-		list = append(list, Warning{Code: Code(m.GetCode()), Text: m.GetText(), Target: m.GetTarget()})
+		list = append(list, Warning{Code: Code(m.GetCode()), Text: m.GetText(), Target: m.GetTarget(), Protected: m.GetProtected()})
 	}
 	return list
 }

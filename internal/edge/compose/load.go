@@ -92,6 +92,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 		service.LacksDotEnv, service.Warnings = env.services[service.Key].lacksDotEnv, env.services[service.Key].warnings
 	}
 	stack.Defaults, stack.Mask, stack.LogMask = s.defaults, s.mask(stack.Name), s.logMask(stack)
+	stack.Inputs = s.inputs(o, project)
 	stack.VariableUses = stack.variableUses(project, o, s.stored, env.trace.uses)
 	stack.Notes = slices.Concat(s.gaps.notes(s.heard, project), s.storedNotes(env.trace), notes(found), stack.Notes)
 	for i, note := range stack.Notes {
@@ -176,9 +177,10 @@ func (s *source) project(ctx context.Context, o Options, name string) (project *
 	if derived {
 		name = loader.NormalizeProjectName(filepath.Base(s.dir))
 	}
+	profiles := activeProfiles(o, s.Environment)
 	settings := func(l *loader.Options) {
 		l.SetProjectName(name, given)
-		l.Profiles, l.SkipResolveEnvironment = activeProfiles(o, s.Environment), true
+		l.Profiles, l.SkipResolveEnvironment = profiles, true
 		s.spellings.observe(l.Interpolate)
 	}
 	model, err := loader.LoadModelWithContext(ctx, details, settings)
@@ -201,6 +203,7 @@ func (s *source) project(ctx context.Context, o Options, name string) (project *
 	driven(model["secrets"])
 	dependencies, err := takeDependencies(model["services"])
 	if err == nil {
+		profiles = enableServices(profiles, o.Services, model["services"], dependencies)
 		project, err = loader.ModelToProject(model, loader.ToOptions(&details, []func(*loader.Options){settings}), details)
 	}
 	if err == nil {

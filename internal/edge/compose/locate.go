@@ -27,6 +27,8 @@ type location struct {
 	found  []finding
 	// dotEnv are the variables of the files .env.
 	dotEnv types.Mapping
+	// envFiles are the files with variables that were read.
+	envFiles []string
 }
 
 // locate finds the compose files and variables in the order of Compose: the environment, then the env files or the
@@ -35,6 +37,7 @@ type location struct {
 func locate(o Options, stored map[string]string) (*location, error) {
 	l := &location{dotEnv: types.Mapping{}}
 	dotEnv := func(options *cli.ProjectOptions) error {
+		l.envFiles = append(l.envFiles, options.EnvFiles...)
 		if len(o.EnvFiles) > 0 {
 			return readGivenEnvFiles(options, stored)
 		}

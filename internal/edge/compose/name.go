@@ -40,7 +40,10 @@ func declared(files []types.ConfigFile, values types.Mapping) string {
 }
 
 // scoped returns the swarm name of the service or network with the given key.
-func (s *Stack) scoped(key string) string { return s.Name + "_" + withoutDots(key) }
+func (s *Stack) scoped(key string) string { return ServiceName(s.Name, key) }
+
+// ServiceName returns the name in the swarm of the service with a key.
+func ServiceName(stack, key string) string { return stack + "_" + withoutDots(key) }
 
 // withoutDots converts a Compose name to a swarm name: service and network names cannot contain dots.
 func withoutDots(name string) string { return strings.ReplaceAll(name, ".", "-") }

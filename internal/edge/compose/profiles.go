@@ -1,6 +1,8 @@
 package compose
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -24,6 +26,53 @@ func activeProfiles(o Options, values types.Mapping) []string {
 		return []string{""} // as with Compose: a service may list the empty profile to be on by default
 	}
 	return list
+}
+
+// needsProfile reports whether a service that lists these profiles is inactive by default.
+func needsProfile(listed []string) bool { return len(listed) > 0 && !slices.Contains(listed, "") }
+
+// profilesOf returns the sorted profiles that some services list.
+func profilesOf(services types.Services) (names []string) {
+	for _, c := range services {
+		names = append(names, c.Profiles...)
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
+
+// enableServices adds profiles to the active ones until the wanted services of a model and the dependencies of all active
+// services are active. For each, it chooses the profile that enables the fewest services that are not wanted.
+func enableServices(active, wanted []string, services any, needs dependencies) []string {
+	if len(wanted) == 0 || slices.Contains(active, "*") {
+		return active
+	}
+	listed, unwanted := map[string][]string{}, map[string]int{}
+	for key, service := range fieldsOf(services) {
+		for _, item := range itemsOf(fieldsOf(service)["profiles"]) {
+			profile := fmt.Sprint(item)
+			if listed[key] = append(listed[key], profile); !slices.Contains(wanted, key) {
+				unwanted[profile]++
+			}
+		}
+	}
+	isActive := func(key string) bool {
+		return len(listed[key]) == 0 || slices.ContainsFunc(listed[key], func(profile string) bool { return slices.Contains(active, profile) })
+	}
+	for {
+		required := slices.Clone(wanted)
+		for key, on := range needs {
+			for other, dependency := range on {
+				if isActive(key) && dependency.Required {
+					required = append(required, other)
+				}
+			}
+		}
+		if required = slices.DeleteFunc(required, isActive); len(required) == 0 {
+			return active
+		}
+		best := slices.MinFunc(listed[slices.Min(required)], func(a, b string) int { return cmp.Compare(unwanted[a], unwanted[b]) })
+		active = append(slices.Clip(active), best)
+	}
 }
 
 // skipInactive records the services of inactive profiles, and drops the secrets and configs that only they use:

@@ -65,6 +65,7 @@ func (s *Stack) service(p *types.Project, c types.ServiceConfig) (Service, error
 	rollback, err := updateOf(at+".deploy.rollback_config", d.RollbackConfig)
 	note(err)
 	out := Service{Key: c.Name, Build: build, ContainerName: c.ContainerName, Restart: composeRestart(c, d)}
+	out.HasProfiles = needsProfile(c.Profiles)
 	note(out.dependOn(at, c))
 	if restart == nil && awaited(p, c.Name) && !strings.HasSuffix(d.Mode, "-job") {
 		restart = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}

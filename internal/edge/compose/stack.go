@@ -35,6 +35,8 @@ type Options struct {
 	EnvFiles []string
 	// Profiles enable the services that list them.
 	Profiles []string
+	// Services are the keys of services to enable too, with their dependencies. Each enables one of its profiles.
+	Services []string
 	// Name is the stack; empty takes COMPOSE_PROJECT_NAME, the file's name key, or its directory's name.
 	Name string
 	// Env is the environment of the process, each KEY=value.
@@ -78,7 +80,8 @@ type Stack struct {
 	FormerName string `json:",omitempty"`
 	Former     *Stack `json:",omitempty"`
 	// Dir is the directory of the first compose file.
-	Dir string `json:"-"`
+	Dir    string `json:"-"`
+	Inputs Inputs `json:"-"`
 }
 
 // Service is one service. The references to secrets and configs in Spec have names but
@@ -91,6 +94,8 @@ type Service struct {
 	ContainerName string `json:",omitempty"`
 	// Restart is the restart policy that Compose gives its containers, as in `docker run --restart`.
 	Restart string `json:"-"`
+	// HasProfiles is set if it lists profiles, so that it is not active by default.
+	HasProfiles bool `json:"-"`
 	// After are the keys of the services that must run, or for jobs be complete, before
 	// this one is created.
 	After []string

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/compose"
@@ -23,6 +24,10 @@ import (
 // Adoption makes a deployment the first one of a Compose project that ran on a node's host.
 type Adoption struct {
 	NodeID string
+	// IsFirst is set if the stack has no services yet. Its files then replace any that it remembers.
+	IsFirst bool
+	// Aliases are the names of the containers that are to resolve.
+	Aliases []*skepv1.ImportedAlias
 	// Digests are those under which registries have had the images that the containers ran, by the key of the service.
 	Digests map[string][]string
 	// PinVolumes constrains services that have volumes to the node, because the swarm does not know yet where those are.
@@ -43,7 +48,7 @@ func (s *readyService) labelBefore(key string) string {
 	return s.before.Spec.Labels[key]
 }
 
-// keepAdoption labels a service that is or was adopted, and keeps the name of its container.
+// keepAdoption labels a service that is or was adopted.
 func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 	node, adopts := ready.labelBefore(labels.Adopted), p.o.Adopt != nil && ready.before == nil
 	if adopts {
@@ -54,21 +59,6 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 		return
 	}
 	setLabel(&ready.spec, labels.Adopted, node)
-	networks := slices.Clone(ready.spec.TaskTemplate.Networks)
-	for i, n := range networks {
-		if alias := ComposeName(p.stack.Name, s); alias != "" && len(n.Aliases) > 0 && !slices.Contains(n.Aliases, alias) {
-			networks[i].Aliases = append(slices.Clone(n.Aliases), alias)
-		}
-	}
-	ready.spec.TaskTemplate.Networks = networks
-}
-
-// ComposeName returns the name that Compose generates for the first container of a service, or "" if the files name it.
-func ComposeName(project string, s compose.Service) string {
-	if s.ContainerName != "" {
-		return ""
-	}
-	return project + "-" + s.Key + "-1"
 }
 
 // checkAdoptedName refuses a new stack that is an adopted one under another name, because both would write to the same

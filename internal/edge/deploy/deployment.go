@@ -59,9 +59,10 @@ type Options struct {
 	CopyFiles, NoCopyFiles bool
 	// ConfirmCopy, if not nil, is called if the stack needs CopyFiles. It gets a line for each source, and fails to decline.
 	ConfirmCopy func(conversions []string) error
-	// Accept consents to the changes that hide data. Without it, Check calls AskConsent, or fails if that is nil.
+	// Accept consents to the changes that may hide data. Without it, Check calls AskConsent with a question, or fails if
+	// that is nil.
 	Accept     bool
-	AskConsent func() (bool, error)
+	AskConsent func(question string) (bool, error)
 	// Unattended is set in a git job, where no user reads the warnings in time.
 	Unattended bool
 	// Force makes an unattended deployment begin even if an image is unavailable, or a job of the stack is running.
@@ -134,6 +135,10 @@ type Deployment struct {
 	// project has converted them; it is nil if the stack does not copy its files. projectVolumes are its records to store.
 	project        *projectfiles.Plan
 	projectVolumes []*skepv1.ProjectVolume
+	// imported is the record of an imported stack, or nil. importedNext is to replace it, unless it is nil.
+	imported, importedNext *skepv1.ImportedProject
+	// hidesProtected is set if the plan takes data from a protected service.
+	hidesProtected bool
 	// unchangedFiles has the IDs of the configs and secrets that hold the project's files. Plan removes those that change.
 	unchangedFiles map[objectKey]string
 	// kept are the objects that were read before the plan, which leaves them as they are.
@@ -180,6 +185,9 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	}
 	addsImages := p.o.LoadImages != nil || slices.ContainsFunc(p.stack.Services, p.builds)
 	p.prefetch(ctx, !addsImages)
+	if err := p.checkInputs(ctx); err != nil {
+		return err
+	}
 	if err := p.resolveBinds(ctx); err != nil {
 		return err
 	}
@@ -252,6 +260,9 @@ func (p *Deployment) objects(ctx context.Context) error {
 	if err := p.files(ctx); err != nil {
 		return err
 	}
+	if err := p.recordInputs(ctx); err != nil {
+		return err
+	}
 	if err := p.recordVolumes(ctx); err != nil {
 		return err
 	}
@@ -265,6 +276,15 @@ func (p *Deployment) Wait(ctx context.Context) error {
 	p.waited = p.watches()
 	defer p.warnOfTasks()
 	return p.afterNewSecrets(follow(ctx, p.newFeed(), p.waited, p.newProgress()))
+}
+
+// AwaitStart waits until the deployed services have their tasks, without the monitor period.
+func (p *Deployment) AwaitStart(ctx context.Context) error {
+	var list []*watch
+	for _, key := range p.order {
+		list = append(list, p.watch(key, started))
+	}
+	return follow(ctx, p.newFeed(), list, p.newProgress())
 }
 
 func (p *Deployment) newFeed() *feed {

@@ -34,6 +34,7 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 	reads := []func(){
 		func() { _, _ = p.deployedServices(ctx) },
 		func() { _, _ = p.managers(ctx) },
+		func() { _, _ = p.importedProject(ctx) },
 	}
 	if len(p.stack.Binds) > 0 {
 		reads = append(reads, func() { _, _ = p.volumeRecords(ctx) }, func() { _, _ = p.projectVolumeRecords(ctx) },
@@ -147,6 +148,12 @@ func (p *Deployment) volumeRecords(ctx context.Context) ([]*skepv1.SlotVolumes, 
 func (p *Deployment) projectVolumeRecords(ctx context.Context) (*skepv1.ProjectVolumeList, error) {
 	return lookup(p, objectKey{kind: "project volumes"}, func() (*skepv1.ProjectVolumeList, error) {
 		return p.skep.ListProjectVolumes(ctx, p.stack.Name)
+	})
+}
+
+func (p *Deployment) importedProject(ctx context.Context) (*skepv1.ImportedProject, error) {
+	return lookup(p, objectKey{"imported project", p.stack.Name}, func() (*skepv1.ImportedProject, error) {
+		return ImportedProject(ctx, p.skep, p.stack.Name)
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 
 // This file limits a deployment to some services of its files.
 
-// checkOnly returns an error if Options.Only names a service that the files lack.
+// checkOnly returns an error if Options.Only or Options.Except names a service that the files lack.
 func (p *Deployment) checkOnly() error {
 	var keys []string
 	for _, s := range p.stack.Services {
@@ -22,6 +22,12 @@ func (p *Deployment) checkOnly() error {
 		if !slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return isNamed(s, name) }) {
 			return fmt.Errorf("--service %s: the files have no such service, or its profile is not active: choose from %s",
 				name, strings.Join(keys, ", "))
+		}
+	}
+	for _, name := range p.o.Except {
+		isInactive := slices.Contains(p.stack.Inactive, name) || slices.Contains(p.stack.Inactive, compose.ServiceName(p.stack.Name, name))
+		if !p.o.Unattended && !isInactive && !slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return isNamed(s, name) }) {
+			return fmt.Errorf("--except %s: the files have no such service: choose from %s", name, strings.Join(keys, ", "))
 		}
 	}
 	return nil

@@ -40,6 +40,7 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 		}
 		for _, w := range warning.OfStep(step) {
 			p.warn(w.Code, w.Text)
+			p.hidesProtected = p.hidesProtected || w.Protected
 		}
 	}
 	return p.checkConsent()

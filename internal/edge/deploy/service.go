@@ -80,6 +80,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		if err := p.addHostname(ctx, one); err != nil {
 			return err
 		}
+		p.keepAliases(ctx, s, one)
 		p.keepAdoption(s, one)
 		if err := p.keepHost(ctx, one); err != nil {
 			return err
@@ -141,7 +142,7 @@ func (p *Deployment) warnOfPartners() {
 	}
 }
 
-// managerBelow returns the name of a manager that does not support a level, or "" if all do.
+// managerBelow is ManagerBelow with one request for the whole deployment.
 func (p *Deployment) managerBelow(ctx context.Context, level feature.Level) (string, error) {
 	managers, err := p.managers(ctx)
 	if err != nil {
@@ -153,6 +154,11 @@ func (p *Deployment) managerBelow(ctx context.Context, level feature.Level) (str
 		}
 	}
 	return "", nil
+}
+
+// ManagerBelow returns the name of a manager that does not support a level, or "" if all do.
+func ManagerBelow(ctx context.Context, docker *client.Client, level feature.Level) (string, error) {
+	return (&Deployment{docker: docker}).managerBelow(ctx, level)
 }
 
 // specOf returns the spec that the deployment writes for a service.

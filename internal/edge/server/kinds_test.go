@@ -63,6 +63,7 @@ func samples() map[string]kindSample {
 		"skep.https-certificate":  {new(skepv1.HostCertificate), "shop.example"},
 		"skep.https-keys":         {new(skepv1.HTTPSKeys), ""},
 		"skep.images":             {new(skepv1.KeptImages), ""},
+		"skep.imported-project":   {new(skepv1.ImportedProject), "shop"},
 		"skep.job":                {new(skepv1.JobRecord), "ID"},
 		"skep.join-token":         {new(skepv1.JoinToken), "digest"},
 		"skep.key-rotation":       {new(skepv1.KeyRotation), ""},

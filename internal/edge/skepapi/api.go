@@ -59,6 +59,7 @@ func (a *API) Sections() []Section {
 		{"Volumes", slices.Concat(a.volumeEndpoints(), a.transferEndpoints(), a.volumeBackupEndpoints(), a.volumeFileEndpoints())},
 		{"Imports from Docker Engine", a.importEndpoints()},
 		{"Project files", a.projectVolumeEndpoints()},
+		{"Imported projects", a.importedProjectEndpoints()},
 		{"Networks", a.networkEndpoints()},
 		{"HTTPS", slices.Concat(a.httpsEndpoints(), a.routeEndpoints())},
 		{"Teams, policies and quotas", slices.Concat(a.teamEndpoints(), a.policyEndpoints())},

@@ -1,5 +1,5 @@
-// Package projects serves the records of the volumes of compose projects. It keeps no state of its own; clients compare
-// the records with their files.
+// Package projects serves the records of compose projects: of their volumes, and of the files with which they were imported.
+// It keeps no state of its own; clients compare the records with their files.
 package projects
 
 import (
@@ -30,9 +30,10 @@ const (
 	maxBytes   = 1 << 20
 )
 
-// Server implements skepv1.ProjectVolumesServer.
+// Server implements skepv1.ProjectVolumesServer and skepv1.ImportedProjectsServer.
 type Server struct {
 	skepv1.UnimplementedProjectVolumesServer
+	skepv1.UnimplementedImportedProjectsServer
 
 	state  txn.State
 	random io.Reader

@@ -387,7 +387,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		return
 	}
 	step.Images = newImages(old.GetSpec(), spec)
-	warning.AddToStep(step, admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec()))
+	warning.AddToStep(step, t.markProtected(old.GetSpec(), admission.Warnings(t.before, old.GetSpec(), made.GetService().GetSpec())))
 	warn(step, warning.SecondWriter, t.warnOfNewMounts(old.GetSpec(), spec)...)
 	if model.Replicas(spec) != 1 && !t.rollback { // 1 is also what a file without replicas asks for
 		warn(step, warning.Label, autoscale.Warnings(spec, made.GetService().GetSpec())...)

@@ -32,9 +32,9 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.War
 		if slices.ContainsFunc(old.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
 			return volumespec.IsLocalVolume(m) && volumespec.MountTarget(spec.GetTask(), m.GetSource()) != ""
 		}) {
-			warnings = append(warnings, admission.DataWarnings(old, spec)...)
+			warnings = append(warnings, t.markProtected(old, admission.DataWarnings(old, spec))...)
 		} else if !t.isInFiles(other) {
-			warnings = append(warnings, warning.List(warning.MountReplaced, t.abandonedVolumes(old, spec)...)...)
+			warnings = append(warnings, t.abandonedVolumes(old, spec)...)
 		}
 		mount := volumes.CommonMount(old.GetTask(), spec.GetTask())
 		if mount == "" || t.hasRemoved(other) {
@@ -50,7 +50,7 @@ func (t *stackTrial) checkRenamed(spec *api.ServiceSpec) (warnings []warning.War
 
 // abandonedVolumes warns of a new service that appears to be an old one, renamed together with its volume: it has other
 // storage at the same path, and no service of the files mounts the old volume.
-func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []string) {
+func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []warning.Warning) {
 	for _, was := range old.GetTask().GetContainer().GetMounts() {
 		isKept := slices.ContainsFunc(t.asked, func(s *api.ServiceSpec) bool {
 			return volumespec.MountTarget(s.GetTask(), was.GetSource()) != ""
@@ -59,9 +59,10 @@ func (t *stackTrial) abandonedVolumes(old, spec *api.ServiceSpec) (warnings []st
 			return volumespec.PersistsWrites(m) && path.Clean(m.GetTarget()) == path.Clean(was.GetTarget())
 		})
 		if admission.HoldsData(was) && isReplaced && !isKept {
-			warnings = append(warnings, fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: "+
+			text := fmt.Sprintf("service %s starts without the data in %s, which service %s has at %s: "+
 				"if it replaces that service, mount the same source",
-				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget()))
+				spec.GetAnnotations().GetName(), was.GetSource(), old.GetAnnotations().GetName(), was.GetTarget())
+			warnings = append(warnings, warning.Warning{Code: warning.MountReplaced, Text: text, Protected: t.hasProtectedData(old, was)})
 		}
 	}
 	return warnings

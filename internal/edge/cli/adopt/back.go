@@ -3,6 +3,7 @@ package adopt
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,8 +20,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
-	"github.com/skep-dev/skep/internal/edge/compose"
-	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 // Return is the planned move of adopted projects back to Docker.
@@ -40,7 +39,7 @@ func NewReturn(ctx context.Context, docker, node Engine, o Options, discard bool
 	}
 	r := &Return{plan: common}
 	for _, p := range r.projects {
-		if err := p.load(ctx, r.o.Files); err != nil {
+		if err := r.load(ctx, p); err != nil {
 			r.add(takeover.Waits, "project", p.name, "%v; its files say which containers to start, so name them with --file and --env-file", err)
 			continue
 		}
@@ -53,10 +52,28 @@ func NewReturn(ctx context.Context, docker, node Engine, o Options, discard bool
 		for _, c := range p.containers() {
 			if r.starts(p, c) {
 				r.add(takeover.Start, "container", c.name(), "on Docker")
+			} else if !p.adopts(c.label(serviceLabel)) {
+				r.add(takeover.Left, "container", c.name(), "its service has not moved, so it is not started")
 			}
 		}
 	}
+	r.projects = sortProjects(r.projects)
 	return r, nil
+}
+
+// load reads the files of a project. Without the record of the import, a service of a profile has moved if the import has
+// turned off its restart policy.
+func (r *Return) load(ctx context.Context, p *project) error {
+	if p.record != nil || p.load(ctx, r.o.Files, slices.Sorted(maps.Keys(p.services))) != nil {
+		return p.load(ctx, r.o.Files, p.runningServices())
+	}
+	for _, s := range p.stack.Services {
+		restarts := s.Restart == string(container.RestartPolicyAlways) || s.Restart == string(container.RestartPolicyUnlessStopped)
+		if containers := p.services[s.Key]; restarts && len(containers) > 0 && containers[0].HostConfig.RestartPolicy.IsNone() {
+			p.running[s.Key] = true
+		}
+	}
+	return nil
 }
 
 func (r *Return) planStack(ctx context.Context, p *project) error {
@@ -67,12 +84,8 @@ func (r *Return) planStack(ctx context.Context, p *project) error {
 		r.add(takeover.Yours, "stack", p.name, "Skep's daemon is down, and will run the stack again: run `skep rm %s` when it is back", p.name)
 		return nil
 	}
-	list, err := r.node.API.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(p.name)})
-	if err != nil {
-		return fmt.Errorf("list the services of stack %s: %w", p.name, err)
-	}
 	adopted := false
-	for _, s := range list.Items {
+	for _, s := range p.onSkep {
 		adopted = adopted || s.Spec.Labels[labels.Adopted] != ""
 		why := "it is removed from Skep"
 		switch {
@@ -83,10 +96,10 @@ func (r *Return) planStack(ctx context.Context, p *project) error {
 		}
 		r.add(takeover.Stop, "service", s.Spec.Name, "%s", why)
 	}
-	if len(list.Items) > 0 && !adopted {
+	if len(p.onSkep) > 0 && !adopted {
 		r.add(takeover.Waits, "stack", p.name, "it was not adopted from this project: remove it with `skep rm %s`, if it is to go", p.name)
 	}
-	return r.checkNeighbors(ctx, list.Items)
+	return r.checkNeighbors(ctx, p.onSkep)
 }
 
 // checkNeighbors finds the services that stay on Skep, and share a volume or a network with those that leave.
@@ -259,7 +272,7 @@ func (r *Return) hasStack() bool {
 // starts reports whether a container is to run again. A job has done its work.
 func (r *Return) starts(p *project, c *dockerContainer) bool {
 	key := c.label(serviceLabel)
-	defined := slices.ContainsFunc(p.adopted(), func(s compose.Service) bool { return s.Key == key })
 	policy := p.restartPolicy(key)
-	return defined && !p.awaitsEnd(key) && (!p.completed(c) || policy.IsAlways() || policy.IsUnlessStopped())
+	hasEnded := p.completed(c) || len(p.record.GetRunningServices()) > 0 && !p.running[key] && c.State.Status == container.StateExited
+	return p.adopts(key) && !p.awaitsEnd(key) && (!hasEnded || policy.IsAlways() || policy.IsUnlessStopped())
 }

@@ -16,6 +16,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
@@ -47,7 +48,7 @@ func (r *Return) Run(ctx context.Context) (downtime time.Duration, _ error) {
 			return 0, err
 		}
 	}
-	return time.Since(began), r.cancelCopies(ctx)
+	return time.Since(began), errors.Join(r.cancelCopies(ctx), r.removeRecords(ctx))
 }
 
 // removeStacks removes the stacks from Skep, and waits until none of their containers runs on this node. Their volumes
@@ -122,6 +123,10 @@ func (r *Return) startContainers(ctx context.Context, p *project) error {
 			r.o.Say("started container %s on Docker", c.name())
 		}
 		for _, c := range started { // one that fails must not keep the others down
+			ignoresHealth := func(s compose.Service) bool { return s.Key == c.label(serviceLabel) && disablesHealthCheck(s) }
+			if slices.ContainsFunc(p.adopted(), ignoresHealth) {
+				continue
+			}
 			if err := r.awaitHealth(ctx, c); err != nil {
 				failures = append(failures, fmt.Errorf("container %s on Docker: %w; see `docker logs %[1]s`", c.name(), err))
 			}

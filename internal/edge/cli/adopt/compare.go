@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,7 +20,9 @@ import (
 // configuration of the container's image.
 func differences(spec swarm.ServiceSpec, c container.InspectResponse, image ocispec.ImageConfig) (list []string) {
 	task := spec.TaskTemplate.ContainerSpec
-	if names := differentVariables(variables(image.Env, task.Env), variables(c.Config.Env)); len(names) > 0 {
+	have := variables(c.Config.Env)
+	delete(have, "affinity:container") // Compose 1 adds it to a container that takes over the volumes of its predecessor
+	if names := differentVariables(variables(image.Env, task.Env), have); len(names) > 0 {
 		list = append(list, "value of "+strings.Join(names, ", "))
 	}
 	if !slices.Equal(commandOf(task, image), withoutBlank(slices.Concat(c.Config.Entrypoint, c.Config.Cmd))) {
@@ -28,7 +31,7 @@ func differences(spec swarm.ServiceSpec, c container.InspectResponse, image ocis
 	if cmp.Or(task.User, image.User) != cmp.Or(c.Config.User, image.User) {
 		list = append(list, "user")
 	}
-	if cmp.Or(task.Dir, image.WorkingDir, "/") != cmp.Or(c.Config.WorkingDir, image.WorkingDir, "/") {
+	if path.Clean(cmp.Or(task.Dir, image.WorkingDir, "/")) != path.Clean(cmp.Or(c.Config.WorkingDir, image.WorkingDir, "/")) {
 		list = append(list, "working directory")
 	}
 	// Docker ignores the ports of a container in the host's network.

@@ -39,6 +39,9 @@ func TestDifferences(t *testing.T) {
 		"an entrypoint clears the image's command": {func(s *task, c *container.InspectResponse) {
 			s.Command, c.Config.Entrypoint, c.Config.Cmd = []string{"sh"}, []string{"sh"}, nil
 		}, ""},
+		"a container that Compose 1 has recreated": {func(_ *task, c *container.InspectResponse) {
+			c.Config.Env = append(c.Config.Env, "affinity:container==0123")
+		}, ""},
 		"arguments": {func(s *task, _ *container.InspectResponse) { s.Args = []string{"work"} }, "command"},
 		"user and directory": {
 			func(s *task, _ *container.InspectResponse) { s.User, s.Dir = "0", "/srv" }, "user; working directory",

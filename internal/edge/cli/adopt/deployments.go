@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,10 @@ func (a *Adoption) prepareDeployment(ctx context.Context, p *project, o deploy.O
 		return nil, err
 	}
 	o.Resolve, o.NoBuild, o.NoCopyFiles, o.Waits = deploy.ResolveNever, true, true, true
-	o.Adopt = &deploy.Adoption{NodeID: a.node.Info.Swarm.NodeID, Digests: a.registryDigests(p), PinVolumes: pin, Socket: a.socket()}
+	o.Adopt = &deploy.Adoption{
+		NodeID: a.node.Info.Swarm.NodeID, IsFirst: !a.deployed[p.name], Aliases: p.aliases, Digests: a.registryDigests(p), PinVolumes: pin,
+		Socket: a.socket(),
+	}
 	for _, s := range p.adopted() {
 		o.Only = append(o.Only, s.Key)
 	}
@@ -62,17 +66,7 @@ func (a *Adoption) tryDeployments(ctx context.Context) error {
 
 // deployAll deploys the projects, and waits until they run. It returns when the last task began to.
 func (a *Adoption) deployAll(ctx context.Context) (up time.Time, _ error) {
-	var errs []error
-	for _, d := range a.deployments { // the failure of one must not keep the others down
-		errs = append(errs, d.Apply(ctx, ""))
-	}
-	for i, d := range a.deployments {
-		if errs[i] == nil {
-			errs[i] = d.Wait(ctx)
-		}
-		errs[i] = a.projects[i].stack.Mask.Error(errs[i])
-	}
-	if err := errors.Join(errs...); err != nil {
+	if err := a.startProjects(ctx); err != nil {
 		return up, err
 	}
 	for _, p := range a.projects {
@@ -87,6 +81,47 @@ func (a *Adoption) deployAll(ctx context.Context) (up time.Time, _ error) {
 		}
 	}
 	return up, nil
+}
+
+// headStart bounds the wait for the tasks of a project before the next one is deployed. They may need that one after all.
+const headStart = 30 * time.Second
+
+// startProjects deploys the projects in their order. One that fails may only have started before another that it needs, so it
+// gets a second attempt once that runs.
+func (a *Adoption) startProjects(ctx context.Context) error {
+	errs := make([]error, len(a.deployments))
+	for i, d := range a.deployments { // the failure of one must not keep the others down
+		if errs[i] = d.Apply(ctx, ""); errs[i] == nil && i < len(a.deployments)-1 {
+			limited, cancel := context.WithTimeout(ctx, headStart)
+			_ = d.AwaitStart(limited) // Wait judges the project
+			cancel()
+		}
+	}
+	for i, d := range a.deployments {
+		if errs[i] == nil {
+			errs[i] = d.Wait(ctx)
+		}
+	}
+	for i, p := range a.projects {
+		if errs[i] != nil && slices.Contains(errs, nil) && ctx.Err() == nil {
+			a.o.Say("project %s may have started before another that it needs: waiting for it again", p.name)
+			errs[i] = a.deployAgain(ctx, p)
+		}
+		errs[i] = p.stack.Mask.Error(errs[i])
+	}
+	return errors.Join(errs...)
+}
+
+// deployAgain creates the services that a project still lacks, and waits for all. It restarts none.
+func (a *Adoption) deployAgain(ctx context.Context, p *project) error {
+	d, err := a.prepareDeployment(ctx, p, a.o.Deploy, a.hasOtherNodes())
+	if err == nil {
+		err = d.Apply(ctx, "")
+	}
+	if err != nil {
+		return err
+	}
+	return d.Wait(ctx)
 }
 
 // unpin removes the constraints that the first deployment needed. The swarm has recorded where the volumes are by now, and

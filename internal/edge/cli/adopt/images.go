@@ -52,7 +52,7 @@ func (a *Adoption) planImage(ctx context.Context, p *project, s compose.Service,
 	running := found.InspectResponse
 	switch other := a.images[name]; {
 	case s.Build == nil && deploy.WithTag(c.Config.Image) != deploy.WithTag(name):
-		a.differs(s, "image")
+		a.differs(p, s, "image")
 	case other != nil && other.ID != running.ID:
 		a.add(takeover.Waits, "image", name, "containers run different versions of it: recreate them with `docker compose up -d`")
 	case other == nil:

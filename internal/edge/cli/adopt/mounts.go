@@ -15,6 +15,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/hostpath"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -59,11 +60,11 @@ func (a *Adoption) planMounts(ctx context.Context, p *project, s compose.Service
 			err = a.planAnonymous(ctx, p, s, have)
 		case !listed && (have.Type == mount.TypeTmpfs || slices.Contains(fileTargets(task), have.Destination)):
 		case have.Type != want.Type || have.RW == want.ReadOnly && have.Type != mount.TypeTmpfs:
-			a.differs(s, "mount at "+have.Destination)
+			a.differs(p, s, "mount at "+have.Destination)
 		case have.Type == mount.TypeVolume:
 			err = a.matchVolume(ctx, p, s, have, want)
 		case have.Type == mount.TypeBind:
-			a.planBind(s, have, want)
+			a.planBind(p, s, have, want)
 		}
 		if err != nil {
 			return err
@@ -71,20 +72,20 @@ func (a *Adoption) planMounts(ctx context.Context, p *project, s compose.Service
 	}
 	for _, m := range task.Mounts {
 		if _, unmatched := wanted[path.Clean(m.Target)]; unmatched && m.Type != mount.TypeTmpfs {
-			a.differs(s, "mount at "+m.Target)
+			a.differs(p, s, "mount at "+m.Target)
 		}
 	}
 	return nil
 }
 
-func (a *Adoption) planBind(s compose.Service, have container.MountPoint, want mount.Mount) {
+func (a *Adoption) planBind(p *project, s compose.Service, have container.MountPoint, want mount.Mount) {
 	switch {
 	case hostpath.IsDockerSocket(have.Source) && (hostpath.IsDockerSocket(want.Source) || want.Source == a.socket()):
 		a.add(takeover.Copy, "socket", s.Key, "it gets %s in place of Docker's socket, also at later deployments", a.socket())
 	case path.Clean(have.Source) != path.Clean(want.Source):
-		a.differs(s, "source of the mount at "+have.Destination)
+		a.differs(p, s, "source of the mount at "+have.Destination)
 	case have.RW && hostpath.MayHoldData(have.Source):
-		a.add(keep, "path", have.Source, "it stays a bind mount, which Skep does not move or back up")
+		a.add(keep, "path", have.Source, "it stays a bind mount: both engines use these same files, and Skep does not move or back them up")
 	}
 }
 
@@ -130,7 +131,7 @@ func (a *Adoption) checkDiscards(context.Context) error {
 // matchVolume plans to give a service's volume the data of the one that its container has there.
 func (a *Adoption) matchVolume(ctx context.Context, p *project, s compose.Service, have container.MountPoint, want mount.Mount) error {
 	if have.Name != want.Source && !takeover.IsAnonymous(have.Name) {
-		a.differs(s, "volume at "+have.Destination)
+		a.differs(p, s, "volume at "+have.Destination)
 		return nil
 	}
 	if i := slices.IndexFunc(a.volumes, func(v *volumeCopy) bool { return v.name == want.Source }); i >= 0 {
@@ -148,5 +149,24 @@ func (a *Adoption) matchVolume(ctx context.Context, p *project, s compose.Servic
 		return fmt.Errorf("inspect Docker's volume %s: %w", have.Name, err)
 	}
 	a.volumes = append(a.volumes, &volumeCopy{name: want.Source, source: source.Volume, options: want.VolumeOptions})
+	return nil
+}
+
+// planIdleVolumes plans to copy the project's named volumes that a container of an idle service has.
+func (a *Adoption) planIdleVolumes(ctx context.Context, p *project, c *dockerContainer) error {
+	for _, m := range c.Mounts {
+		isPlanned := slices.ContainsFunc(a.volumes, func(v *volumeCopy) bool { return v.source.Name == m.Name || v.name == m.Name })
+		if m.Type != mount.TypeVolume || takeover.IsAnonymous(m.Name) || isPlanned || a.deployed[p.name] {
+			continue
+		}
+		source, err := a.docker.API.VolumeInspect(ctx, m.Name, client.VolumeInspectOptions{})
+		if err != nil {
+			return fmt.Errorf("inspect Docker's volume %s: %w", m.Name, err)
+		}
+		if source.Volume.Labels[projectLabel] == p.name {
+			options := &mount.VolumeOptions{Labels: map[string]string{stackname.Label: p.name}}
+			a.volumes = append(a.volumes, &volumeCopy{name: m.Name, source: source.Volume, options: options})
+		}
+	}
 	return nil
 }

@@ -4,16 +4,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
-	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 // newNetwork is a network that is external to a project, and that Skep lacks.
@@ -36,8 +33,10 @@ func (a *Adoption) planNetworks(ctx context.Context) error {
 	for _, p := range a.projects {
 		for _, s := range p.adopted() {
 			for _, c := range p.services[s.Key] {
-				a.checkAttachments(s, c)
-				a.checkName(p, s, c)
+				a.checkAttachments(p, s, c)
+				if err := a.planName(ctx, p, s, c); err != nil {
+					return err
+				}
 			}
 		}
 		if p.stack == nil {
@@ -53,10 +52,10 @@ func (a *Adoption) planNetworks(ctx context.Context) error {
 }
 
 // checkAttachments finds the containers that would stay behind in a container's networks, which do not reach Skep's.
-func (a *Adoption) checkAttachments(s compose.Service, c *dockerContainer) {
+func (a *Adoption) checkAttachments(p *project, s compose.Service, c *dockerContainer) {
 	for _, name := range sharedNetworks(c) {
 		if !attaches(s, name) {
-			a.differs(s, "network, "+name+",")
+			a.differs(p, s, "network, "+name+",")
 		}
 		for _, other := range a.all {
 			if other.active() && !a.moves(other) && slices.Contains(sharedNetworks(other), name) {
@@ -74,31 +73,6 @@ func attaches(s compose.Service, network string) bool {
 		}
 	}
 	return false
-}
-
-// checkName finds the networks in which the name of a container would no longer resolve. A deployment makes container_name
-// an alias only in the stack's own networks.
-func (a *Adoption) checkName(p *project, s compose.Service, c *dockerContainer) {
-	if c.name() == deploy.ComposeName(p.name, s) {
-		return
-	}
-	word := regexp.MustCompile(`(^|[^\w.-])` + regexp.QuoteMeta(c.name()) + `($|[^\w.-])`)
-	for _, attachment := range s.Spec.TaskTemplate.Networks {
-		own := slices.ContainsFunc(p.stack.Networks, func(n compose.Network) bool { return !n.External && n.Spec.Name == attachment.Target })
-		if own && c.name() == s.ContainerName || c.name() == s.Spec.Name || slices.Contains(attachment.Aliases, c.name()) {
-			continue
-		}
-		advice := fmt.Sprintf("add `aliases: [%s]` to its network %s", c.name(), attachment.Target)
-		namesIt := func(other *dockerContainer) bool {
-			settings := strings.Join(slices.Concat(other.Config.Env, other.Config.Entrypoint, other.Config.Cmd), "\n")
-			return other != c && a.moves(other) && slices.Contains(sharedNetworks(other), attachment.Target) && word.MatchString(settings)
-		}
-		if i := slices.IndexFunc(a.all, namesIt); i >= 0 {
-			a.add(takeover.Waits, "service", s.Key, "container %s names its container, which Skep does not resolve: %s", a.all[i].name(), advice)
-		} else if slices.Contains(sharedNetworks(c), attachment.Target) {
-			a.add(takeover.Yours, "service", s.Key, "if a configuration file names its container, %s", advice)
-		}
-	}
 }
 
 // planExternal plans to create an external network: as another of the projects defines it, or else as an attachable

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/labels"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -78,6 +78,9 @@ func newPlan(ctx context.Context, docker, node Engine, o Options) (plan, error) 
 		if err != nil {
 			return p, err
 		}
+		if err := found.findRunning(ctx, node, p.skep); err != nil {
+			return p, err
+		}
 		p.projects = append(p.projects, found)
 	}
 	return p, nil
@@ -120,6 +123,8 @@ type Adoption struct {
 	images   map[string]*imageCopy // by their names on Skep
 	volumes  []*volumeCopy
 	networks []newNetwork
+	// oldManager is the name of a manager that cannot store the record of a project, or "".
+	oldManager string
 	// deployments are set by Prepare, in the order of the projects.
 	deployments []*deploy.Deployment
 }
@@ -139,7 +144,10 @@ func New(ctx context.Context, docker, node Engine, o Options) (*Adoption, error)
 			return nil, err
 		}
 	}
-	for _, step := range []func(context.Context) error{a.checkDiscards, a.planVolumes, a.listUnused, a.planNetworks, a.tryDeployments} {
+	a.projects = sortProjects(a.projects)
+	for _, step := range []func(context.Context) error{
+		a.checkDiscards, a.planVolumes, a.listUnused, a.planNetworks, a.planRecords, a.tryDeployments,
+	} {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
@@ -159,56 +167,66 @@ func checkEngine(info system.Info) error {
 }
 
 func (a *Adoption) planProject(ctx context.Context, p *project) error {
-	if err := p.load(ctx, a.o.Files); err != nil {
+	if err := p.load(ctx, a.o.Files, p.runningServices()); err != nil {
 		if errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), "variable") {
 			err = fmt.Errorf("%w; if its files or variables are elsewhere, use --file and --env-file", err)
 		}
 		a.add(takeover.Waits, "project", p.name, "%v", err)
 		return nil
 	}
-	if err := a.checkStack(ctx, p); err != nil {
-		return err
-	}
+	a.checkStack(p)
 	if len(p.adopted()) == 0 {
-		a.add(takeover.Waits, "project", p.name, "no service of its files has a container: name the right files with --file")
+		a.add(takeover.Waits, "project", p.name, "no service of its files has a container that can move: start the project, "+
+			"or name the right files with --file")
 	}
-	defined := map[string]bool{}
+	defined, idle := map[string]bool{}, []string(nil)
 	for _, s := range p.stack.Services {
-		if defined[s.Key] = true; len(p.services[s.Key]) == 0 {
-			a.add(takeover.Left, "service", s.Key, "it has no container: `skep deploy` creates it")
-		} else if err := a.planService(ctx, p, s); err != nil {
-			return err
+		switch defined[s.Key] = true; {
+		case p.isIdle(s):
+			idle = append(idle, s.Key)
+		case len(p.services[s.Key]) == 0:
+			a.add(takeover.Left, "service", s.Key, "it has no container: the next deployment creates it")
+		default:
+			if err := a.planService(ctx, p, s); err != nil {
+				return err
+			}
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.services)) {
 		switch {
 		case defined[key]:
+		case slices.Contains(p.stack.Inactive, compose.ServiceName(p.name, key)):
+			idle = append(idle, key)
 		case slices.ContainsFunc(p.services[key], (*dockerContainer).active):
 			a.add(takeover.Waits, "service", key, "it runs, but is not in the files: add it to them, or stop its containers")
 		default:
 			a.add(takeover.Left, "service", key, "it is not in the files, and does not run")
 		}
 	}
+	for _, key := range idle { // last, because the other services say more about a volume that they share
+		if err := a.planIdle(ctx, p, key); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
 // checkStack looks at what Skep already has under the name of a project.
-func (a *Adoption) checkStack(ctx context.Context, p *project) error {
-	list, err := a.node.API.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(p.name)})
-	if err != nil {
-		return fmt.Errorf("list the services of stack %s: %w", p.name, err)
-	}
-	for _, s := range list.Items {
-		a.deployed[p.name] = a.deployed[p.name] || s.Spec.Labels[labels.Adopted] != ""
+func (a *Adoption) checkStack(p *project) {
+	a.deployed[p.name] = slices.ContainsFunc(p.onSkep, func(s swarm.Service) bool { return s.Spec.Labels[labels.Adopted] != "" })
+	var active []string
+	for _, c := range p.containers() {
+		if c.active() {
+			active = append(active, c.name())
+		}
 	}
 	switch {
-	case len(list.Items) > 0 && !a.deployed[p.name]:
+	case len(p.onSkep) > 0 && !a.deployed[p.name]:
 		a.add(takeover.Waits, "project", p.name, "Skep has another stack of that name: remove it with `skep rm %s`", p.name)
-	case len(list.Items) > 0 && slices.ContainsFunc(p.containers(), (*dockerContainer).active):
+	case len(p.onSkep) > 0 && len(active) > 0:
 		a.add(takeover.Waits, "project", p.name, "it has moved to Skep, but its containers run on Docker again: "+
-			"stop them with `docker compose -p %s stop`, and find what has started them", p.name)
+			"stop them with `docker stop %s`, and find what has started them", strings.Join(active, " "))
 	}
-	return nil
 }
 
 func (a *Adoption) planService(ctx context.Context, p *project, s compose.Service) error {
@@ -219,12 +237,13 @@ func (a *Adoption) planService(ctx context.Context, p *project, s compose.Servic
 			return err
 		}
 		if list := differences(s.Spec, c.InspectResponse, image); len(list) > 0 {
-			a.differs(s, strings.Join(list, ", and another "))
+			a.differs(p, s, strings.Join(list, ", and another "))
 		}
 		if ignoresPorts(c.InspectResponse) {
 			a.add(takeover.Waits, "service", s.Key, "Docker ignores its ports, because its networks are internal, but Skep would publish them: "+
-				"remove them from the files, and apply that with `docker compose -p %s up -d`", p.name)
+				"remove them from the files, and apply that with `%s`", p.upCommand(s.Key))
 		}
+		a.checkHealth(p, s, c)
 		if err := a.planMounts(ctx, p, s, c); err != nil {
 			return err
 		}
@@ -232,11 +251,7 @@ func (a *Adoption) planService(ctx context.Context, p *project, s compose.Servic
 	if mode := s.Spec.Mode.Replicated; mode != nil && *mode.Replicas != uint64(len(containers)) {
 		a.add(takeover.Waits, "service", s.Key, "it has %d containers, and the files say %d: set `scale: %[1]d`", len(containers), *mode.Replicas)
 	}
-	restartsByDefault := s.Spec.TaskTemplate.RestartPolicy == nil && s.Spec.Mode.ReplicatedJob == nil && !p.awaitsEnd(s.Key)
-	if restartsByDefault && p.completed(containers[0]) && !a.deployed[p.name] {
-		a.add(takeover.Waits, "service", s.Key, "it has ended, and Skep would restart it again and again: "+
-			"add `restart: \"no\"` to run it once more, add `restart: always`, or remove its container")
-	}
+	a.planFinished(p, s)
 	why := "its containers stop on Docker, and no longer restart"
 	if a.deployed[p.name] {
 		why = "its files are deployed again, because the project has moved already"
@@ -248,7 +263,7 @@ func (a *Adoption) planService(ctx context.Context, p *project, s compose.Servic
 }
 
 // differs notes that a service would not get what its container has.
-func (a *Adoption) differs(s compose.Service, what string) {
+func (a *Adoption) differs(p *project, s compose.Service, what string) {
 	a.add(takeover.Waits, "service", s.Key, "its container has another %s than the files: "+
-		"correct them or their variables, or apply them with `docker compose -p %s up -d`", what, s.Spec.Labels[stackname.Label])
+		"correct them or their variables, or apply them with `%s`", what, p.upCommand(s.Key))
 }

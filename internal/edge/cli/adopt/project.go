@@ -3,18 +3,18 @@ package adopt
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -26,6 +26,7 @@ const (
 	filesLabel    = "com.docker.compose.project.config_files"
 	dirLabel      = "com.docker.compose.project.working_dir"
 	envFilesLabel = "com.docker.compose.project.environment_file"
+	versionLabel  = "com.docker.compose.version"
 )
 
 // dockerContainer is a container of Docker Engine.
@@ -73,6 +74,13 @@ type project struct {
 	name string
 	// services has its containers by service, without those of `docker compose run`.
 	services map[string][]*dockerContainer
+	// running has the keys of the services that run on Docker, or that ran until an import stopped them.
+	running map[string]bool
+	// record is that of its import, or nil. onSkep are the services of the stack with its name.
+	record *skepv1.ImportedProject
+	onSkep []swarm.Service
+	// aliases are the names of its containers that its services get.
+	aliases []*skepv1.ImportedAlias
 	// files says how to load its compose files, and stack is what they describe; nil if they cannot be loaded.
 	files compose.Options
 	stack *compose.Stack
@@ -109,87 +117,27 @@ func (p *project) containers() (all []*dockerContainer) {
 	return all
 }
 
-// load reads the project's files: those in the options, or else those with which its newest container was created.
-func (p *project) load(ctx context.Context, o compose.Options) error {
-	newest := slices.MaxFunc(p.containers(), func(a, b *dockerContainer) int { return cmp.Compare(a.Created, b.Created) })
-	paths := func(label string) []string {
-		return strings.FieldsFunc(newest.label(label), func(r rune) bool { return r == ',' })
-	}
-	o.Name = p.name
-	if len(o.Files) == 0 {
-		o.Files = paths(filesLabel)
-		if len(o.Files) == 0 || slices.Contains(o.Files, "-") {
-			return errors.New("its containers do not name their compose files: name them with --file")
-		}
-		if dir := newest.label(dirLabel); dir != "" && filepath.Clean(dir) != filepath.Dir(o.Files[0]) {
-			return fmt.Errorf("it was started with --project-directory, but Skep resolves paths beside the first file: copy that to %s", dir)
-		}
-		if len(o.EnvFiles) == 0 {
-			o.EnvFiles = paths(envFilesLabel)
-		}
-	}
-	stack, err := compose.Load(ctx, o)
-	if err == nil && slices.ContainsFunc(stack.Inactive, p.hasService) { // it was started with profiles
-		o.Profiles = []string{"*"}
-		stack, err = compose.Load(ctx, o)
-	}
-	if err == nil {
-		p.files, p.stack = o, stack
-	}
-	return err
-}
-
-// outlived is how long the rest of a project must have run after a container, for that to count as completed. Stopping a
-// project takes less.
-const outlived = 2 * time.Minute
-
-// completed reports whether a container has ended with success, while the project went on.
-func (p *project) completed(c *dockerContainer) bool {
-	end := timeOf(c.State.FinishedAt).Add(outlived)
-	wentOn := func(other *dockerContainer) bool {
-		return other.active() && time.Now().After(end) || timeOf(other.State.FinishedAt).After(end)
-	}
-	return c.State.Status == container.StateExited && c.State.ExitCode == 0 && slices.ContainsFunc(p.containers(), wentOn)
-}
-
-// awaitsEnd reports whether another service waits for the end of a service, which makes that a job.
-func (p *project) awaitsEnd(key string) bool {
-	return slices.ContainsFunc(p.adopted(), func(s compose.Service) bool { return slices.Contains(s.AfterEnd, key) })
-}
-
 // hasService reports whether the project has a container of a service, given its name in the swarm.
 func (p *project) hasService(name string) bool {
-	return len(p.services[strings.TrimPrefix(name, p.name+"_")]) > 0
+	return slices.ContainsFunc(p.containers(), func(c *dockerContainer) bool {
+		return compose.ServiceName(p.name, c.label(serviceLabel)) == name
+	})
 }
 
-// adopted returns the services of the files that have containers.
+// adopted returns the services of the files that move: those that have containers, and are not idle.
 func (p *project) adopted() (list []compose.Service) {
 	if p.stack == nil {
 		return nil
 	}
 	for _, s := range p.stack.Services {
-		if len(p.services[s.Key]) > 0 {
+		if len(p.services[s.Key]) > 0 && !p.isIdle(s) {
 			list = append(list, s)
 		}
 	}
 	return list
 }
 
-// startOrder returns the keys of the services that have containers, in groups that each depend only on earlier ones.
-func (p *project) startOrder() (groups [][]string) {
-	after := map[string][]string{}
-	for _, s := range p.adopted() {
-		after[s.Key] = s.After
-	}
-	for left := slices.Sorted(maps.Keys(p.services)); len(left) > 0; {
-		waits := func(key string) bool {
-			return slices.ContainsFunc(after[key], func(other string) bool { return slices.Contains(left, other) })
-		}
-		group := slices.DeleteFunc(slices.Clone(left), waits)
-		if len(group) == 0 { // the files have a cycle
-			group = slices.Clone(left)
-		}
-		groups, left = append(groups, group), slices.DeleteFunc(left, func(key string) bool { return slices.Contains(group, key) })
-	}
-	return groups
+// adopts reports whether the service with a key moves.
+func (p *project) adopts(key string) bool {
+	return slices.ContainsFunc(p.adopted(), func(s compose.Service) bool { return s.Key == key })
 }

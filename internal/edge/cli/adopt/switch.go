@@ -40,8 +40,14 @@ func (a *Adoption) Switch(ctx context.Context) (downtime time.Duration, _ error)
 	if err := a.checkUnchanged(ctx, false); err != nil {
 		return 0, err
 	}
+	if err := a.storeRecords(ctx); err != nil {
+		return 0, err
+	}
 	for _, p := range a.projects { // first, so that no reboot from here on starts any of them
 		for _, c := range p.containers() {
+			if !c.mayRun() && !p.adopts(c.label(serviceLabel)) {
+				continue
+			}
 			if err := a.setRestart(ctx, c, container.RestartPolicy{Name: container.RestartPolicyDisabled}); err != nil {
 				return 0, err
 			}
@@ -102,7 +108,7 @@ func (p *plan) setRestart(ctx context.Context, c *dockerContainer, policy contai
 
 // stopContainers stops the containers of each project before those that they depend on, and returns how many were running.
 func (a *Adoption) stopContainers(ctx context.Context) (running int, _ error) {
-	for _, p := range a.projects {
+	for _, p := range slices.Backward(a.projects) {
 		for _, group := range slices.Backward(p.startOrder()) {
 			var containers []*dockerContainer
 			for _, key := range group {

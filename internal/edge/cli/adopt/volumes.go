@@ -124,11 +124,11 @@ func (a *Adoption) listUnused(ctx context.Context) error {
 		return fmt.Errorf("list Docker's volumes: %w", err)
 	}
 	for _, v := range list.Items {
-		project := v.Labels[projectLabel]
+		i := slices.IndexFunc(a.projects, func(p *project) bool { return p.name == v.Labels[projectLabel] && p.stack != nil })
 		planned := slices.ContainsFunc(a.volumes, func(c *volumeCopy) bool { return c.source.Name == v.Name })
-		if slices.Contains(a.o.Projects, project) && !a.deployed[project] && !planned && !takeover.IsAnonymous(v.Name) {
+		if i >= 0 && !a.deployed[a.projects[i].name] && !planned && !takeover.IsAnonymous(v.Name) {
 			a.add(takeover.Left, "volume", v.Name, "no container that moves has it, so it would be empty on Skep: "+
-				"to bring it along, create its service with `docker compose create`")
+				"to bring it along, create its service with `%s`", a.projects[i].composeCommand("up", "--no-start", "--no-deps", "SERVICE"))
 		}
 	}
 	return nil

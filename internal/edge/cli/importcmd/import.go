@@ -54,7 +54,8 @@ includes a command that sets the value.
 
 --project moves a Compose project of this host instead, with the images, the variables and the data that
 its containers have. Its volumes are copied while it runs, so that it is down only for the last changes.
---back then gives Docker all data that was written since.
+A service of a profile moves only if it runs. The stack remembers the project's files, env files and
+profiles. --back gives Docker all data that was written since.
 
 With --json the command prints the plan, and does nothing without --yes.`,
 		Example: `  # See what would be imported

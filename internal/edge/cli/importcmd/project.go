@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/edge/cli/adopt"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/takeover"
@@ -76,7 +77,11 @@ type projectRun struct {
 // runProjects moves Compose projects to Skep, or back.
 func runProjects(ctx context.Context, a *cmdutil.App, docker string, o importOptions) error {
 	p := &o.project
-	p.Projects = slices.Compact(slices.Sorted(slices.Values(p.Projects)))
+	seen := map[string]bool{}
+	p.Projects = slices.DeleteFunc(p.Projects, func(name string) (repeated bool) {
+		repeated, seen[name] = seen[name], true
+		return repeated
+	})
 	r := &projectRun{a: a, again: importAgain(a, docker) + p.repeat(), status: newStatusLine(a)}
 	p.Files.Env, p.ReplaceVolumes, p.Say, p.Progress = a.Environ(), o.ReplaceVolumes, r.status.say, r.status.progress
 	p.Deploy = deploy.Options{Timeout: o.timeout, Err: a.Err, NewProgress: func() deploy.Progress { return a.Live().Show }}
@@ -105,7 +110,7 @@ func (p *projectOptions) repeat() string {
 	add("--project", p.Projects)
 	add("--file", p.Files.Files)
 	add("--env-file", p.Files.EnvFiles)
-	return " " + takeover.Shell(words)
+	return " " + printable.Command(words...)
 }
 
 // connect reaches both engines. Only a return that discards the changes can do without Skep.
@@ -177,16 +182,19 @@ func (r *projectRun) adopt(ctx context.Context) error {
 		for _, id := range r.o.project.Discard {
 			flags = append(flags, "--discard", id)
 		}
-		r.status.say("\nThe project still runs on Docker. To move it: %s %s", r.again, takeover.Shell(append(flags, "--stop-source", "--start")))
+		flags = append(flags, "--stop-source", "--start")
+		r.status.say("\nThe project still runs on Docker. To move it: %s %s", r.again, printable.Command(flags...))
 		return r.printSteps(plan.Steps)
 	}
 	downtime, err := plan.Switch(ctx)
 	if err != nil {
 		return r.halfDone(ctx, err, "to continue, run the command again; to go back to Docker, run `"+r.again+" --back`")
 	}
-	deploys := "`skep deploy --name " + strings.Join(r.o.project.Projects, " --wait` and `skep deploy --name ") + " --wait`"
-	r.status.say("\nThe project runs on Skep%s. From now on, use %s, and turn off whatever runs `docker compose up` for it.\n"+
-		"To go back, with all that was written since: %s --back", after(downtime), deploys, r.again)
+	r.status.say("\nThe project runs on Skep%s. Turn off whatever runs `docker compose up` for it.", after(downtime))
+	for _, deployment := range plan.DeployCommands() {
+		r.status.say("From now on, run `%s` in %s.", deployment.Line, deployment.Directory)
+	}
+	r.status.say("To go back, with all that was written since: %s --back", r.again)
 	return r.printSteps(plan.Steps)
 }
 

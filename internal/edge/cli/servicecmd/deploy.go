@@ -82,9 +82,11 @@ The command first requests a plan from the swarm. If the swarm rejects any part,
 each rejected object and changes nothing. --plan only shows the plan: what would be created, changed and
 removed, and which tasks would restart. --as-planned deploys only if the plan is still the same.
 
-If a copy of the project's files would hide what tasks have written to a volume, the command asks on a
-terminal, and otherwise fails unless you pass --accept. With --json, it prints a result even if it fails,
-with a code for each warning.
+The command asks on a terminal, and otherwise needs --accept, if a copy of the project's files would hide
+what tasks have written to a volume, or if it omits a file, env file or profile that an imported stack
+remembers. It also asks before it takes a volume with data from a protected service; without a terminal,
+only an imported stack needs --accept for that. With --json, it prints a result even if it fails, with a
+code for each warning.
 
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
@@ -128,6 +130,7 @@ promotion is due at least a minute before the timeout.`,
 		"copy the files that services mount from the project, and keep its data directories in volumes; the stack remembers this")
 	c.Flags().BoolVar(&o.Prune, "prune", false, "remove services of the stack that are not in the files")
 	c.Flags().StringSliceVar(&o.Only, "service", nil, "deploy only this service, without its dependencies (repeatable)")
+	c.Flags().StringSliceVar(&o.Except, "except", nil, "leave this service as it is, and do not wait for it (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.EnvFiles, "env-file", nil, "file with variables, in place of .env (repeatable)")
 	c.Flags().StringArrayVar(&o.compose.Profiles, "profile", nil, "include the services of this profile (repeatable)")
 	c.Flags().StringArrayVar(&o.load, "load", nil, "load the images of this archive onto this node first (repeatable)")
@@ -146,7 +149,7 @@ promotion is due at least a minute before the timeout.`,
 	c.MarkFlagsMutuallyExclusive("plan", "wait")
 	c.Flags().DurationVar(&o.Timeout, "timeout", deploy.DefaultTimeout,
 		"time limit of each wait: for a dependency, and for the services at the end")
-	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before a copy of the project's files hides what tasks have written to a volume")
+	c.Flags().BoolVar(&o.Accept, "accept", false, "do not ask before hiding data, or omitting a file that an imported stack remembers")
 	c.Flags().BoolVar(&o.overridesGit, "override-git", false, "deploy although the stack follows a git branch and is protected")
 	addJobFlags(c, &o)
 	return c
@@ -158,13 +161,12 @@ func addJobFlags(c *cobra.Command, o *deployOptions) {
 	c.Flags().BoolVar(&o.Force, "unattended-force", false, "do not stop for an unavailable image or a running job")
 	c.Flags().StringVar(&o.Checkout, "checkout", "", "root directory of the checkout")
 	c.Flags().StringArrayVar(&o.Watched, "watched", nil, "path of the checkout whose changes are deployed (repeatable)")
-	c.Flags().StringArrayVar(&o.Except, "except", nil, "leave this service as it is")
 	c.Flags().StringVar(&o.record.ID, "summary", "", "ID of the deployment's summary")
 	c.Flags().Func("commit", "the commit, in JSON", func(text string) error {
 		o.record.Commit = new(skepv1.GitCommit)
 		return protojson.Unmarshal([]byte(text), o.record.Commit)
 	})
-	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched", "except", "summary", "commit"} {
+	for _, name := range []string{"unattended", "unattended-force", "checkout", "watched", "summary", "commit"} {
 		c.Flags().Lookup(name).Hidden = true
 	}
 }

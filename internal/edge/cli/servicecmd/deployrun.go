@@ -113,7 +113,11 @@ func (r *deployRun) load(ctx context.Context) (err error) {
 		return err
 	}
 	for _, name := range o.Except {
-		r.warn(warning.Note, "note: service "+name+" is not run again: jobs and migrations get the variables with the next commit")
+		why := "left out, as --except says"
+		if o.Unattended {
+			why = "not run again: jobs and migrations get the variables with the next commit"
+		}
+		r.warn(warning.Note, "note: service "+name+" is "+why)
 	}
 	for _, text := range r.stack.Notes {
 		r.warn(warning.Note, "note: "+text)
@@ -132,7 +136,7 @@ func (r *deployRun) options(ctx context.Context) deploy.Options {
 		o.ConfirmCopy = func(conversions []string) error { return confirmCopy(a, conversions) }
 	}
 	if a.Interactive() {
-		o.AskConsent = func() (bool, error) { return a.Ask("Tasks will no longer see what they have written there. Deploy?") }
+		o.AskConsent = a.Ask
 	}
 	if o.Message == "" && !o.DryRun {
 		o.Message = describeCommit(ctx, r.stack.Dir)

@@ -13,13 +13,15 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // projectLabel is the label that Compose sets on containers.
 const projectLabel = "com.docker.compose.project"
 
 func projectAdvice(project string) string {
-	return "`" + Shell([]string{"skep", "import", "--project", project}) + "` moves its Compose project"
+	return "`" + printable.Command("skep", "import", "--project", project) + "` moves its Compose project"
 }
 
 // containers lists the Compose projects and the standalone containers, which stay on the source.

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
@@ -123,18 +122,4 @@ func (m *Move) secretCommand(s swarm.Secret) string {
 		return m.to.command(append(create, "--driver", s.Spec.Driver.Name, s.Spec.Name)...)
 	}
 	return m.to.command(append(create, s.Spec.Name, "FILE")...)
-}
-
-// Shell quotes a command for a shell.
-func Shell(words []string) string {
-	out := make([]string, len(words))
-	for i, w := range words {
-		plain := w != "" && !strings.ContainsFunc(w, func(r rune) bool {
-			return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_./:=@,+%", r)
-		})
-		if out[i] = w; !plain {
-			out[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(out, " ")
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/api/types/volume"
 	"github.com/moby/moby/client"
+
+	"github.com/skep-dev/skep/internal/core/printable"
 )
 
 // A Side is one engine and the state that its API reports. The swarm fields are empty unless the engine is a
@@ -114,7 +116,9 @@ func (s *Side) readClock(ctx context.Context) (time.Time, error) {
 }
 
 // command returns a docker command for this engine, quoted for a shell.
-func (s *Side) command(args ...string) string { return Shell(slices.Concat(s.Docker, args)) }
+func (s *Side) command(args ...string) string {
+	return printable.Command(slices.Concat(s.Docker, args)...)
+}
 
 // Manages reports whether the engine is a swarm manager and therefore reports the swarm's state.
 func (s *Side) Manages() bool { return s.Info.Swarm.ControlAvailable }

@@ -1,0 +1,17 @@
+package printable
+
+import "strings"
+
+// Command returns words as a line that a user can paste into a shell. It quotes only the words that need it.
+func Command(words ...string) string {
+	out := make([]string, len(words))
+	for i, w := range words {
+		plain := w != "" && !strings.ContainsFunc(w, func(r rune) bool {
+			return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("-_./:=@,+%", r)
+		})
+		if out[i] = w; !plain {
+			out[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(out, " ")
+}
