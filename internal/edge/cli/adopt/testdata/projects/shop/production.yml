@@ -1,0 +1,6 @@
+version: "3.9"
+services:
+  db:
+    volumes: ["data:/data/"]
+volumes:
+  data: {}
