@@ -106,7 +106,8 @@ volumes: {app: }
 	}
 	h.s.WantRunning(t, "m1", "shop_files", 0, time.Second)
 	skep("pin", "shop_files", "m1")
-	skep("volume", "restore", "shop_app")
+	h.s.WantProblem(t, "m1", time.Minute, "`skep volume restore shop_app --node m1`")
+	skep("volume", "restore", "shop_app", "--node", "m1")
 	wantOn("m1")
 	h.s.WantProblem(t, "m1", time.Minute, "has left its earlier data on node w1", "`skep volume dismiss shop_files`")
 	skep("volume", "dismiss", "shop_files")

@@ -109,8 +109,8 @@ func afterLoss(s *store.Snapshot, service *api.Service, to *api.Node) string {
 	if !volumespec.HasLocalVolume(service.GetSpec().GetTask()) || hasVolumesThere {
 		return text + pinStep(s, service, to)
 	}
-	return text + "restore its volumes there, which replaces the node in the constraint. If you start it without a restore, " +
-		pinStep(s, service, to)
+	return text + fmt.Sprintf("restore its volumes with `skep volume restore %s --node %s`, which replaces the node in the constraint. "+
+		"If you start it without a restore, %s", model.NameOf(service), nameOf(s, to), pinStep(s, service, to))
 }
 
 // moveSteps returns the steps that take a service from a node that is up to another, with the imported services that share
