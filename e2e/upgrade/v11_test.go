@@ -14,7 +14,9 @@ func TestFromV11(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	u := newUpgrade(t, harness.ProgramAt(t, v11Commit), 3, 1)
 	u.LoadImages(t)
-	var scenarios []v1Scenario
+	scenarios := []v1Scenario{
+		newOldProject(t, u), // last, because it removes m3
+	}
 
 	u.upgradeNode("m1")
 	u.lead("m1")
