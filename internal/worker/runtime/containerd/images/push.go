@@ -187,19 +187,9 @@ func (s *Store) pushable(ctx context.Context, target ocispec.Descriptor) (ocispe
 	if err != nil {
 		return target, err
 	}
-	complete := true
-	own := target
-	for _, m := range index.Manifests {
-		if !s.complete(ctx, m) {
-			complete = false
-			continue
-		}
-		if m.Platform == nil || platforms.Default().Match(*m.Platform) {
-			own = m
-		}
+	isPartial := slices.ContainsFunc(index.Manifests, func(m ocispec.Descriptor) bool { return !s.complete(ctx, m) })
+	if own, found := ownManifest(index); isPartial && found {
+		return own, nil
 	}
-	if complete {
-		return target, nil
-	}
-	return own, nil
+	return target, nil
 }

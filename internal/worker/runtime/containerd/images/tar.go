@@ -15,7 +15,6 @@ import (
 	ctd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/images"
 	"github.com/containerd/containerd/v2/core/images/archive"
-	"github.com/containerd/errdefs"
 	"github.com/containerd/platforms"
 	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/events"
@@ -68,7 +67,8 @@ func (s *Store) Load(ctx context.Context, r io.Reader) (_ []string, err error) {
 		ctd.WithImageRefTranslator(translate),
 		ctd.WithDigestRef(func(d digest.Digest) string { return danglingName + "@" + d.String() }),
 		ctd.WithSkipDigestRef(func(name string) bool { return name != "" }),
-		ctd.WithImportPlatform(platforms.Default()))
+		ctd.WithImportPlatform(platforms.Default()),
+		ctd.WithSkipMissing()) // an index also lists the platforms that were not saved; unpackWhole checks this machine's
 	if err != nil {
 		return nil, model.Errorf(model.Invalid, "load images: %w", err)
 	}
@@ -121,12 +121,16 @@ func (s *Store) unpackWhole(ctx context.Context, in io.Reader, imported []images
 		return model.Errorf(model.Invalid, "load images: %w", err)
 	}
 	for _, img := range imported {
+		name := strings.TrimPrefix(img.Name, danglingName+"@")
+		if err := s.checkPresent(ctx, img.Target); err != nil {
+			return fmt.Errorf("load %s: %w", name, err)
+		}
 		unpacked := s.unpack(ctx, img)
 		if err := s.checkArrived(ctx, img.Target); err != nil {
-			return fmt.Errorf("load %s: %w", img.Name, err)
+			return fmt.Errorf("load %s: %w", name, err)
 		}
 		if unpacked != nil {
-			return fmt.Errorf("unpack %s: %w", img.Name, unpacked)
+			return fmt.Errorf("unpack %s: %w", name, unpacked)
 		}
 	}
 	return nil
@@ -146,11 +150,6 @@ func (s *Store) checkArrived(ctx context.Context, target ocispec.Descriptor) err
 			len(i.manifest.Layers), len(want))
 	}
 	for n, layer := range i.manifest.Layers {
-		if _, err := store.Info(ctx, layer.Digest); errdefs.IsNotFound(err) {
-			return model.Errorf(model.Invalid, "the archive is damaged: layer %s does not match its digest", layer.Digest)
-		} else if err != nil {
-			return fmt.Errorf("find layer: %w", err)
-		}
 		if have, err := images.GetDiffID(ctx, store, layer); err != nil || have != want[n] {
 			if ctx.Err() != nil {
 				return ctx.Err()
@@ -174,24 +173,30 @@ func translate(name string) string {
 // Save implements runtime.Images.
 func (s *Store) Save(ctx context.Context, refs []string, w io.Writer) error {
 	ctx = s.ns(ctx)
-	opts := []archive.ExportOpt{archive.WithPlatform(platforms.Default())}
+	opts := []archive.ExportOpt{archive.WithPlatform(platforms.Default()), archive.WithSkipMissing(s.blobs(ctx))}
 	for _, ref := range refs {
 		n, err := s.find(ctx, ref)
 		if err != nil {
 			return err
-		}
-		if err := s.checkLayers(ctx, n.Image); err != nil {
-			return fmt.Errorf("save %s: %w", ref, err)
 		}
 		var names []string
 		if named, err := reference.ParseDockerRef(ref); err == nil && !strings.HasPrefix(n.ID, "sha256:"+strings.TrimPrefix(ref, "sha256:")) {
 			if _, ok := named.(reference.NamedTagged); ok {
 				names = []string{named.String()}
 			}
+			if exact, err := s.at(ctx, n, named.String()); err == nil { // other names of the image may have other digests
+				n = exact
+			}
 		}
-		target, err := s.pushable(ctx, n.target)
-		if err != nil {
-			return err
+		if err := s.checkLayers(ctx, n.Image); err != nil {
+			return fmt.Errorf("save %s: %w", ref, err)
+		}
+		// Services name an image that is in no registry by the digest of its index, so its archive must keep that.
+		target := n.target
+		if s.pulled(ctx, n) {
+			if target, err = s.pushable(ctx, target); err != nil {
+				return err
+			}
 		}
 		// The archive that an image came from may have called it otherwise.
 		target.Annotations = maps.Clone(target.Annotations)
