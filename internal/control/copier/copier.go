@@ -187,8 +187,9 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 			return nil
 		case begun || ctx.Err() != nil:
 			return err // the node asks for the rest
-		case model.KindOf(err) == model.NotFound:
+		case model.KindOf(err) == model.NotFound && req.GetFile() == image:
 			c.lacking(ctx, image, holder)
+		case model.KindOf(err) == model.NotFound: // it may have the image, but for another platform
 		default:
 			unreachable = append(unreachable, s.Node(holder).GetDescription().GetHostname())
 			c.cfg.Log.LogAttrs(ctx, slog.LevelDebug, "node did not send an image", slog.String("node_id", holder),
@@ -197,6 +198,10 @@ func (c *Copier) Open(req *skepv1.OpenImageFileRequest, stream skepv1.Images_Ope
 	}
 	if kept == nil {
 		return model.Errorf(model.NotFound, "no other node that can be reached has the image")
+	}
+	if req.GetFile() != image && len(unreachable) == 0 {
+		return model.Errorf(model.Unavailable, "No such image: %s@%s is in no registry, and other nodes have it only in part, "+
+			"or for another platform: load it with `skep load` on a node of this platform", kept.GetName(), image)
 	}
 	return missing(s, image, kept, unreachable)
 }

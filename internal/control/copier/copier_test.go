@@ -350,3 +350,19 @@ func TestFindAnyCopy(t *testing.T) {
 		t.Errorf("an image that no node has: %v", err)
 	}
 }
+
+// A node that asks for the manifest of another platform must not make the swarm forget where the image is.
+func TestOtherPlatformIsNoLoss(t *testing.T) {
+	r := newRig(t)
+	r.service("a", false)
+	r.update(func(tx *store.Tx) error { return imagecopies.Keep(tx, rand.Reader, image, "app:1", "b") })
+	manifest := "sha256:" + strings.Repeat("b", 64)
+	err := r.copier.Open(&skepv1.OpenImageFileRequest{Image: image, File: manifest, OnlyKept: true}, &answer{ctx: t.Context()})
+	if model.KindOf(err) != model.Unavailable || !strings.Contains(err.Error(), "for another platform") {
+		t.Errorf("%v", err)
+	}
+	r.has["b"] = true
+	if from, err := r.open("a", true); err != nil || from != "b" || len(imagecopies.Kept(r.state.View())[image].GetNodeIds()) != 1 {
+		t.Errorf("from %q, %v, kept: %v", from, err, imagecopies.Kept(r.state.View()))
+	}
+}
