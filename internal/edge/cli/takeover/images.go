@@ -1,13 +1,9 @@
 package takeover
 
 import (
-	"bufio"
 	"context"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -222,19 +218,7 @@ func (m *Move) pull(ctx context.Context, ref string) error {
 	if m.silent[registry] {
 		return fmt.Errorf("registry %s did not answer", registry)
 	}
-	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
-	defer cancel()
-	o := client.ImagePullOptions{}
-	if m.o.Auth != nil {
-		if o.RegistryAuth, err = m.o.Auth(ref); err != nil {
-			return err
-		}
-	}
-	m.o.Progress("image %s: pulling", ref)
-	answer, err := m.to.API.ImagePull(ctx, ref, o)
-	if err == nil {
-		err = errors.Join(answer.Wait(ctx), answer.Close())
-	}
+	err = m.imageCopier().Pull(ctx, ref)
 	if err != nil && !errdefs.IsNotFound(err) {
 		m.silent[registry] = true
 	}
@@ -242,58 +226,13 @@ func (m *Move) pull(ctx context.Context, ref string) error {
 }
 
 func (m *Move) copyImage(ctx context.Context, ref, tag string) error {
-	if err := CopyImage(ctx, m.from.API, m.to.API, ref, tag, m.o.Progress); err != nil {
+	if err := m.imageCopier().Copy(ctx, ref, tag); err != nil {
 		return err
 	}
 	m.o.Say("copied image %s", tag)
 	return nil
 }
 
-// CopyImage copies an image between engines, and tags it as tag on the target. progress receives a line every second.
-func CopyImage(ctx context.Context, from, to *client.Client, ref, tag string, progress func(format string, values ...any)) error {
-	found, err := from.ImageInspect(ctx, ref)
-	if err != nil {
-		return err
-	}
-	archive, err := from.ImageSave(ctx, []string{found.ID})
-	if err != nil {
-		return err
-	}
-	defer archive.Close() //nolint:errcheck // read to its end
-	counted := &counter{r: archive, report: func(n int64) { progress("image %s: %d MB", tag, n/1e6) }}
-	loaded, err := to.ImageLoad(ctx, counted, client.ImageLoadWithQuiet(true))
-	if err != nil {
-		return errors.Join(err, counted.err)
-	}
-	defer loaded.Close() //nolint:errcheck // read to its end
-	id, err := loadedImage(loaded)
-	if err != nil {
-		return err
-	}
-	_, err = to.ImageTag(ctx, client.ImageTagOptions{Source: id, Target: tag})
-	return err
-}
-
-// loadedImage parses the response to loading one untagged image, and returns its id.
-func loadedImage(r io.Reader) (id string, err error) {
-	lines := bufio.NewScanner(io.LimitReader(r, 1<<20))
-	for lines.Scan() {
-		var message struct{ Stream, Error string }
-		if err := json.Unmarshal(lines.Bytes(), &message); err != nil {
-			return "", fmt.Errorf("unexpected answer %q", lines.Text())
-		}
-		if message.Error != "" {
-			return "", errors.New(message.Error)
-		}
-		if _, name, ok := strings.Cut(strings.TrimSpace(message.Stream), ": "); ok {
-			id = name
-		}
-	}
-	if err := lines.Err(); err != nil {
-		return "", err
-	}
-	if id == "" {
-		return "", errors.New("the node does not say which image it loaded")
-	}
-	return id, nil
+func (m *Move) imageCopier() ImageCopier {
+	return ImageCopier{From: m.from.API, To: m.to.API, Auth: m.o.Auth, Progress: m.o.Progress}
 }
