@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -34,7 +35,14 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 	had := slices.Concat(imagespec.ImagesOf(old.GetSpec().GetTask().GetContainer()),
 		imagespec.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
 	kept := imagecopies.Kept(s)
-	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
+	images := imagespec.ImagesOf(spec.GetTask().GetContainer())
+	if old == nil { // nodes may run these in place of the image
+		images = append(images, imagecopies.OriginalsOf(spec)...)
+	} else if changesOriginals(old, spec) && ctx.Value(skipImageAccessKey{}) == nil {
+		return model.Errorf(model.Denied, "service %s: user %s may not change the label %s, because nodes run the images that it lists: "+
+			"change the service's image instead", spec.GetAnnotations().GetName(), v.User, labels.AdoptedImage)
+	}
+	for _, image := range images {
 		if slices.Contains(had, image) {
 			continue
 		}
@@ -65,4 +73,10 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 		}
 	}
 	return nil
+}
+
+// changesOriginals reports whether a spec lists other digests for its adopted image than the service does, or did before.
+func changesOriginals(old *api.Service, spec *api.ServiceSpec) bool {
+	listed := func(spec *api.ServiceSpec) string { return spec.GetAnnotations().GetLabels()[labels.AdoptedImage] }
+	return listed(spec) != "" && listed(spec) != listed(old.GetSpec()) && listed(spec) != listed(old.GetPreviousSpec())
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/labels"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -73,5 +74,40 @@ func TestImagesOfOthers(t *testing.T) {
 			&api.UpdateServiceRequest{ServiceId: s.GetId(), ServiceVersion: s.GetMeta().GetVersion(), Spec: s.GetSpec()}); err != nil {
 			t.Errorf("%s: update: %v", c.service, err)
 		}
+	}
+}
+
+// TestOriginalsOfOthers: the label of an adopted image gives an operator no image that the spec could not name.
+func TestOriginalsOfOthers(t *testing.T) {
+	t.Parallel()
+	_, o, state := fixture.Teams(t)
+	sum := func(digit string) string { return "sha256:" + strings.Repeat(digit, 64) }
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return imagecopies.Keep(tx, rand.Reader, sum("a"), "shop-web:1", "n1")
+	}); err != nil {
+		t.Fatal(err)
+	}
+	adopted := func(original string) *api.ServiceSpec {
+		spec := fixture.Spec("blog_old", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "tools:1@" + sum("0") }))
+		spec.Annotations.Labels = map[string]string{labels.AdoptedImage: original}
+		return spec
+	}
+	ctx := fixture.As(t.Context(), "bert")
+	_, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: adopted(sum("a"))})
+	fixture.WantStatus(t, err, codes.PermissionDenied, "service blog_old: image tools:1@"+sum("a")+" was built or loaded for a stack…")
+	made, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: adopted(sum("b"))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	update := func(original string) error {
+		s := state.View().Service(made.GetService().GetId())
+		_, err := o.UpdateService(ctx,
+			&api.UpdateServiceRequest{ServiceId: s.GetId(), ServiceVersion: s.GetMeta().GetVersion(), Spec: adopted(original)})
+		return err
+	}
+	fixture.WantStatus(t, update(sum("c")), codes.PermissionDenied,
+		"service blog_old: user bert may not change the label skep.adopted.image…")
+	if err := errors.Join(update(sum("b")), update("")); err != nil {
+		t.Errorf("keep the label, then drop it: %v", err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -377,7 +378,7 @@ const (
 	Adopted = adoptedspec.Label
 	// AdoptedImage marks such a service while it has the image that it had then. The value lists the digests of that image in
 	// registries.
-	AdoptedImage = "skep.adopted.image"
+	AdoptedImage = imagecopies.OriginalsLabel
 	// ImportSource is the name of Docker's volume that an adoption has copied.
 	ImportSource = "skep.import.source"
 )

@@ -69,7 +69,11 @@ func (a *Resolver) withImages(ctx context.Context, old, spec *api.ServiceSpec, r
 	}
 	p := proto.CloneOf(wire.PrincipalOf(ctx))
 	had := imagespec.ImagesOf(old.GetTask().GetContainer())
-	for _, image := range imagespec.ImagesOf(spec.GetTask().GetContainer()) {
+	images := imagespec.ImagesOf(spec.GetTask().GetContainer())
+	if old == nil { // the leader refuses other originals for a service that exists
+		images = append(images, imagecopies.OriginalsOf(spec)...)
+	}
+	for _, image := range images {
 		if slices.Contains(had, image) {
 			continue
 		}

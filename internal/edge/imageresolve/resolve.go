@@ -31,6 +31,8 @@ func (a *Resolver) resolveImage(ctx context.Context, old, spec *api.ServiceSpec,
 	warnings := a.addDigest(ctx, spec, r)
 	warnings = slices.Concat(warnings, a.withoutRegistry(ctx, old, spec), a.newerElsewhere(ctx, spec))
 	a.keepRebuilt(ctx, old, spec, r)
+	a.pinAdopted(ctx, old, spec)
+	dropAdopted(old, spec)
 	return warnings
 }
 

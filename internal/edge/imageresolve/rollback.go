@@ -22,7 +22,7 @@ func (a *Resolver) CheckPlan(ctx context.Context, c api.ControlClient, plan *ske
 			return
 		}
 		service, _ := cluster.FindService(ctx, c, step.GetName(), false) // a removed service has no credentials
-		if err := a.checkImages(ctx, service.GetSpec().GetTask().GetContainer(), step.GetImages(), keep); err != nil {
+		if err := a.checkImages(ctx, step.GetName(), service, step.GetImages(), keep); err != nil {
 			step.Action, step.Refusal = specdiff.PlanRefuse, err.Error()
 		}
 	})
@@ -34,12 +34,13 @@ func (a *Resolver) CheckPrevious(ctx context.Context, service *api.Service) erro
 	images := slices.DeleteFunc(imagespec.ImagesOf(service.GetPreviousSpec().GetTask().GetContainer()), func(image string) bool {
 		return slices.Contains(imagespec.ImagesOf(current), image)
 	})
-	return model.Wrap(model.Precondition, a.checkImages(ctx, current, images, true), "roll back service "+model.NameOf(service))
+	name := model.NameOf(service)
+	return model.Wrap(model.Precondition, a.checkImages(ctx, name, service, images, true), "roll back service "+name)
 }
 
 // checkImages fails if neither a node nor the registry has one of the pinned images. The registry is asked with the
-// credentials of the container.
-func (a *Resolver) checkImages(ctx context.Context, container *api.ContainerSpec, images []string, keep bool) error {
+// credentials of the service, which is nil if it has been removed.
+func (a *Resolver) checkImages(ctx context.Context, serviceName string, service *api.Service, images []string, keep bool) error {
 	if a.local == nil || !a.copiesImages() {
 		return nil // not all nodes can be asked
 	}
@@ -51,7 +52,7 @@ func (a *Resolver) checkImages(ctx context.Context, container *api.ContainerSpec
 	if err != nil {
 		return err
 	}
-	kept := imagecopies.Kept(cursor.Snapshot())
+	kept, container := imagecopies.Kept(cursor.Snapshot()), service.GetSpec().GetTask().GetContainer()
 	for _, image := range images {
 		if imagecopies.Digest(image) == "" {
 			continue // each node resolves the name
@@ -70,6 +71,7 @@ func (a *Resolver) checkImages(ctx context.Context, container *api.ContainerSpec
 		name, digest, _ := strings.Cut(image, "@")
 		switch {
 		case err == nil:
+		case missing != nil && kept[digest] != nil && a.hasOriginal(ctx, cursor.Snapshot(), serviceName, service, image):
 		case missing != nil:
 			return model.Errorf(model.Precondition, "image %s is on no reachable node, and its registry does not provide it (%v): "+
 				"load or push it again, or choose another revision", image, err)

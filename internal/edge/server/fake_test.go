@@ -254,6 +254,9 @@ func newDaemon(t *testing.T, orchestrated bool) *daemon {
 // builtElsewhere is an image that only another node has.
 const builtElsewhere = "built:1"
 
+// lost is the digest of an image that no node has.
+const lost = "sha256:0000000000000000000000000000000000000000000000000000000000000000"
+
 // callNode answers what managers ask nodes about their images.
 func callNode(context.Context, string) (io.ReadWriteCloser, error) {
 	here, there := net.Pipe()
@@ -261,6 +264,9 @@ func callNode(context.Context, string) (io.ReadWriteCloser, error) {
 		defer func() { _ = there.Close() }()
 		call := new(skepv1.ImageCall)
 		if protodelim.UnmarshalFrom(bufio.NewReader(there), call) != nil || call.GetFind() != "" && call.GetFind() != builtElsewhere {
+			return
+		}
+		if call.GetOpen().GetImage() == lost {
 			return
 		}
 		_, _ = protodelim.MarshalTo(there, &skepv1.ImageFilePart{

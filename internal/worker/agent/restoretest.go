@@ -64,6 +64,7 @@ func (a *Agent) runTest(ctx context.Context, call *skepv1.VolumeCall, command co
 	if err != nil {
 		return err
 	}
+	opts.Config.Image = imageOf(ctx, a.cfg.Engine, task)
 	opts.Name = "skep-restore-test-" + volumes.SlotName(call.GetBackup().GetSlot())
 	ctx, cancel := context.WithTimeoutCause(ctx, testTimeout, fmt.Errorf("the test command has not ended within %s", testTimeout))
 	defer cancel()

@@ -20,7 +20,7 @@ func (m *managed) pull(ctx context.Context, spec *api.ContainerSpec) error {
 	teller := progressPuller{m.w.puller, m.reportProgress, m.w.cfg.Clock}
 	engine, copied := &lastPull{Puller: teller}, teller.counter(ctx, "copying from another node: ")
 	pulling, _ := m.current()
-	if err := m.w.pulls.pull(ctx, queueKey(pulling), engine, spec, copied, m.log); err != nil || engine.err == nil ||
+	if err := m.w.pulls.pullForTask(ctx, pulling, engine, spec, copied, m.log); err != nil || engine.err == nil ||
 		strings.Contains(spec.GetImage(), "@") {
 		return err
 	}

@@ -403,6 +403,7 @@ func (m *managed) create(ctx context.Context, task *api.Task, opts *runtime.Crea
 		return "", err
 	}
 	defer release()
+	opts.Config.Image = imageOf(ctx, m.w.cfg.Engine, task)
 	var id string
 	create := func(ctx context.Context) (err error) {
 		var warnings []string

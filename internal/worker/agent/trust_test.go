@@ -37,6 +37,26 @@ func (r *trustManager) Invoke(_ context.Context, _ string, _, reply any, _ ...gr
 	return nil
 }
 
+// signDigest signs an image with a new key, and returns that key's public half.
+func signDigest(t *testing.T, digest string) (der, payload, signature []byte) {
+	t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err = x509.MarshalPKIXPublicKey(key.Public())
+	if err != nil {
+		t.Fatal(err)
+	}
+	payload = []byte(`{"critical":{"image":{"docker-manifest-digest":"` + digest + `"},"type":"cosign container image signature"}}`)
+	sum := sha256.Sum256(payload)
+	signature, err = ecdsa.SignASN1(rand.Reader, key, sum[:])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return der, payload, signature
+}
+
 // Standalone containers are subject to the swarm's trust rules, or to the cached rules while no manager is reachable.
 func TestTrust(t *testing.T) {
 	engine := fake.New(fake.Config{Images: []fake.Image{{Ref: "registry.test/web:1"}, {Ref: "registry.test/other:1"}, {Ref: "busybox:1"}}})
@@ -45,20 +65,7 @@ func TestTrust(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, digest, _ := strings.Cut(inspected.RepoDigests[0], "@")
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.MarshalPKIXPublicKey(key.Public())
-	if err != nil {
-		t.Fatal(err)
-	}
-	payload := []byte(`{"critical":{"image":{"docker-manifest-digest":"` + digest + `"},"type":"cosign container image signature"}}`)
-	sum := sha256.Sum256(payload)
-	signature, err := ecdsa.SignASN1(rand.Reader, key, sum[:])
-	if err != nil {
-		t.Fatal(err)
-	}
+	der, payload, signature := signDigest(t, digest)
 	manager := new(trustManager)
 	checks := new(Trust)
 	check := func(when, image, want, refused string) {

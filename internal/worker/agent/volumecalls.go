@@ -138,7 +138,7 @@ func (a *Agent) pullFor(ctx context.Context, call *skepv1.VolumeCall) (*api.Task
 		return nil, model.Wrap(model.Invalid, err, "decode a task")
 	}
 	for _, spec := range imageSpecs(task.GetSpec().GetContainer()) {
-		if err := a.worker.pulls.pull(ctx, queueKey(task), a.cfg.Engine, spec, nil, a.cfg.Log); err != nil {
+		if err := a.worker.pulls.pullForTask(ctx, task, a.cfg.Engine, spec, nil, a.cfg.Log); err != nil {
 			return nil, err
 		}
 	}
