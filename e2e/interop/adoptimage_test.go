@@ -1,34 +1,16 @@
 package interop
 
 import (
-	"io"
-	"log"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"testing"
 
-	"github.com/google/go-containerregistry/pkg/registry"
-
-	"github.com/skep-dev/skep/e2e/harness"
 	"github.com/skep-dev/skep/e2e/testimage"
 )
 
 // TestAdoptMovedTag checks that a database keeps its image when its tag moves in the registry, and that other services follow it.
 func TestAdoptMovedTag(t *testing.T) {
-	const address, image = "127.0.0.1:5000", "127.0.0.1:5000/app"
-	h, handler := newComposeHost(t, 0), registry.New(registry.Logger(log.New(io.Discard, "", 0)))
-	for _, netns := range []string{"/run/netns/" + h.docker.netns(), harness.NetNS(h.s.Node(t, "m1").PID)} {
-		server := &httptest.Server{Config: &http.Server{Handler: handler}}
-		if err := harness.InNetNS(netns, func() (err error) {
-			server.Listener, err = new(net.ListenConfig).Listen(t.Context(), "tcp", address)
-			return err
-		}); err != nil {
-			t.Fatal(err)
-		}
-		server.Start()
-		t.Cleanup(server.Close)
-	}
+	const image = registryAddress + "/app"
+	h := newComposeHost(t, 0)
+	serveRegistry(t, h.s, newRegistry(), "d1", "m1")
 	publish := func(version string) {
 		h.s.Docker(t, "d1", "tag", version, image)
 		h.s.Docker(t, "d1", "push", image)
