@@ -209,8 +209,13 @@ exec `+buildx+` "$@"
 	buildAgain()
 	h.write(t, "app/Dockerfile", "FROM "+testimage.V1+"\nENV BUILT=second\n")
 	compose("build")
-	h.refused(t, "--project app --stop-source --start", "`docker compose -p app up -d --force-recreate web`")
-	compose("-p", "app", "up", "-d", "--force-recreate", "web")
+	out, err := harness.Try(t, time.Minute, harness.SkepBinary(t), h.importArgs(t, "--project app --stop-source --start")...)
+	_, advice, _ := strings.Cut(out, "recreate it with `docker compose ")
+	advice, _, _ = strings.Cut(advice, "`")
+	if err == nil || !strings.Contains(advice, "--force-recreate") {
+		t.Fatalf("the import of a container whose image is gone: %v\n%s", err, out)
+	}
+	compose(strings.Fields(advice)...)
 
 	buildAgain()
 	h.importing(t, "--project app --stop-source --start", "copied image")

@@ -47,8 +47,8 @@ func (a *Adoption) planImage(ctx context.Context, p *project, s compose.Service,
 	name := s.Spec.TaskTemplate.ContainerSpec.Image
 	running, err := a.imageOf(ctx, c)
 	if errdefs.IsNotFound(err) {
-		return ocispec.ImageConfig{}, fmt.Errorf("container %s runs an image that Docker no longer has: "+
-			"recreate it with `docker compose -p %s up -d --force-recreate %s`", c.name(), p.name, s.Key)
+		return ocispec.ImageConfig{}, fmt.Errorf("container %s runs an image that Docker no longer has: recreate it with `%s`",
+			c.name(), p.upCommand(s.Key, "--force-recreate"))
 	}
 	if err != nil {
 		return ocispec.ImageConfig{}, fmt.Errorf("find the image of container %s on Docker: %w", c.name(), err)
@@ -57,7 +57,7 @@ func (a *Adoption) planImage(ctx context.Context, p *project, s compose.Service,
 	case s.Build == nil && deploy.WithTag(c.Config.Image) != deploy.WithTag(name):
 		a.differs(p, s, "image")
 	case other != nil && !other.isRunBy(c, running):
-		a.add(takeover.Waits, "image", name, "containers run different versions of it: recreate them with `docker compose up -d`")
+		a.add(takeover.Waits, "image", name, "containers run different versions of it: recreate them with `%s`", p.upCommandForImage(name))
 	case other == nil:
 		here, err := a.node.API.ImageInspect(ctx, name)
 		if err != nil && !errdefs.IsNotFound(err) {
@@ -72,6 +72,17 @@ func (a *Adoption) planImage(ctx context.Context, p *project, s compose.Service,
 		}
 	}
 	return configOf(running), nil
+}
+
+// upCommandForImage returns the command that gives all services of an image the version that its name means now.
+func (p *project) upCommandForImage(name string) string {
+	args := []string{"up", "-d", "--no-deps"}
+	for _, s := range p.adopted() {
+		if s.Spec.TaskTemplate.ContainerSpec.Image == name {
+			args = append(args, s.Key)
+		}
+	}
+	return p.composeCommand(args...)
 }
 
 func manifestOf(c *dockerContainer) string {

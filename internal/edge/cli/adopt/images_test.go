@@ -4,12 +4,13 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/image"
-	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/opencontainers/go-digest"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
@@ -48,9 +49,14 @@ func TestImageAfterRebuild(t *testing.T) {
 	docker := engineWithImages(t, map[string]image.InspectResponse{
 		"web:1": index("now", "same"), "now": index("now", "same"), "earlier": index("earlier", "same"), "old": index("old", "other"),
 	})
-	service := compose.Service{Key: "web", Spec: swarm.ServiceSpec{
-		TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "web:1"}},
-	}}
+	file := filepath.Join(t.TempDir(), "compose.yaml")
+	if err := os.WriteFile(file, []byte("services: {web: {image: 'web:1'}}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	stack, err := compose.Load(t.Context(), compose.Options{Name: "shop", Files: []string{file}})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, c := range map[string]struct {
 		containers []string // each as IMAGE/MANIFEST
 		want       string
@@ -58,16 +64,19 @@ func TestImageAfterRebuild(t *testing.T) {
 		"its index is gone":       {[]string{"gone/same"}, "as it runs now."},
 		"replicas of each build":  {[]string{"earlier/same", "gone/same", "now/same"}, "as it runs now."},
 		"a changed build":         {[]string{"old/other"}, "Docker has a newer one of that name."},
-		"replicas of both builds": {[]string{"now/same", "old/other"}, "containers run different versions"},
+		"replicas of both builds": {[]string{"now/same", "old/other"}, "up -d --no-deps web`."},
 		"its manifest is gone":    {[]string{"gone/other"}, "--force-recreate web`"},
 	} {
 		a := &Adoption{plan: plan{docker: docker, node: engineWithImages(t, nil)}, images: map[string]*imageCopy{}}
 		got := ""
 		for _, text := range c.containers {
 			id, manifest, _ := strings.Cut(text, "/")
-			if _, err := a.planImage(t.Context(), &project{name: "shop"}, service, &dockerContainer{container.InspectResponse{
-				Image: id, Config: &container.Config{Image: "web:1"}, ImageManifestDescriptor: &ocispec.Descriptor{Digest: digest.Digest(manifest)},
-			}}); err != nil {
+			one := &dockerContainer{container.InspectResponse{
+				Image: id, Config: &container.Config{Image: "web:1"}, State: &container.State{Running: true},
+				ImageManifestDescriptor: &ocispec.Descriptor{Digest: digest.Digest(manifest)},
+			}}
+			p := &project{name: "shop", stack: stack, services: map[string][]*dockerContainer{"web": {one}}}
+			if _, err := a.planImage(t.Context(), p, stack.Services[0], one); err != nil {
 				got = err.Error()
 			} else {
 				got = a.Steps[len(a.Steps)-1].Why + "."
