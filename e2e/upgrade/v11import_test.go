@@ -126,11 +126,26 @@ func (s *oldProject) upgraded(t *testing.T) {
 			return harness.Contains(constraints, "[node.id=="+u.NodeID(t, "m1", node)+"]")
 		})
 	}
-	s.p.Must(t, "", "deploy")
+	s.wantOldImage(t)
+	s.tasks = u.runningTasks("shop_db", "shop_files")
+	s.wantSameTasks(t)
 	for _, service := range []string{"shop_db", "shop_files"} {
 		constraints := u.Docker(t, "m1", "service", "inspect", "-f", "{{.Spec.TaskTemplate.Placement.Constraints}}", service)
 		if strings.Contains(constraints, lost) {
 			t.Errorf("after a deployment, %s has the constraints %s", service, constraints)
+		}
+	}
+}
+
+// wantOldImage checks that the services run on their data with the image that Docker ran, which only the registry has now.
+func (s *oldProject) wantOldImage(t *testing.T) {
+	t.Helper()
+	for _, service := range []string{"db", "files"} {
+		s.p.WantFiles(t, service, "orders", "/data/table")
+		task := s.u.WantRunning(t, "m1", "shop_"+service, 1, time.Minute)[0]
+		got := s.u.Docker(t, task.Node, "ps", "--filter", "label=com.docker.swarm.task.id="+task.ID, "--format", `{{.Label "ref"}}`)
+		if got != testimage.V1 {
+			t.Errorf("%s runs the image %q, want %s", service, got, testimage.V1)
 		}
 	}
 }
