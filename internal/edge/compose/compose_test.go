@@ -570,5 +570,8 @@ func FuzzTmpfs(f *testing.F) {
 
 // sameAnywhere compares stacks that were loaded from different directories.
 func sameAnywhere() cmp.Option {
-	return cmp.Options{cmpopts.EquateComparable(netip.Addr{}), cmpopts.IgnoreFields(Stack{}, "Dir")}
+	return cmp.Options{
+		cmpopts.EquateComparable(netip.Addr{}), cmpopts.IgnoreFields(Stack{}, "Dir", "Inputs.Files"),
+		cmpopts.IgnoreFields(EnvFile{}, "Path"),
+	}
 }

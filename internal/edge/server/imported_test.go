@@ -70,7 +70,9 @@ func importShop(t *testing.T) (_ *teams, dir string) {
 
 // TestImportedStackRemembersItsInputs: a deployment of the default files turned production into development.
 func TestImportedStackRemembersItsInputs(t *testing.T) {
-	stored := func(string) (compose.Stored, error) { return compose.Stored{Values: map[string]string{"PW": "production"}}, nil }
+	stored := func(string) (compose.Stored, error) {
+		return compose.Stored{Values: map[string]string{"PW": "production"}}, nil
+	}
 	for name, c := range map[string]struct {
 		change func(*compose.Options)
 		only   []string

@@ -54,10 +54,8 @@ func (p *project) load(ctx context.Context, o compose.Options, services []string
 
 // inputFiles returns the absolute paths of the compose files and env files with which a container was created.
 func (c *dockerContainer) inputFiles() (files, envFiles []string, _ error) {
-	split := func(label string) []string {
-		return strings.FieldsFunc(c.label(label), func(r rune) bool { return r == ',' })
-	}
-	files, envFiles, dir := split(filesLabel), split(envFilesLabel), c.label(dirLabel)
+	dir := c.label(dirLabel)
+	files, envFiles = splitPaths(c.label(filesLabel), dir), splitPaths(c.label(envFilesLabel), dir)
 	if len(files) == 0 || slices.Contains(files, "-") {
 		return nil, nil, errors.New("its containers do not name their compose files: name them with --file")
 	}
@@ -78,6 +76,15 @@ func (c *dockerContainer) inputFiles() (files, envFiles []string, _ error) {
 		return nil, nil, fmt.Errorf("it was started with --project-directory, but Skep resolves paths beside the first file: copy that to %s", dir)
 	}
 	return files, envFiles, nil
+}
+
+// splitPaths splits a label at its commas. Compose does not escape those in the project's directory.
+func splitPaths(label, dir string) []string {
+	paths := strings.FieldsFunc(strings.ReplaceAll(label, dir, strings.ReplaceAll(dir, ",", "\x00")), func(r rune) bool { return r == ',' })
+	for i, path := range paths {
+		paths[i] = strings.ReplaceAll(path, "\x00", ",")
+	}
+	return paths
 }
 
 // describe returns the record of a project whose files are loaded.

@@ -97,7 +97,9 @@ func TestPlanOfUnchangedProjects(t *testing.T) {
 		if diff := cmp.Diff(commands, a.DeployCommands()); diff != "" {
 			t.Error(diff)
 		}
-		isShared := func(alias *skepv1.ImportedAlias) bool { return alias.GetName() == "shop-app" && alias.GetNetwork() == "web" }
+		isShared := func(alias *skepv1.ImportedAlias) bool {
+			return alias.GetName() == "shop-app" && alias.GetNetwork() == "web"
+		}
 		if !slices.ContainsFunc(a.projects[0].aliases, isShared) {
 			t.Errorf("the aliases are %v", a.projects[0].aliases)
 		}
@@ -156,8 +158,10 @@ func TestPlan(t *testing.T) {
 			want:   []string{"waits service seed", "again and again"},
 		},
 		"an unsupported key in an idle service": {
-			change: func(h *host) { h.edit(files, "profiles: [all, setup]", "profiles: [setup]\n    network_mode: service:db") },
-			want:   []string{"left service seed"},
+			change: func(h *host) {
+				h.edit(files, "profiles: [all, setup]", "profiles: [setup]\n    network_mode: service:db")
+			},
+			want: []string{"left service seed"},
 		},
 		"an interrupted import": {change: (*host).interrupt, want: []string{"start service worker"}, absent: "start service admin"},
 		"a profile that was stopped after an import": {
