@@ -123,7 +123,9 @@ type ImportedProject struct {
 	// When the import began to stop the containers, by the clock of their host.
 	SwitchedAt *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=switched_at,json=switchedAt,proto3" json:"switched_at,omitempty"`
 	// The names of its containers that its services get when they are created, also after `skep rm`.
-	Aliases       []*ImportedAlias `protobuf:"bytes,9,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	Aliases []*ImportedAlias `protobuf:"bytes,9,rep,name=aliases,proto3" json:"aliases,omitempty"`
+	// The ID of the node that has the files of each service, by its key. A service that is created later is labeled with it.
+	Nodes         map[string]string `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +219,13 @@ func (x *ImportedProject) GetSwitchedAt() *timestamppb.Timestamp {
 func (x *ImportedProject) GetAliases() []*ImportedAlias {
 	if x != nil {
 		return x.Aliases
+	}
+	return nil
+}
+
+func (x *ImportedProject) GetNodes() map[string]string {
+	if x != nil {
+		return x.Nodes
 	}
 	return nil
 }
@@ -345,7 +354,7 @@ const file_skep_v1_importedprojects_proto_rawDesc = "" +
 	"\x1eskep/v1/importedprojects.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"1\n" +
 	"\x19GetImportedProjectRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\"\x1c\n" +
-	"\x1aSetImportedProjectResponse\"\xed\x02\n" +
+	"\x1aSetImportedProjectResponse\"\xe2\x03\n" +
 	"\x0fImportedProject\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\tR\tdirectory\x12\x14\n" +
@@ -356,7 +365,13 @@ const file_skep_v1_importedprojects_proto_rawDesc = "" +
 	"\x10running_services\x18\a \x03(\tR\x0frunningServices\x12;\n" +
 	"\vswitched_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"switchedAt\x120\n" +
-	"\aaliases\x18\t \x03(\v2\x16.skep.v1.ImportedAliasR\aaliases\"W\n" +
+	"\aaliases\x18\t \x03(\v2\x16.skep.v1.ImportedAliasR\aaliases\x129\n" +
+	"\x05nodes\x18\n" +
+	" \x03(\v2#.skep.v1.ImportedProject.NodesEntryR\x05nodes\x1a8\n" +
+	"\n" +
+	"NodesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"W\n" +
 	"\rImportedAlias\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x18\n" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x12\n" +
@@ -382,28 +397,30 @@ func file_skep_v1_importedprojects_proto_rawDescGZIP() []byte {
 	return file_skep_v1_importedprojects_proto_rawDescData
 }
 
-var file_skep_v1_importedprojects_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_skep_v1_importedprojects_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_skep_v1_importedprojects_proto_goTypes = []any{
 	(*GetImportedProjectRequest)(nil),  // 0: skep.v1.GetImportedProjectRequest
 	(*SetImportedProjectResponse)(nil), // 1: skep.v1.SetImportedProjectResponse
 	(*ImportedProject)(nil),            // 2: skep.v1.ImportedProject
 	(*ImportedAlias)(nil),              // 3: skep.v1.ImportedAlias
 	(*ImportedEnvFile)(nil),            // 4: skep.v1.ImportedEnvFile
-	(*timestamppb.Timestamp)(nil),      // 5: google.protobuf.Timestamp
+	nil,                                // 5: skep.v1.ImportedProject.NodesEntry
+	(*timestamppb.Timestamp)(nil),      // 6: google.protobuf.Timestamp
 }
 var file_skep_v1_importedprojects_proto_depIdxs = []int32{
 	4, // 0: skep.v1.ImportedProject.env_files:type_name -> skep.v1.ImportedEnvFile
-	5, // 1: skep.v1.ImportedProject.switched_at:type_name -> google.protobuf.Timestamp
+	6, // 1: skep.v1.ImportedProject.switched_at:type_name -> google.protobuf.Timestamp
 	3, // 2: skep.v1.ImportedProject.aliases:type_name -> skep.v1.ImportedAlias
-	0, // 3: skep.v1.ImportedProjects.GetImportedProject:input_type -> skep.v1.GetImportedProjectRequest
-	2, // 4: skep.v1.ImportedProjects.SetImportedProject:input_type -> skep.v1.ImportedProject
-	2, // 5: skep.v1.ImportedProjects.GetImportedProject:output_type -> skep.v1.ImportedProject
-	1, // 6: skep.v1.ImportedProjects.SetImportedProject:output_type -> skep.v1.SetImportedProjectResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 3: skep.v1.ImportedProject.nodes:type_name -> skep.v1.ImportedProject.NodesEntry
+	0, // 4: skep.v1.ImportedProjects.GetImportedProject:input_type -> skep.v1.GetImportedProjectRequest
+	2, // 5: skep.v1.ImportedProjects.SetImportedProject:input_type -> skep.v1.ImportedProject
+	2, // 6: skep.v1.ImportedProjects.GetImportedProject:output_type -> skep.v1.ImportedProject
+	1, // 7: skep.v1.ImportedProjects.SetImportedProject:output_type -> skep.v1.SetImportedProjectResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_importedprojects_proto_init() }
@@ -418,7 +435,7 @@ func file_skep_v1_importedprojects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_importedprojects_proto_rawDesc), len(file_skep_v1_importedprojects_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

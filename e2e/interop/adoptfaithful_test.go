@@ -121,9 +121,20 @@ func TestAdoptRealisticHost(t *testing.T) {
 			wantTexts(t, out, "no longer mounts volume shop_data", "--accept")
 			h.edit(t, "shop/production.yml", `"dev:/data/"`, `"data:/data/"`)
 
+			run("shop", "skep rm shop")
+			run("shop", deploy)
+			wantProduction("a removal and " + deploy)
+			wantTexts(t, h.s.Docker(t, "m1", "service", "inspect", "-f", "{{.Spec.TaskTemplate.Placement}}", "shop_app"), "node.id==")
+
 			h.importing(t, "--project proxy --project shop --back")
 			if now := h.running(t, "d1"); now != onDocker || h.read(t, "shop/uploads/runs") != runs {
 				t.Errorf("Docker ran\n%s\nand now runs\n%s\nthe setup services have written %q", onDocker, now, h.read(t, "shop/uploads/runs"))
+			}
+			if version == "compose-5" { // the guide's last step; Compose 1 needs the files
+				run("shop", "cd / && compose --project-name shop down --volumes --timeout 0")
+				if left := run("shop", "docker ps -aqf label=com.docker.compose.project=shop; docker volume ls -qf name=shop"); left != "" {
+					t.Errorf("Docker still has %s", left)
+				}
 			}
 		})
 	}

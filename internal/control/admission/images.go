@@ -35,10 +35,10 @@ func checkImages(ctx context.Context, v *scope.Visibility, s *store.Snapshot, ol
 	had := slices.Concat(imagespec.ImagesOf(old.GetSpec().GetTask().GetContainer()),
 		imagespec.ImagesOf(old.GetPreviousSpec().GetTask().GetContainer()))
 	kept := imagecopies.Kept(s)
-	images := imagespec.ImagesOf(spec.GetTask().GetContainer())
-	if old == nil { // nodes may run these in place of the image
-		images = append(images, imagecopies.OriginalsOf(spec)...)
-	} else if changesOriginals(old, spec) && ctx.Value(skipImageAccessKey{}) == nil {
+	// Nodes may run the originals in place of the image.
+	had = slices.Concat(had, imagecopies.OriginalsOf(old.GetSpec()), imagecopies.OriginalsOf(old.GetPreviousSpec()))
+	images := append(imagespec.ImagesOf(spec.GetTask().GetContainer()), imagecopies.OriginalsOf(spec)...)
+	if old != nil && changesOriginals(old, spec) && ctx.Value(skipImageAccessKey{}) == nil {
 		return model.Errorf(model.Denied, "service %s: user %s may not change the label %s, because nodes run the images that it lists: "+
 			"change the service's image instead", spec.GetAnnotations().GetName(), v.User, labels.AdoptedImage)
 	}

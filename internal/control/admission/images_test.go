@@ -111,3 +111,25 @@ func TestOriginalsOfOthers(t *testing.T) {
 		t.Errorf("keep the label, then drop it: %v", err)
 	}
 }
+
+// TestOriginalsThatALabelHides: another label made the originals void at creation, and its removal was not checked.
+func TestOriginalsThatALabelHides(t *testing.T) {
+	t.Parallel()
+	_, o, state := fixture.Teams(t)
+	theirs, ctx := "sha256:"+strings.Repeat("a", 64), fixture.As(t.Context(), "bert")
+	if _, err := state.Update(t.Context(), func(tx *store.Tx) error {
+		return imagecopies.Keep(tx, rand.Reader, theirs, "shop-web:1", "n1")
+	}); err != nil {
+		t.Fatal(err)
+	}
+	spec := fixture.Spec("blog_old", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = "tools:1@sha256:" + strings.Repeat("0", 64) }))
+	spec.Annotations.Labels = map[string]string{labels.AdoptedImage: theirs, "com.docker.stack.image": "other:1"}
+	made, err := o.CreateService(ctx, &api.CreateServiceRequest{Spec: spec})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, next := made.GetService(), proto.CloneOf(spec)
+	delete(next.GetAnnotations().GetLabels(), "com.docker.stack.image")
+	_, err = o.UpdateService(ctx, &api.UpdateServiceRequest{ServiceId: s.GetId(), ServiceVersion: s.GetMeta().GetVersion(), Spec: next})
+	fixture.WantStatus(t, err, codes.PermissionDenied, "service blog_old: image tools:1@"+theirs+" was built or loaded for a stack…")
+}

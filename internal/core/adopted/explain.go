@@ -114,17 +114,23 @@ func afterLoss(s *store.Snapshot, service *api.Service, to *api.Node) string {
 }
 
 // moveSteps returns the steps that take a service from a node that is up to another, with the imported services that share
-// its volumes.
+// its volumes or directories.
 func moveSteps(s *store.Snapshot, service *api.Service, to *api.Node) []string {
 	group, moves := []*api.Service{service}, []string(nil)
 	seen := map[string]bool{} // one move takes all users of a volume
 	for i := 0; i < len(group); i++ {
+		for _, other := range s.ServicesWithLabel(adoptedspec.Label) {
+			isNeighbor := adoptedspec.Node(other.GetSpec()) == adoptedspec.Node(service.GetSpec())
+			if isNeighbor && SharesFiles(group[i].GetSpec(), other.GetSpec()) && !slices.Contains(group, other) {
+				group = append(group, other)
+			}
+		}
 		for _, slot := range volumes.List(s, model.NameOf(group[i])) {
 			current := slot.GetCurrent()
 			if current.GetNodeId() != adoptedspec.Node(service.GetSpec()) {
 				continue
 			}
-			needsMove := i == 0 && len(current.GetVolumes()) > 0
+			needsMove := len(current.GetVolumes()) > 0
 			for _, v := range current.GetVolumes() {
 				needsMove, seen[v.GetName()] = needsMove && !seen[v.GetName()], true
 				for _, consumer := range volumes.ConsumersOf(s, v.GetName()) {
@@ -141,6 +147,10 @@ func moveSteps(s *store.Snapshot, service *api.Service, to *api.Node) []string {
 	}
 	var stops, copies, pins, starts []string
 	for _, member := range group {
+		if _, written := Paths(member.GetSpec().GetTask()); len(written) > 0 && volumespec.Stays(member.GetSpec().GetAnnotations()) {
+			return []string{fmt.Sprintf("first deploy service %s without the label %s, which also keeps it with its directories; "+
+				"`skep explain %s` then lists the steps", model.NameOf(member), volumespec.StayLabel, model.NameOf(service))}
+		}
 		if MustStop(member.GetSpec()) && hasTask(s, member) {
 			stops = append(stops, fmt.Sprintf("run `skep scale %s=0`", model.NameOf(member)))
 			starts = append(starts, fmt.Sprintf("run `skep scale %s=%d`", model.NameOf(member), model.Replicas(member.GetSpec())))

@@ -33,3 +33,15 @@ func pathOf(m *api.Mount) string {
 	}
 	return ""
 }
+
+// SharesFiles reports whether one of two services would see what the other writes to the paths of a host.
+func SharesFiles(a, b *api.ServiceSpec) bool {
+	sees := func(reader, writer *api.ServiceSpec) bool {
+		all, _ := Paths(reader.GetTask())
+		_, written := Paths(writer.GetTask())
+		return slices.ContainsFunc(all, func(path string) bool {
+			return hostpath.MayHoldData(path) && slices.ContainsFunc(written, func(other string) bool { return hostpath.Overlap(path, other) })
+		})
+	}
+	return sees(a, b) || sees(b, a)
+}

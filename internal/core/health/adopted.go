@@ -82,5 +82,6 @@ func (e *evaluation) dockerWriterText(f *skepv1.TaskFault) string {
 		return text + "ask an admin to stop that container, then check the data"
 	}
 	return text + "on that host, run `docker stop " + strings.Join(f.GetDockerContainers(), " ") + "` against Docker Engine, " +
-		"then check the data. `docker compose up` starts it again, so use `skep deploy` instead"
+		"then check the data. `docker compose up` starts the whole project again, so stop its other containers too, which " +
+		"`docker ps --filter label=com.docker.compose.project` lists, and use `skep deploy` instead"
 }

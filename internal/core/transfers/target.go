@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
@@ -95,6 +96,24 @@ func explainPinned(s *store.Snapshot, t *skepv1.VolumeTransfer, standIns []*api.
 	return ""
 }
 
+// checkChoice refuses to choose among several nodes for an imported service whose node was removed. Only the user knows which
+// one has its files.
+func checkChoice(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	candidates := slices.DeleteFunc(slices.Collect(s.Whole().Nodes()), func(n *api.Node) bool { return !model.TakesTasks(n) })
+	if t.GetToNodeId() != "" || len(candidates) < 2 {
+		return nil
+	}
+	for _, slot := range t.GetSlots() {
+		spec := volumes.Service(s, slot).GetSpec()
+		paths, _ := adopted.Paths(spec.GetTask())
+		if i := slices.IndexFunc(paths, hostpath.MayHoldData); i >= 0 && adopted.Lost(s, spec) {
+			return model.Errorf(model.Precondition, "service %s also needs %s, and its node was removed: name the node that has it with --node",
+				slot.GetService(), paths[i])
+		}
+	}
+	return nil
+}
+
 // Place returns a node that accepts the tasks of all slots of a transfer: its target node if it has one, and otherwise the
 // least loaded one that is not in avoid. scheduler is changed.
 func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, avoid []string) (*api.Node, error) {
@@ -107,6 +126,9 @@ func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, 
 		if task := standIn(s, t, slot); task != nil {
 			tasks = append(tasks, task)
 		}
+	}
+	if err := checkChoice(visible, t); err != nil {
+		return nil, err
 	}
 	scheduler.Reserve(Reservations(s, t.GetId()))
 	id, why := scheduler.Together(tasks, func(id string) bool {

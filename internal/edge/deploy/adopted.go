@@ -54,6 +54,8 @@ func (p *Deployment) keepAdoption(s compose.Service, ready *readyService) {
 	if adopts {
 		node = p.o.Adopt.NodeID
 		setLabel(&ready.spec, labels.AdoptedImage, cmp.Or(strings.Join(p.o.Adopt.Digests[s.Key], ","), noDigest))
+	} else if ready.before == nil { // it was idle or removed
+		node = p.imported.GetNodes()[s.Key]
 	}
 	if node == "" {
 		return

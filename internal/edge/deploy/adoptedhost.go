@@ -18,19 +18,20 @@ import (
 // keepHost constrains an adopted service to the node in its label, while it needs that host. It must follow keepAdoption.
 //
 // A constraint on a removed node stays, or the service could start where its files are missing or outdated. It is never added.
-func (p *Deployment) keepHost(ctx context.Context, ready *readyService) error {
+func (p *Deployment) keepHost(ctx context.Context, key string, ready *readyService) error {
 	node := ready.spec.Labels[adoptedspec.Label]
 	if node == "" {
 		return nil
 	}
 	placement := *cmp.Or(ready.spec.TaskTemplate.Placement, new(swarm.Placement))
 	hasVolume := slices.ContainsFunc(ready.spec.TaskTemplate.ContainerSpec.Mounts, isNamedVolume)
-	pinsVolume := p.o.Adopt != nil && p.o.Adopt.PinVolumes && hasVolume
+	wasIdle := ready.before == nil && slices.Contains(p.imported.GetIdleServices(), key) // no task has shown where its volumes are
+	pinsVolume := hasVolume && (wasIdle || p.o.Adopt != nil && p.o.Adopt.PinVolumes)
 	pinsHost := needsHost(ready.spec) && !slices.ContainsFunc(placement.Constraints, namesNode)
 	if !pinsHost && !pinsVolume {
 		return nil
 	}
-	if ready.before != nil && pinnedNode(ready.before.Spec) != node {
+	if ready.before == nil || pinnedNode(ready.before.Spec) != node {
 		if exists, err := hasNode(ctx, p.docker, node); !exists {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
+	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 )
 
@@ -54,6 +55,9 @@ func pin(ctx context.Context, d *client.Client, service swarm.Service, to swarm.
 	if err := checkPaths(ctx, d, stored, to.Description.Hostname); err != nil {
 		return err
 	}
+	if err := recordNode(ctx, d, spec, to.ID); err != nil {
+		return err
+	}
 	spec.Labels[adoptedspec.Label] = to.ID
 	spec.TaskTemplate.Placement.Constraints = adoptedspec.Replace(spec.TaskTemplate.Placement.Constraints, from, to.ID)
 	o := client.ServiceUpdateOptions{Version: service.Version, Spec: spec, RegistryAuthFrom: swarm.RegistryAuthFromSpec}
@@ -63,26 +67,58 @@ func pin(ctx context.Context, d *client.Client, service swarm.Service, to swarm.
 	return nil
 }
 
-// checkStopped refuses a service that may still write to its data on a node of the swarm, or would start without it.
-func checkStopped(ctx context.Context, d *client.Client, serviceID string, spec *api.ServiceSpec) error {
-	if !adopted.MustStop(spec) {
-		return nil
+// recordNode notes the node of a service in the record of its stack, if that has one, so that it returns there after a removal.
+func recordNode(ctx context.Context, d *client.Client, spec swarm.ServiceSpec, nodeID string) error {
+	stack, skep := spec.Labels[stackname.Label], skepclient.New(d)
+	record, err := ImportedProject(ctx, skep, stack)
+	key := strings.TrimPrefix(spec.Name, stack+"_")
+	if record.GetNodes()[key] == "" {
+		return err
 	}
+	record.Nodes[key] = nodeID
+	if _, err := skep.SetImportedProject(ctx, record); err != nil {
+		return fmt.Errorf("record the node of service %s: %w", spec.Name, err)
+	}
+	return nil
+}
+
+// checkStopped refuses a service whose data may still be written on a node of the swarm, or that would start without it.
+func checkStopped(ctx context.Context, d *client.Client, serviceID string, spec *api.ServiceSpec) error {
 	if exists, err := hasNode(ctx, d, adoptedspec.Node(spec)); !exists {
 		return err
 	}
-	name := spec.GetAnnotations().GetName()
-	tasks, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", serviceID)})
+	filters := client.Filters{}.Add("label", adoptedspec.Label+"="+adoptedspec.Node(spec))
+	neighbors, err := d.ServiceList(ctx, client.ServiceListOptions{Filters: filters})
 	if err != nil {
-		return fmt.Errorf("list the tasks of service %s: %w", name, err)
+		return fmt.Errorf("list the imported services: %w", err)
 	}
-	for _, t := range tasks.Items {
-		isWanted := t.DesiredState == swarm.TaskStateRunning || t.DesiredState == swarm.TaskStateReady
-		if isWanted && t.Status.State != swarm.TaskStateComplete || t.Status.State == swarm.TaskStateRunning {
-			return fmt.Errorf("service %s has data on its node, and has not stopped: `skep explain %[1]s` lists the steps to another node", name)
+	for _, s := range neighbors.Items {
+		other, err := convert.StoreServiceSpec(s.Spec, nil)
+		if err != nil {
+			return fmt.Errorf("read service %s: %w", s.Spec.Name, err)
+		}
+		if isAffected := s.ID == serviceID || adopted.SharesFiles(spec, other); !isAffected || !adopted.MustStop(other) {
+			continue
+		}
+		if isActive, err := hasActiveTask(ctx, d, s); err != nil {
+			return err
+		} else if isActive {
+			return fmt.Errorf("service %s has data on its node, and has not stopped: `skep explain %s` lists the steps to another node",
+				s.Spec.Name, spec.GetAnnotations().GetName())
 		}
 	}
 	return nil
+}
+
+func hasActiveTask(ctx context.Context, d *client.Client, service swarm.Service) (bool, error) {
+	tasks, err := d.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service.ID)})
+	if err != nil {
+		return false, fmt.Errorf("list the tasks of service %s: %w", service.Spec.Name, err)
+	}
+	return slices.ContainsFunc(tasks.Items, func(t swarm.Task) bool {
+		isWanted := t.DesiredState == swarm.TaskStateRunning || t.DesiredState == swarm.TaskStateReady
+		return isWanted && t.Status.State != swarm.TaskStateComplete || t.Status.State == swarm.TaskStateRunning
+	}), nil
 }
 
 // checkPaths refuses a node that lacks a path which a service mounts.

@@ -82,7 +82,7 @@ func (p *Deployment) prepare(ctx context.Context) error {
 		}
 		p.keepAliases(ctx, s, one)
 		p.keepAdoption(s, one)
-		if err := p.keepHost(ctx, one); err != nil {
+		if err := p.keepHost(ctx, s.Key, one); err != nil {
 			return err
 		}
 		unknown = append(unknown, p.pinAdopted(ctx, one))

@@ -583,7 +583,10 @@ func (u *user) backUp(slot *skepv1.SlotVolumes) error {
 	return nil
 }
 
-func (u *user) restore(slot *skepv1.SlotVolumes) error {
+func (u *user) restore(slot *skepv1.SlotVolumes) error { return u.restoreOn(slot, "") }
+
+// restoreOn is restore with a node for a slot that has lost its own; "" for any.
+func (u *user) restoreOn(slot *skepv1.SlotVolumes, node string) error {
 	s, backup := u.state.View(), u.backups[volumes.SlotName(slot)]
 	t, err := transfers.New(s, skepv1.VolumeTransfer_RESTORE, slot)
 	if backup == nil || err != nil {
@@ -597,6 +600,8 @@ func (u *user) restore(slot *skepv1.SlotVolumes) error {
 	}
 	if t.Backup = (&skepv1.BackupLocator{Snapshot: volumes.SlotName(slot)}); transfers.HasSource(t) {
 		t.ToNodeId, t.To = t.GetFromNodeId(), t.GetFrom()
+	} else {
+		t.ToNodeId, t.To = node, node
 	}
 	return u.transfer(t)
 }

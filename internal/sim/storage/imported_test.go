@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/preview"
+	"github.com/skep-dev/skep/internal/core/adopted"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -78,7 +80,8 @@ func TestImportedServiceLosesItsNode(t *testing.T) {
 		u.settle()
 	}
 	restore := func(u *user) {
-		u.must(u.restore(u.slot("db")))
+		wantText(u, fmt.Sprint(u.restore(u.slot("db"))), "also needs /srv/db.conf", "--node")
+		u.must(u.restoreOn(u.slot("db"), "n2"))
 		u.settle()
 	}
 	scenario(t, "a node that is down still blocks a restore", func(u *user) {
@@ -154,6 +157,23 @@ func TestImportedServiceLeavesItsNode(t *testing.T) {
 		u.must(u.update("scale", u.service("db"), func(s *api.ServiceSpec) { s.GetReplicated().Replicas = replicas }))
 		u.settle()
 	}
+	scenario(t, "services that share a directory leave together", func(u *user) {
+		u.deploy(imported(serviceSpec("app", 1, nil), "/srv/uploads", false), imported(serviceSpec("worker", 1, nil), "/srv/uploads/new", false))
+		wantText(u, adopted.Explain(u.state.View(), u.service("app"), "n2"), "run `skep scale app=0`, then run `skep scale worker=0`, then copy")
+	})
+	scenario(t, "a service that stays with its directory is not stopped in vain", func(u *user) {
+		spec := imported(serviceSpec("db", 1, nil, "data"), "/srv/uploads", false)
+		spec.Annotations.Labels["skep.stay"] = "true"
+		u.deploy(spec)
+		wantText(u, adopted.Explain(u.state.View(), u.service("db"), "n2"), "first deploy service db without the label skep.stay")
+		u.deploy(imported(serviceSpec("db", 1, nil, "data"), "/srv/uploads", false))
+		scale(u, 0)
+		u.pin("db", "n2")
+		u.must(u.moveTo("db", "n2"))
+		u.settle()
+		scale(u, 1)
+		u.wantPinned("db", "n2")
+	})
 	scenario(t, "a refused move lists the steps", func(u *user) {
 		u.deploy(importedDB())
 		err := u.moveTo("db", "n3")

@@ -170,6 +170,10 @@ func (a *Adoption) storeRecords(ctx context.Context) error {
 		}
 		record := p.describe()
 		record.SwitchedAt = timestamppb.Now()
+		record.Nodes = map[string]string{}
+		for _, s := range p.stack.Services {
+			record.Nodes[s.Key] = a.node.Info.Swarm.NodeID
+		}
 		if _, err := a.skep.SetImportedProject(ctx, record); err != nil {
 			return fmt.Errorf("record the files of project %s: %w", p.name, err)
 		}
