@@ -38,6 +38,26 @@ func (c *Client) RequestSwarmBackup(ctx context.Context) (*skepv1.ListBackupTarg
 	return call[skepv1.ListBackupTargetsResponse](ctx, c, post("/backup/targets", nil, new(skepv1.RequestSwarmBackupRequest)))
 }
 
+// RequestAllBackups asks for a backup of every volume and directory that is covered. ListBackupStatus later has the results.
+func (c *Client) RequestAllBackups(ctx context.Context) (*skepv1.RequestAllBackupsResponse, error) {
+	return call[skepv1.RequestAllBackupsResponse](ctx, c, post("/backup/all", nil, new(skepv1.RequestAllBackupsRequest)))
+}
+
+// ListPlaces lists where services keep data, and whether backups have it. With measure, the nodes add the sizes.
+func (c *Client) ListPlaces(ctx context.Context, measure bool) (*skepv1.PlaceList, error) {
+	return call[skepv1.PlaceList](ctx, c, get("/volumes/places", params(map[string]any{"measure": measure})))
+}
+
+// DismissPlaces ends the note about the volumes and directories that have no backup now, and returns them.
+func (c *Client) DismissPlaces(ctx context.Context) (*skepv1.PlaceList, error) {
+	return call[skepv1.PlaceList](ctx, c, post("/backup/dismiss", nil, new(skepv1.DismissPlacesRequest)))
+}
+
+// DeleteBackups deletes the backups of a service that was removed, and returns their last status.
+func (c *Client) DeleteBackups(ctx context.Context, req *skepv1.DeleteBackupsRequest) (*skepv1.ListBackupStatusResponse, error) {
+	return call[skepv1.ListBackupStatusResponse](ctx, c, post("/backup/delete", nil, req))
+}
+
 // RestoreOptions configures a restore. The addresses, empty ones included, mean the same as in swarm init.
 type RestoreOptions struct {
 	ListenAddr, AdvertiseAddr, DataPathAddr string

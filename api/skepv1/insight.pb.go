@@ -298,7 +298,9 @@ type AnonymousVolume struct {
 	Files uint64 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`
 	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// True if there was no time to look at all files, so that the numbers are lower bounds.
-	Partial       bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
+	// If it has such files: the paths at which the task has mounted named volumes that have no files.
+	EmptyVolumes  []string `protobuf:"bytes,6,rep,name=empty_volumes,json=emptyVolumes,proto3" json:"empty_volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,6 +368,13 @@ func (x *AnonymousVolume) GetPartial() bool {
 		return x.Partial
 	}
 	return false
+}
+
+func (x *AnonymousVolume) GetEmptyVolumes() []string {
+	if x != nil {
+		return x.EmptyVolumes
+	}
+	return nil
 }
 
 // DismissedPaths is the payload of a resource of kind skep.dismissed-paths, named skep.dismissed-paths/SERVICE.
@@ -2320,13 +2329,14 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"localPaths\x1a?\n" +
 	"\x11VolumeErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x84\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
 	"\x0fAnonymousVolume\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
 	"\x05files\x18\x03 \x01(\x04R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\apartial\x18\x05 \x01(\bR\apartial\"&\n" +
+	"\apartial\x18\x05 \x01(\bR\apartial\x12#\n" +
+	"\rempty_volumes\x18\x06 \x03(\tR\femptyVolumes\"&\n" +
 	"\x0eDismissedPaths\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\"\xf1\x02\n" +
 	"\tTaskFault\x12\x17\n" +

@@ -1160,7 +1160,9 @@ type BackupLocator struct {
 	Snapshot string                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Time     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
 	// True if the slot becomes the primary slot of its service, as it was in the swarm that made the backup.
-	Primary       bool `protobuf:"varint,5,opt,name=primary,proto3" json:"primary,omitempty"`
+	Primary bool `protobuf:"varint,5,opt,name=primary,proto3" json:"primary,omitempty"`
+	// As in BackupStatus.
+	All           bool `protobuf:"varint,6,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1226,6 +1228,13 @@ func (x *BackupLocator) GetTime() *timestamppb.Timestamp {
 func (x *BackupLocator) GetPrimary() bool {
 	if x != nil {
 		return x.Primary
+	}
+	return false
+}
+
+func (x *BackupLocator) GetAll() bool {
+	if x != nil {
+		return x.All
 	}
 	return false
 }
@@ -1997,13 +2006,14 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\fsuccessor_id\x18\x06 \x01(\tR\vsuccessorId\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x01\n" +
 	"\rBackupLocator\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12!\n" +
 	"\x04slot\x18\x02 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
-	"\aprimary\x18\x05 \x01(\bR\aprimary\"$\n" +
+	"\aprimary\x18\x05 \x01(\bR\aprimary\x12\x10\n" +
+	"\x03all\x18\x06 \x01(\bR\x03all\"$\n" +
 	"\x0eVolumeSelector\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"h\n" +
 	"\x11MoveVolumeRequest\x12\x12\n" +

@@ -44,6 +44,8 @@ type BackupTarget struct {
 	SwarmInputs string `protobuf:"bytes,8,opt,name=swarm_inputs,json=swarmInputs,proto3" json:"swarm_inputs,omitempty"`
 	// Counts the requests of users for one. A request is served by the first attempt that begins after it.
 	SwarmRequests uint64 `protobuf:"varint,9,opt,name=swarm_requests,json=swarmRequests,proto3" json:"swarm_requests,omitempty"`
+	// True if it also stores the data that no label covers, and the images that no registry has. It implies swarm.
+	All           bool `protobuf:"varint,10,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -139,6 +141,13 @@ func (x *BackupTarget) GetSwarmRequests() uint64 {
 		return x.SwarmRequests
 	}
 	return 0
+}
+
+func (x *BackupTarget) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
 }
 
 type AddBackupTargetRequest struct {
@@ -390,7 +399,7 @@ func (x *RemoveBackupTargetRequest) GetName() string {
 	return ""
 }
 
-// BackupStatus is the payload of a resource of kind skep.backup, named skep.backup/SERVICE/SLOT.
+// BackupStatus is the payload of a resource of kind skep.backup, named skep.backup/SERVICE/SLOT, or with all SERVICE/SLOT-all.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Slot  *Slot                  `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -423,7 +432,11 @@ type BackupStatus struct {
 	// When the restore test that is in progress began.
 	TestingSince *timestamppb.Timestamp `protobuf:"bytes,17,opt,name=testing_since,json=testingSince,proto3" json:"testing_since,omitempty"`
 	// What the next backup or test waits for. It is not stored.
-	Waiting       string `protobuf:"bytes,18,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting string `protobuf:"bytes,18,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// True for the backups that a target with all makes of what labels leave out. They may have the data of several slots.
+	All bool `protobuf:"varint,19,opt,name=all,proto3" json:"all,omitempty"`
+	// Since when the service of the slot is gone. It is only set on a target with all.
+	RemovedAt     *timestamppb.Timestamp `protobuf:"bytes,20,opt,name=removed_at,json=removedAt,proto3" json:"removed_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -584,6 +597,20 @@ func (x *BackupStatus) GetWaiting() string {
 	return ""
 }
 
+func (x *BackupStatus) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *BackupStatus) GetRemovedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RemovedAt
+	}
+	return nil
+}
+
 type BackupResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Counts the attempts of its kind.
@@ -608,7 +635,10 @@ type BackupResult struct {
 	// For how long the backup paused containers.
 	PausedMillis uint64 `protobuf:"varint,13,opt,name=paused_millis,json=pausedMillis,proto3" json:"paused_millis,omitempty"`
 	// The part of error that quotes the output of a command.
-	Output        string `protobuf:"bytes,14,opt,name=output,proto3" json:"output,omitempty"`
+	Output string `protobuf:"bytes,14,opt,name=output,proto3" json:"output,omitempty"`
+	// For a backup of files: the paths of its directories, and the places that it has left out, in whole or in part.
+	Directories   []string       `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
+	Places        []*PlaceReport `protobuf:"bytes,16,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -741,6 +771,20 @@ func (x *BackupResult) GetOutput() string {
 	return ""
 }
 
+func (x *BackupResult) GetDirectories() []string {
+	if x != nil {
+		return x.Directories
+	}
+	return nil
+}
+
+func (x *BackupResult) GetPlaces() []*PlaceReport {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
 // VolumeBackup is one snapshot in a repository.
 type VolumeBackup struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -768,7 +812,9 @@ type VolumeBackup struct {
 	// True if another service has made later backups of the same data, as after a rename.
 	Superseded bool `protobuf:"varint,13,opt,name=superseded,proto3" json:"superseded,omitempty"`
 	// The slot that has made them, as SERVICE.SLOT; empty if the user may not see it.
-	Successor     string `protobuf:"bytes,14,opt,name=successor,proto3" json:"successor,omitempty"`
+	Successor string `protobuf:"bytes,14,opt,name=successor,proto3" json:"successor,omitempty"`
+	// The paths of the directories and files of the node.
+	Directories   []string `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -901,6 +947,13 @@ func (x *VolumeBackup) GetSuccessor() string {
 	return ""
 }
 
+func (x *VolumeBackup) GetDirectories() []string {
+	if x != nil {
+		return x.Directories
+	}
+	return nil
+}
+
 type RequestBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in VolumeSelector.
@@ -963,6 +1016,150 @@ func (x *RequestBackupRequest) GetAcceptSize() bool {
 	return false
 }
 
+type RequestAllBackupsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestAllBackupsRequest) Reset() {
+	*x = RequestAllBackupsRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestAllBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestAllBackupsRequest) ProtoMessage() {}
+
+func (x *RequestAllBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestAllBackupsRequest.ProtoReflect.Descriptor instead.
+func (*RequestAllBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+}
+
+type RequestAllBackupsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With the request counted.
+	Requested []*BackupStatus `protobuf:"bytes,1,rep,name=requested,proto3" json:"requested,omitempty"`
+	// Why each of the other backups cannot be made now.
+	Errors        []string `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestAllBackupsResponse) Reset() {
+	*x = RequestAllBackupsResponse{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestAllBackupsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestAllBackupsResponse) ProtoMessage() {}
+
+func (x *RequestAllBackupsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestAllBackupsResponse.ProtoReflect.Descriptor instead.
+func (*RequestAllBackupsResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RequestAllBackupsResponse) GetRequested() []*BackupStatus {
+	if x != nil {
+		return x.Requested
+	}
+	return nil
+}
+
+func (x *RequestAllBackupsResponse) GetErrors() []string {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+type DeleteBackupsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of a service that was removed.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// If true, the request is checked and returned, but nothing is deleted.
+	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteBackupsRequest) Reset() {
+	*x = DeleteBackupsRequest{}
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteBackupsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteBackupsRequest) ProtoMessage() {}
+
+func (x *DeleteBackupsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteBackupsRequest.ProtoReflect.Descriptor instead.
+func (*DeleteBackupsRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DeleteBackupsRequest) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *DeleteBackupsRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type CancelBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in VolumeSelector.
@@ -973,7 +1170,7 @@ type CancelBackupRequest struct {
 
 func (x *CancelBackupRequest) Reset() {
 	*x = CancelBackupRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1182,7 @@ func (x *CancelBackupRequest) String() string {
 func (*CancelBackupRequest) ProtoMessage() {}
 
 func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[11]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1195,7 @@ func (x *CancelBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupRequest.ProtoReflect.Descriptor instead.
 func (*CancelBackupRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CancelBackupRequest) GetName() string {
@@ -1019,7 +1216,7 @@ type CancelBackupResponse struct {
 
 func (x *CancelBackupResponse) Reset() {
 	*x = CancelBackupResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1228,7 @@ func (x *CancelBackupResponse) String() string {
 func (*CancelBackupResponse) ProtoMessage() {}
 
 func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[12]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1241,7 @@ func (x *CancelBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackupResponse.ProtoReflect.Descriptor instead.
 func (*CancelBackupResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelBackupResponse) GetSlot() *Slot {
@@ -1069,7 +1266,7 @@ type ListBackupStatusRequest struct {
 
 func (x *ListBackupStatusRequest) Reset() {
 	*x = ListBackupStatusRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1081,7 +1278,7 @@ func (x *ListBackupStatusRequest) String() string {
 func (*ListBackupStatusRequest) ProtoMessage() {}
 
 func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[13]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1094,7 +1291,7 @@ func (x *ListBackupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
 }
 
 type ListBackupStatusResponse struct {
@@ -1106,7 +1303,7 @@ type ListBackupStatusResponse struct {
 
 func (x *ListBackupStatusResponse) Reset() {
 	*x = ListBackupStatusResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1118,7 +1315,7 @@ func (x *ListBackupStatusResponse) String() string {
 func (*ListBackupStatusResponse) ProtoMessage() {}
 
 func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[14]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1131,7 +1328,7 @@ func (x *ListBackupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupStatusResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListBackupStatusResponse) GetSlots() []*BackupStatus {
@@ -1156,7 +1353,7 @@ type BackupSelector struct {
 
 func (x *BackupSelector) Reset() {
 	*x = BackupSelector{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1365,7 @@ func (x *BackupSelector) String() string {
 func (*BackupSelector) ProtoMessage() {}
 
 func (x *BackupSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[15]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1378,7 @@ func (x *BackupSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSelector.ProtoReflect.Descriptor instead.
 func (*BackupSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupSelector) GetName() string {
@@ -1228,7 +1425,7 @@ type ListVolumeBackupsResponse struct {
 
 func (x *ListVolumeBackupsResponse) Reset() {
 	*x = ListVolumeBackupsResponse{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1437,7 @@ func (x *ListVolumeBackupsResponse) String() string {
 func (*ListVolumeBackupsResponse) ProtoMessage() {}
 
 func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[16]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1450,7 @@ func (x *ListVolumeBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVolumeBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListVolumeBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListVolumeBackupsResponse) GetSlot() *Slot {
@@ -1303,7 +1500,7 @@ type RestoredState struct {
 
 func (x *RestoredState) Reset() {
 	*x = RestoredState{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1315,7 +1512,7 @@ func (x *RestoredState) String() string {
 func (*RestoredState) ProtoMessage() {}
 
 func (x *RestoredState) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[17]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1328,7 +1525,7 @@ func (x *RestoredState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredState.ProtoReflect.Descriptor instead.
 func (*RestoredState) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoredState) GetSavedAt() *timestamppb.Timestamp {
@@ -1359,7 +1556,7 @@ type RestoreVolumeRequest struct {
 
 func (x *RestoreVolumeRequest) Reset() {
 	*x = RestoreVolumeRequest{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1568,7 @@ func (x *RestoreVolumeRequest) String() string {
 func (*RestoreVolumeRequest) ProtoMessage() {}
 
 func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[18]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1581,7 @@ func (x *RestoreVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RestoreVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreVolumeRequest) GetBackup() *BackupSelector {
@@ -1424,7 +1621,7 @@ type DumpPart struct {
 
 func (x *DumpPart) Reset() {
 	*x = DumpPart{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1633,7 @@ func (x *DumpPart) String() string {
 func (*DumpPart) ProtoMessage() {}
 
 func (x *DumpPart) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[19]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1646,7 @@ func (x *DumpPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpPart.ProtoReflect.Descriptor instead.
 func (*DumpPart) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DumpPart) GetData() []byte {
@@ -1469,13 +1666,14 @@ type VolumeOverview struct {
 	// Why some nodes' volumes are missing.
 	Warnings      []string      `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Copies        []*ListedCopy `protobuf:"bytes,6,rep,name=copies,proto3" json:"copies,omitempty"`
+	Places        []*Place      `protobuf:"bytes,7,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeOverview) Reset() {
 	*x = VolumeOverview{}
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1685,7 @@ func (x *VolumeOverview) String() string {
 func (*VolumeOverview) ProtoMessage() {}
 
 func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_volumebackups_proto_msgTypes[20]
+	mi := &file_skep_v1_volumebackups_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1698,7 @@ func (x *VolumeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeOverview.ProtoReflect.Descriptor instead.
 func (*VolumeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_volumebackups_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *VolumeOverview) GetSlots() []*SlotVolumes {
@@ -1545,11 +1743,18 @@ func (x *VolumeOverview) GetCopies() []*ListedCopy {
 	return nil
 }
 
+func (x *VolumeOverview) GetPlaces() []*Place {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
 var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xdb\x02\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xed\x02\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
@@ -1560,7 +1765,9 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"swarm_copy\x18\x06 \x01(\v2\x15.skep.v1.BackupResultR\tswarmCopy\x12@\n" +
 	"\x0eswarm_daily_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\fswarmDailyAt\x12!\n" +
 	"\fswarm_inputs\x18\b \x01(\tR\vswarmInputs\x12%\n" +
-	"\x0eswarm_requests\x18\t \x01(\x04R\rswarmRequests\"G\n" +
+	"\x0eswarm_requests\x18\t \x01(\x04R\rswarmRequests\x12\x10\n" +
+	"\x03all\x18\n" +
+	" \x01(\bR\x03all\"G\n" +
 	"\x16AddBackupTargetRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.skep.v1.BackupTargetR\x06target\"5\n" +
 	"\x17AddBackupTargetResponse\x12\x1a\n" +
@@ -1570,7 +1777,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\atargets\x18\x01 \x03(\v2\x15.skep.v1.BackupTargetR\atargets\"\x1b\n" +
 	"\x19RequestSwarmBackupRequest\"/\n" +
 	"\x19RemoveBackupTargetRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xac\x06\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf9\x06\n" +
 	"\fBackupStatus\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x120\n" +
@@ -1592,7 +1799,10 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\amissing\x18\x0f \x01(\v2\x15.skep.v1.BackupResultR\amissing\x12\x18\n" +
 	"\asuspect\x18\x10 \x01(\bR\asuspect\x12?\n" +
 	"\rtesting_since\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\ftestingSince\x12\x18\n" +
-	"\awaiting\x18\x12 \x01(\tR\awaiting\"\xbc\x03\n" +
+	"\awaiting\x18\x12 \x01(\tR\awaiting\x12\x10\n" +
+	"\x03all\x18\x13 \x01(\bR\x03all\x129\n" +
+	"\n" +
+	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\x8c\x04\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1609,7 +1819,9 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\askipped\x18\v \x01(\bR\askipped\x12\x18\n" +
 	"\avolumes\x18\f \x03(\tR\avolumes\x12#\n" +
 	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\x12\x1b\n" +
-	"\x06output\x18\x0e \x01(\tB\x03\x80\x01\x01R\x06output\"\xa9\x03\n" +
+	"\x06output\x18\x0e \x01(\tB\x03\x80\x01\x01R\x06output\x12 \n" +
+	"\vdirectories\x18\x0f \x03(\tR\vdirectories\x12,\n" +
+	"\x06places\x18\x10 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\"\xcb\x03\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1628,12 +1840,20 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
 	"superseded\x18\r \x01(\bR\n" +
 	"superseded\x12\x1c\n" +
-	"\tsuccessor\x18\x0e \x01(\tR\tsuccessor\"_\n" +
+	"\tsuccessor\x18\x0e \x01(\tR\tsuccessor\x12 \n" +
+	"\vdirectories\x18\x0f \x03(\tR\vdirectories\"_\n" +
 	"\x14RequestBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04test\x18\x02 \x01(\bR\x04test\x12\x1f\n" +
 	"\vaccept_size\x18\x03 \x01(\bR\n" +
-	"acceptSize\")\n" +
+	"acceptSize\"\x1a\n" +
+	"\x18RequestAllBackupsRequest\"h\n" +
+	"\x19RequestAllBackupsResponse\x123\n" +
+	"\trequested\x18\x01 \x03(\v2\x15.skep.v1.BackupStatusR\trequested\x12\x16\n" +
+	"\x06errors\x18\x02 \x03(\tR\x06errors\"I\n" +
+	"\x14DeleteBackupsRequest\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\")\n" +
 	"\x13CancelBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"M\n" +
 	"\x14CancelBackupResponse\x12!\n" +
@@ -1663,14 +1883,15 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x02as\x18\x03 \x01(\tR\x02as\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\x1e\n" +
 	"\bDumpPart\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"\x9c\x02\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xc4\x02\n" +
 	"\x0eVolumeOverview\x12*\n" +
 	"\x05slots\x18\x01 \x03(\v2\x14.skep.v1.SlotVolumesR\x05slots\x12-\n" +
 	"\avolumes\x18\x02 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x125\n" +
 	"\ttransfers\x18\x03 \x03(\v2\x17.skep.v1.VolumeTransferR\ttransfers\x12/\n" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
-	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies2\xba\b\n" +
+	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12&\n" +
+	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\xd1\v\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
@@ -1681,7 +1902,16 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\x12RequestSwarmBackup\x12\".skep.v1.RequestSwarmBackupRequest\x1a\".skep.v1.ListBackupTargetsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12`\n" +
 	"\rRequestBackup\x12\x1d.skep.v1.RequestBackupRequest\x1a\x15.skep.v1.BackupStatus\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x02 \x01\x12f\n" +
+	"\rswarm-manager\x18\x02 \x01\x12s\n" +
+	"\x11RequestAllBackups\x12!.skep.v1.RequestAllBackupsRequest\x1a\".skep.v1.RequestAllBackupsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12W\n" +
+	"\n" +
+	"ListPlaces\x12\x1a.skep.v1.ListPlacesRequest\x1a\x12.skep.v1.PlaceList\"\x19ʮ\xee\x98\x02\x13\n" +
+	"\rswarm-manager\x18\x01 \x01\x12[\n" +
+	"\rDismissPlaces\x12\x1d.skep.v1.DismissPlacesRequest\x1a\x12.skep.v1.PlaceList\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12j\n" +
+	"\rDeleteBackups\x12\x1d.skep.v1.DeleteBackupsRequest\x1a!.skep.v1.ListBackupStatusResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12f\n" +
 	"\fCancelBackup\x12\x1c.skep.v1.CancelBackupRequest\x1a\x1d.skep.v1.CancelBackupResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12r\n" +
 	"\x10ListBackupStatus\x12 .skep.v1.ListBackupStatusRequest\x1a!.skep.v1.ListBackupStatusResponse\"\x19ʮ\xee\x98\x02\x13\n" +
@@ -1705,7 +1935,7 @@ func file_skep_v1_volumebackups_proto_rawDescGZIP() []byte {
 	return file_skep_v1_volumebackups_proto_rawDescData
 }
 
-var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_skep_v1_volumebackups_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupTarget)(nil),              // 0: skep.v1.BackupTarget
 	(*AddBackupTargetRequest)(nil),    // 1: skep.v1.AddBackupTargetRequest
@@ -1718,81 +1948,101 @@ var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*BackupResult)(nil),              // 8: skep.v1.BackupResult
 	(*VolumeBackup)(nil),              // 9: skep.v1.VolumeBackup
 	(*RequestBackupRequest)(nil),      // 10: skep.v1.RequestBackupRequest
-	(*CancelBackupRequest)(nil),       // 11: skep.v1.CancelBackupRequest
-	(*CancelBackupResponse)(nil),      // 12: skep.v1.CancelBackupResponse
-	(*ListBackupStatusRequest)(nil),   // 13: skep.v1.ListBackupStatusRequest
-	(*ListBackupStatusResponse)(nil),  // 14: skep.v1.ListBackupStatusResponse
-	(*BackupSelector)(nil),            // 15: skep.v1.BackupSelector
-	(*ListVolumeBackupsResponse)(nil), // 16: skep.v1.ListVolumeBackupsResponse
-	(*RestoredState)(nil),             // 17: skep.v1.RestoredState
-	(*RestoreVolumeRequest)(nil),      // 18: skep.v1.RestoreVolumeRequest
-	(*DumpPart)(nil),                  // 19: skep.v1.DumpPart
-	(*VolumeOverview)(nil),            // 20: skep.v1.VolumeOverview
-	(*timestamppb.Timestamp)(nil),     // 21: google.protobuf.Timestamp
-	(*Slot)(nil),                      // 22: skep.v1.Slot
-	(*SlotVolumes)(nil),               // 23: skep.v1.SlotVolumes
-	(*NodeVolume)(nil),                // 24: skep.v1.NodeVolume
-	(*VolumeTransfer)(nil),            // 25: skep.v1.VolumeTransfer
-	(*ListedCopy)(nil),                // 26: skep.v1.ListedCopy
+	(*RequestAllBackupsRequest)(nil),  // 11: skep.v1.RequestAllBackupsRequest
+	(*RequestAllBackupsResponse)(nil), // 12: skep.v1.RequestAllBackupsResponse
+	(*DeleteBackupsRequest)(nil),      // 13: skep.v1.DeleteBackupsRequest
+	(*CancelBackupRequest)(nil),       // 14: skep.v1.CancelBackupRequest
+	(*CancelBackupResponse)(nil),      // 15: skep.v1.CancelBackupResponse
+	(*ListBackupStatusRequest)(nil),   // 16: skep.v1.ListBackupStatusRequest
+	(*ListBackupStatusResponse)(nil),  // 17: skep.v1.ListBackupStatusResponse
+	(*BackupSelector)(nil),            // 18: skep.v1.BackupSelector
+	(*ListVolumeBackupsResponse)(nil), // 19: skep.v1.ListVolumeBackupsResponse
+	(*RestoredState)(nil),             // 20: skep.v1.RestoredState
+	(*RestoreVolumeRequest)(nil),      // 21: skep.v1.RestoreVolumeRequest
+	(*DumpPart)(nil),                  // 22: skep.v1.DumpPart
+	(*VolumeOverview)(nil),            // 23: skep.v1.VolumeOverview
+	(*timestamppb.Timestamp)(nil),     // 24: google.protobuf.Timestamp
+	(*Slot)(nil),                      // 25: skep.v1.Slot
+	(*PlaceReport)(nil),               // 26: skep.v1.PlaceReport
+	(*SlotVolumes)(nil),               // 27: skep.v1.SlotVolumes
+	(*NodeVolume)(nil),                // 28: skep.v1.NodeVolume
+	(*VolumeTransfer)(nil),            // 29: skep.v1.VolumeTransfer
+	(*ListedCopy)(nil),                // 30: skep.v1.ListedCopy
+	(*Place)(nil),                     // 31: skep.v1.Place
+	(*ListPlacesRequest)(nil),         // 32: skep.v1.ListPlacesRequest
+	(*DismissPlacesRequest)(nil),      // 33: skep.v1.DismissPlacesRequest
+	(*PlaceList)(nil),                 // 34: skep.v1.PlaceList
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	8,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
-	21, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
+	24, // 1: skep.v1.BackupTarget.swarm_daily_at:type_name -> google.protobuf.Timestamp
 	0,  // 2: skep.v1.AddBackupTargetRequest.target:type_name -> skep.v1.BackupTarget
 	0,  // 3: skep.v1.ListBackupTargetsResponse.targets:type_name -> skep.v1.BackupTarget
-	22, // 4: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
-	21, // 5: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
+	25, // 4: skep.v1.BackupStatus.slot:type_name -> skep.v1.Slot
+	24, // 5: skep.v1.BackupStatus.since:type_name -> google.protobuf.Timestamp
 	8,  // 6: skep.v1.BackupStatus.last:type_name -> skep.v1.BackupResult
 	8,  // 7: skep.v1.BackupStatus.good:type_name -> skep.v1.BackupResult
 	8,  // 8: skep.v1.BackupStatus.last_test:type_name -> skep.v1.BackupResult
 	8,  // 9: skep.v1.BackupStatus.good_test:type_name -> skep.v1.BackupResult
-	21, // 10: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
-	21, // 11: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
+	24, // 10: skep.v1.BackupStatus.running_since:type_name -> google.protobuf.Timestamp
+	24, // 11: skep.v1.BackupStatus.schedule_since:type_name -> google.protobuf.Timestamp
 	8,  // 12: skep.v1.BackupStatus.last_check:type_name -> skep.v1.BackupResult
 	8,  // 13: skep.v1.BackupStatus.missing:type_name -> skep.v1.BackupResult
-	21, // 14: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
-	21, // 15: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
-	21, // 16: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
-	21, // 17: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
-	22, // 18: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
-	7,  // 19: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
-	21, // 20: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
-	22, // 21: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
-	9,  // 22: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
-	17, // 23: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
-	21, // 24: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
-	21, // 25: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
-	15, // 26: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
-	23, // 27: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
-	24, // 28: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
-	25, // 29: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
-	7,  // 30: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
-	26, // 31: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
-	1,  // 32: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 33: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	6,  // 34: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	5,  // 35: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
-	10, // 36: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	11, // 37: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	13, // 38: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	15, // 39: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	18, // 40: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	15, // 41: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 42: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 43: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 44: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	4,  // 45: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
-	7,  // 46: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	12, // 47: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	14, // 48: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	16, // 49: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	25, // 50: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	19, // 51: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	42, // [42:52] is the sub-list for method output_type
-	32, // [32:42] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	24, // 14: skep.v1.BackupStatus.testing_since:type_name -> google.protobuf.Timestamp
+	24, // 15: skep.v1.BackupStatus.removed_at:type_name -> google.protobuf.Timestamp
+	24, // 16: skep.v1.BackupResult.started_at:type_name -> google.protobuf.Timestamp
+	24, // 17: skep.v1.BackupResult.ended_at:type_name -> google.protobuf.Timestamp
+	26, // 18: skep.v1.BackupResult.places:type_name -> skep.v1.PlaceReport
+	24, // 19: skep.v1.VolumeBackup.time:type_name -> google.protobuf.Timestamp
+	7,  // 20: skep.v1.RequestAllBackupsResponse.requested:type_name -> skep.v1.BackupStatus
+	25, // 21: skep.v1.CancelBackupResponse.slot:type_name -> skep.v1.Slot
+	7,  // 22: skep.v1.ListBackupStatusResponse.slots:type_name -> skep.v1.BackupStatus
+	24, // 23: skep.v1.BackupSelector.at:type_name -> google.protobuf.Timestamp
+	25, // 24: skep.v1.ListVolumeBackupsResponse.slot:type_name -> skep.v1.Slot
+	9,  // 25: skep.v1.ListVolumeBackupsResponse.backups:type_name -> skep.v1.VolumeBackup
+	20, // 26: skep.v1.ListVolumeBackupsResponse.restored_state:type_name -> skep.v1.RestoredState
+	24, // 27: skep.v1.RestoredState.saved_at:type_name -> google.protobuf.Timestamp
+	24, // 28: skep.v1.RestoredState.restored_at:type_name -> google.protobuf.Timestamp
+	18, // 29: skep.v1.RestoreVolumeRequest.backup:type_name -> skep.v1.BackupSelector
+	27, // 30: skep.v1.VolumeOverview.slots:type_name -> skep.v1.SlotVolumes
+	28, // 31: skep.v1.VolumeOverview.volumes:type_name -> skep.v1.NodeVolume
+	29, // 32: skep.v1.VolumeOverview.transfers:type_name -> skep.v1.VolumeTransfer
+	7,  // 33: skep.v1.VolumeOverview.backups:type_name -> skep.v1.BackupStatus
+	30, // 34: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
+	31, // 35: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
+	1,  // 36: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 37: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	6,  // 38: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	5,  // 39: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
+	10, // 40: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	11, // 41: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
+	32, // 42: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
+	33, // 43: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
+	13, // 44: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
+	14, // 45: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	16, // 46: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	18, // 47: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	21, // 48: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	18, // 49: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 50: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 51: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 52: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	4,  // 53: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	7,  // 54: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	12, // 55: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
+	34, // 56: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
+	34, // 57: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
+	17, // 58: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
+	15, // 59: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	17, // 60: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	19, // 61: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	29, // 62: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	22, // 63: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	50, // [50:64] is the sub-list for method output_type
+	36, // [36:50] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumebackups_proto_init() }
@@ -1801,6 +2051,7 @@ func file_skep_v1_volumebackups_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_places_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumes_proto_init()
 	type x struct{}
@@ -1809,7 +2060,7 @@ func file_skep_v1_volumebackups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumebackups_proto_rawDesc), len(file_skep_v1_volumebackups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,10 @@ const (
 	VolumeBackups_RemoveBackupTarget_FullMethodName = "/skep.v1.VolumeBackups/RemoveBackupTarget"
 	VolumeBackups_RequestSwarmBackup_FullMethodName = "/skep.v1.VolumeBackups/RequestSwarmBackup"
 	VolumeBackups_RequestBackup_FullMethodName      = "/skep.v1.VolumeBackups/RequestBackup"
+	VolumeBackups_RequestAllBackups_FullMethodName  = "/skep.v1.VolumeBackups/RequestAllBackups"
+	VolumeBackups_ListPlaces_FullMethodName         = "/skep.v1.VolumeBackups/ListPlaces"
+	VolumeBackups_DismissPlaces_FullMethodName      = "/skep.v1.VolumeBackups/DismissPlaces"
+	VolumeBackups_DeleteBackups_FullMethodName      = "/skep.v1.VolumeBackups/DeleteBackups"
 	VolumeBackups_CancelBackup_FullMethodName       = "/skep.v1.VolumeBackups/CancelBackup"
 	VolumeBackups_ListBackupStatus_FullMethodName   = "/skep.v1.VolumeBackups/ListBackupStatus"
 	VolumeBackups_ListVolumeBackups_FullMethodName  = "/skep.v1.VolumeBackups/ListVolumeBackups"
@@ -47,6 +51,14 @@ type VolumeBackupsClient interface {
 	RequestSwarmBackup(ctx context.Context, in *RequestSwarmBackupRequest, opts ...grpc.CallOption) (*ListBackupTargetsResponse, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(ctx context.Context, in *RequestBackupRequest, opts ...grpc.CallOption) (*BackupStatus, error)
+	// RequestAllBackups asks for a backup of all data that is covered.
+	RequestAllBackups(ctx context.Context, in *RequestAllBackupsRequest, opts ...grpc.CallOption) (*RequestAllBackupsResponse, error)
+	// ListPlaces lists where services keep data, and whether backups have it.
+	ListPlaces(ctx context.Context, in *ListPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error)
+	// DismissPlaces ends the note about the places that have no backup now, and returns them.
+	DismissPlaces(ctx context.Context, in *DismissPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error)
+	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
+	DeleteBackups(ctx context.Context, in *DeleteBackupsRequest, opts ...grpc.CallOption) (*ListBackupStatusResponse, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
 	CancelBackup(ctx context.Context, in *CancelBackupRequest, opts ...grpc.CallOption) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
@@ -111,6 +123,46 @@ func (c *volumeBackupsClient) RequestBackup(ctx context.Context, in *RequestBack
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupStatus)
 	err := c.cc.Invoke(ctx, VolumeBackups_RequestBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) RequestAllBackups(ctx context.Context, in *RequestAllBackupsRequest, opts ...grpc.CallOption) (*RequestAllBackupsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RequestAllBackupsResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_RequestAllBackups_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) ListPlaces(ctx context.Context, in *ListPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlaceList)
+	err := c.cc.Invoke(ctx, VolumeBackups_ListPlaces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) DismissPlaces(ctx context.Context, in *DismissPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlaceList)
+	err := c.cc.Invoke(ctx, VolumeBackups_DismissPlaces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) DeleteBackups(ctx context.Context, in *DeleteBackupsRequest, opts ...grpc.CallOption) (*ListBackupStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBackupStatusResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_DeleteBackups_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -190,6 +242,14 @@ type VolumeBackupsServer interface {
 	RequestSwarmBackup(context.Context, *RequestSwarmBackupRequest) (*ListBackupTargetsResponse, error)
 	// RequestBackup asks for a backup or a restore test of a slot, and returns the slot's status.
 	RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error)
+	// RequestAllBackups asks for a backup of all data that is covered.
+	RequestAllBackups(context.Context, *RequestAllBackupsRequest) (*RequestAllBackupsResponse, error)
+	// ListPlaces lists where services keep data, and whether backups have it.
+	ListPlaces(context.Context, *ListPlacesRequest) (*PlaceList, error)
+	// DismissPlaces ends the note about the places that have no backup now, and returns them.
+	DismissPlaces(context.Context, *DismissPlacesRequest) (*PlaceList, error)
+	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
+	DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
 	CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
@@ -224,6 +284,18 @@ func (UnimplementedVolumeBackupsServer) RequestSwarmBackup(context.Context, *Req
 }
 func (UnimplementedVolumeBackupsServer) RequestBackup(context.Context, *RequestBackupRequest) (*BackupStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method RequestBackup not implemented")
+}
+func (UnimplementedVolumeBackupsServer) RequestAllBackups(context.Context, *RequestAllBackupsRequest) (*RequestAllBackupsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RequestAllBackups not implemented")
+}
+func (UnimplementedVolumeBackupsServer) ListPlaces(context.Context, *ListPlacesRequest) (*PlaceList, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPlaces not implemented")
+}
+func (UnimplementedVolumeBackupsServer) DismissPlaces(context.Context, *DismissPlacesRequest) (*PlaceList, error) {
+	return nil, status.Error(codes.Unimplemented, "method DismissPlaces not implemented")
+}
+func (UnimplementedVolumeBackupsServer) DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteBackups not implemented")
 }
 func (UnimplementedVolumeBackupsServer) CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelBackup not implemented")
@@ -351,6 +423,78 @@ func _VolumeBackups_RequestBackup_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _VolumeBackups_RequestAllBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RequestAllBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).RequestAllBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_RequestAllBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).RequestAllBackups(ctx, req.(*RequestAllBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_ListPlaces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPlacesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).ListPlaces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_ListPlaces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).ListPlaces(ctx, req.(*ListPlacesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_DismissPlaces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DismissPlacesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).DismissPlaces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_DismissPlaces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).DismissPlaces(ctx, req.(*DismissPlacesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_DeleteBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteBackupsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).DeleteBackups(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_DeleteBackups_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).DeleteBackups(ctx, req.(*DeleteBackupsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _VolumeBackups_CancelBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CancelBackupRequest)
 	if err := dec(in); err != nil {
@@ -460,6 +604,22 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RequestBackup",
 			Handler:    _VolumeBackups_RequestBackup_Handler,
+		},
+		{
+			MethodName: "RequestAllBackups",
+			Handler:    _VolumeBackups_RequestAllBackups_Handler,
+		},
+		{
+			MethodName: "ListPlaces",
+			Handler:    _VolumeBackups_ListPlaces_Handler,
+		},
+		{
+			MethodName: "DismissPlaces",
+			Handler:    _VolumeBackups_DismissPlaces_Handler,
+		},
+		{
+			MethodName: "DeleteBackups",
+			Handler:    _VolumeBackups_DeleteBackups_Handler,
 		},
 		{
 			MethodName: "CancelBackup",

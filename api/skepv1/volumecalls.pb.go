@@ -78,6 +78,8 @@ const (
 	VolumeCall_SEAL VolumeCall_Action = 24
 	// Deletes the unsealed directory of the standby whose ID is that of transfer. Without a seal, it does nothing.
 	VolumeCall_TRIM_STANDBY VolumeCall_Action = 25
+	// Reports on the places of backup, and stores nothing.
+	VolumeCall_MEASURE_PLACES VolumeCall_Action = 26
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -109,6 +111,7 @@ var (
 		23: "CAPTURE",
 		24: "SEAL",
 		25: "TRIM_STANDBY",
+		26: "MEASURE_PLACES",
 	}
 	VolumeCall_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -137,6 +140,7 @@ var (
 		"CAPTURE":            23,
 		"SEAL":               24,
 		"TRIM_STANDBY":       25,
+		"MEASURE_PLACES":     26,
 	}
 )
 
@@ -524,7 +528,9 @@ type VolumeReply struct {
 	// For CAPTURE: as in Standby.
 	CheckedFiles uint64 `protobuf:"varint,20,opt,name=checked_files,json=checkedFiles,proto3" json:"checked_files,omitempty"`
 	// For FIND_PATHS: those that a running container of Docker Engine has mounted for writing.
-	DockerWrites  []string `protobuf:"bytes,21,rep,name=docker_writes,json=dockerWrites,proto3" json:"docker_writes,omitempty"`
+	DockerWrites []string `protobuf:"bytes,21,rep,name=docker_writes,json=dockerWrites,proto3" json:"docker_writes,omitempty"`
+	// For MEASURE_PLACES and BACKUP. If BACKUP can store no place, its reply has no backup.
+	Places        []*PlaceReport `protobuf:"bytes,22,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -706,6 +712,13 @@ func (x *VolumeReply) GetDockerWrites() []string {
 	return nil
 }
 
+func (x *VolumeReply) GetPlaces() []*PlaceReport {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
 // BackupRepository is what a node needs to open a restic repository.
 type BackupRepository struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -814,7 +827,15 @@ type BackupOrder struct {
 	// The primary slot of the service, or 0.
 	PrimarySlot uint64 `protobuf:"varint,9,opt,name=primary_slot,json=primarySlot,proto3" json:"primary_slot,omitempty"`
 	// True if the leader understands VolumeReply.output.
-	ReportOutput  bool `protobuf:"varint,10,opt,name=report_output,json=reportOutput,proto3" json:"report_output,omitempty"`
+	ReportOutput bool `protobuf:"varint,10,opt,name=report_output,json=reportOutput,proto3" json:"report_output,omitempty"`
+	// The directories, and the conditions under which some of the volumes are stored.
+	Places []*PlaceOrder `protobuf:"bytes,11,rep,name=places,proto3" json:"places,omitempty"`
+	// For how long containers may be paused at most; 0 leaves that to the node.
+	PauseLimitMillis uint64 `protobuf:"varint,12,opt,name=pause_limit_millis,json=pauseLimitMillis,proto3" json:"pause_limit_millis,omitempty"`
+	// As in BackupStatus.
+	All bool `protobuf:"varint,13,opt,name=all,proto3" json:"all,omitempty"`
+	// What selects these backups in a command; empty for the name of the slot.
+	Name          string `protobuf:"bytes,14,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -917,6 +938,34 @@ func (x *BackupOrder) GetReportOutput() bool {
 		return x.ReportOutput
 	}
 	return false
+}
+
+func (x *BackupOrder) GetPlaces() []*PlaceOrder {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *BackupOrder) GetPauseLimitMillis() uint64 {
+	if x != nil {
+		return x.PauseLimitMillis
+	}
+	return 0
+}
+
+func (x *BackupOrder) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *BackupOrder) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // TreeMessage is a message of the protocol that copies a directory tree. The receiver first sends what it has, as
@@ -1330,14 +1379,14 @@ var File_skep_v1_volumecalls_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\n" +
-	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"!\n" +
+	"\x19skep/v1/volumecalls.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/insight.proto\x1a\x14skep/v1/places.proto\x1a\x17skep/v1/transfers.proto\x1a\x1bskep/v1/volumebackups.proto\"!\n" +
 	"\vVolumeFrame\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"V\n" +
 	"\n" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xa9\x06\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xbd\x06\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1355,7 +1404,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
 	"\x04rate\x18\v \x01(\x04R\x04rate\x12!\n" +
 	"\fpause_millis\x18\f \x01(\x04R\vpauseMillis\x12\x16\n" +
-	"\x06verify\x18\r \x01(\bR\x06verify\"\xdc\x02\n" +
+	"\x06verify\x18\r \x01(\bR\x06verify\"\xf0\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1388,7 +1437,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x10DESCRIBE_STANDBY\x10\x16\x12\v\n" +
 	"\aCAPTURE\x10\x17\x12\b\n" +
 	"\x04SEAL\x10\x18\x12\x10\n" +
-	"\fTRIM_STANDBY\x10\x19\"\xd4\x05\n" +
+	"\fTRIM_STANDBY\x10\x19\x12\x12\n" +
+	"\x0eMEASURE_PLACES\x10\x1a\"\x82\x06\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1413,14 +1463,15 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06output\x18\x12 \x01(\tB\x03\x80\x01\x01R\x06output\x12@\n" +
 	"\fverification\x18\x13 \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\x12#\n" +
 	"\rchecked_files\x18\x14 \x01(\x04R\fcheckedFiles\x12#\n" +
-	"\rdocker_writes\x18\x15 \x03(\tR\fdockerWrites\"\xcc\x01\n" +
+	"\rdocker_writes\x18\x15 \x03(\tR\fdockerWrites\x12,\n" +
+	"\x06places\x18\x16 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
 	"\bpassword\x18\x03 \x01(\tB\x03\x80\x01\x01R\bpassword\x12%\n" +
 	"\venvironment\x18\x04 \x03(\tB\x03\x80\x01\x01R\venvironment\x12\x1c\n" +
 	"\assh_key\x18\x05 \x01(\tB\x03\x80\x01\x01R\x06sshKey\x12\"\n" +
-	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\x9e\x03\n" +
+	"\rssh_host_keys\x18\x06 \x03(\tR\vsshHostKeys\"\x9f\x04\n" +
 	"\vBackupOrder\x12!\n" +
 	"\x04slot\x18\x01 \x01(\v2\r.skep.v1.SlotR\x04slot\x124\n" +
 	"\avolumes\x18\x02 \x03(\v2\x1a.skep.v1.TransferredVolumeR\avolumes\x128\n" +
@@ -1433,7 +1484,11 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\x06repair\x18\b \x01(\bR\x06repair\x12!\n" +
 	"\fprimary_slot\x18\t \x01(\x04R\vprimarySlot\x12#\n" +
 	"\rreport_output\x18\n" +
-	" \x01(\bR\freportOutput\x1a9\n" +
+	" \x01(\bR\freportOutput\x12+\n" +
+	"\x06places\x18\v \x03(\v2\x13.skep.v1.PlaceOrderR\x06places\x12,\n" +
+	"\x12pause_limit_millis\x18\f \x01(\x04R\x10pauseLimitMillis\x12\x10\n" +
+	"\x03all\x18\r \x01(\bR\x03all\x12\x12\n" +
+	"\x04name\x18\x0e \x01(\tR\x04name\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc5\x02\n" +
@@ -1521,8 +1576,10 @@ var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(*AnonymousVolume)(nil),     // 17: skep.v1.AnonymousVolume
 	(*StandbySeal)(nil),         // 18: skep.v1.StandbySeal
 	(*StandbyVerification)(nil), // 19: skep.v1.StandbyVerification
-	(*Slot)(nil),                // 20: skep.v1.Slot
-	(*TransferredVolume)(nil),   // 21: skep.v1.TransferredVolume
+	(*PlaceReport)(nil),         // 20: skep.v1.PlaceReport
+	(*Slot)(nil),                // 21: skep.v1.Slot
+	(*TransferredVolume)(nil),   // 22: skep.v1.TransferredVolume
+	(*PlaceOrder)(nil),          // 23: skep.v1.PlaceOrder
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
@@ -1535,20 +1592,22 @@ var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	17, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
 	18, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
 	19, // 9: skep.v1.VolumeReply.verification:type_name -> skep.v1.StandbyVerification
-	20, // 10: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	21, // 11: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	13, // 12: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	1,  // 13: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	9,  // 14: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	10, // 15: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	12, // 16: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
-	2,  // 17: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
-	2,  // 18: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
-	18, // [18:19] is the sub-list for method output_type
-	17, // [17:18] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	20, // 10: skep.v1.VolumeReply.places:type_name -> skep.v1.PlaceReport
+	21, // 11: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	22, // 12: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	13, // 13: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	23, // 14: skep.v1.BackupOrder.places:type_name -> skep.v1.PlaceOrder
+	1,  // 15: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 16: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 17: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	12, // 18: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
+	2,  // 19: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 20: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	20, // [20:21] is the sub-list for method output_type
+	19, // [19:20] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }
@@ -1558,6 +1617,7 @@ func file_skep_v1_volumecalls_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_insight_proto_init()
+	file_skep_v1_places_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumebackups_proto_init()
 	type x struct{}

@@ -1,12 +1,14 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/standby"
@@ -33,20 +35,22 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 	if why := volumes.CopiesFault(spec); why != "" {
 		return why
 	}
-	protected := volumespec.Stays(spec.GetAnnotations()) || volumespec.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
-	backup, label := backups.Labels(labels), volumespec.BackupLabel
 	if _, err := standby.ConfigOf(labels); err != nil {
 		return err.Error()
 	}
 	switch {
-	case len(backup) > 0:
 	case volumespec.HasStandby(spec.GetAnnotations()):
-		label = volumespec.StandbyIntervalLabel
+		return cmp.Or(backupFault(s, service), placementFault(s, spec, volumespec.StandbyIntervalLabel))
 	case labels[volumespec.MoveDataLabel] == "true":
-		label = volumespec.MoveDataLabel
+		return cmp.Or(backupFault(s, service), placementFault(s, spec, volumespec.MoveDataLabel))
 	default:
-		return ""
+		return backupFault(s, service)
 	}
+}
+
+// placementFault returns why a label that needs a protected local volume cannot work.
+func placementFault(s *store.Snapshot, spec *api.ServiceSpec, label string) string {
+	protected := volumespec.Stays(spec.GetAnnotations()) || volumespec.HasSharedVolume(spec.GetTask()) || volumes.Settings(s).GetProtect()
 	switch {
 	case spec.GetReplicated() == nil:
 		return "label " + label + " applies only to replicated services: remove it"
@@ -54,11 +58,35 @@ func storageFault(s *store.Snapshot, service *api.Service) string {
 		return "label " + label + " needs the label " + volumespec.StayLabel + "=true, or a task could start elsewhere on an empty volume: add it"
 	case !volumespec.HasLocalVolume(spec.GetTask()):
 		return "label " + label + " needs a named, writable volume on the node's disk; bind mounts and volumes with a driver do not count"
-	case len(backup) == 0:
+	default:
 		return ""
 	}
-	if _, err := backups.ParseConfig(backup); err != nil {
-		return err.Error()
+}
+
+// backupFault returns why the labels for backups cannot work.
+func backupFault(s *store.Snapshot, service *api.Service) string {
+	spec := service.GetSpec()
+	labels, hasAll := backups.Labels(spec.GetAnnotations().GetLabels()), backups.AllTarget(s) != nil
+	switch {
+	case labels[volumespec.BackupLabel] == volumespec.BackupOff && !s.Allows(feature.LevelRecovery):
+		return "label " + volumespec.BackupLabel + "=off needs Skep " + feature.SinceVersion(feature.LevelRecovery) + " on every manager: upgrade them"
+	case labels[volumespec.BackupLabel] == volumespec.BackupOff, !backups.Labeled(service) && !backups.HasSettings(labels):
+		return ""
+	case hasAll:
+		labels = backups.EffectiveLabels(labels)
+	}
+	config, invalid := backups.ParseConfig(labels)
+	mayLackVolume := hasAll || labels[backups.IncludeLabel] != "" && config.Mode != backups.Dump
+	// The backups of --all also run without protection, and a label that only adjusts them must not need it.
+	needsPlacement := !mayLackVolume || backups.Labeled(service) && volumespec.HasLocalVolume(spec.GetTask())
+	if why := placementFault(s, spec, volumespec.BackupLabel); why != "" && (needsPlacement || spec.GetReplicated() == nil) {
+		return why
+	}
+	if invalid != nil {
+		return invalid.Error()
+	}
+	if config.Mode == backups.Stop && !volumespec.HasLocalVolume(spec.GetTask()) {
+		return "the backup mode stop needs a named, writable volume: use the mode pause, dump or hooks"
 	}
 	var status *skepv1.BackupStatus
 	if slots := backups.Slots(s, service); len(slots) > 0 {

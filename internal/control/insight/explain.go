@@ -119,7 +119,7 @@ func machineNotes(s *store.Snapshot, service *api.Service, lacking map[string]bo
 	var lacks health.Groups
 	for n := range s.Nodes() {
 		for _, l := range nodespec.Lacks(n.GetDescription()) {
-			if l.Name == backups.LacksRestic && !backups.Labeled(service) {
+			if l.Name == backups.LacksRestic && !backups.Labeled(service) && backups.AllTarget(s) == nil {
 				continue
 			}
 			if nodes[n.GetId()] || lacking[n.GetId()] && l.OfTasks() ||

@@ -35,7 +35,7 @@ func (c *Controller) checkWithout(ctx context.Context, slot backups.Slot, snapsh
 // listOnHolder has the node with a slot's data list its backups.
 func (c *Controller) listOnHolder(ctx context.Context, slot backups.Slot) ([]*skepv1.VolumeBackup, error) {
 	s := c.cfg.State.View()
-	repo, err := repository(s, slot.Target, backups.PathOf(slot.Record))
+	repo, err := repository(s, slot.Target, slot.Series().Path())
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (c *Controller) recordCheck(ctx context.Context, began *skepv1.BackupStatus
 		if failure != nil {
 			result.Error = failure.Error()
 		}
-		return c.edit(tx, began.GetSlot(), func(status *skepv1.BackupStatus) {
+		return c.edit(tx, backups.SeriesOf(began), func(status *skepv1.BackupStatus) {
 			if status.GetTarget() == began.GetTarget() {
 				backups.Checked(status, began, list, result)
 			}

@@ -11,11 +11,11 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/skep-dev/skep/api"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
@@ -26,7 +26,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
-	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
@@ -70,19 +69,18 @@ type job struct {
 	cancel context.CancelFunc
 }
 
-// obsolete reports whether a user has canceled the job, or changed the command that it may hang in.
-func (j job) obsolete(s *store.Snapshot) bool {
-	service := volumes.Service(s, j.slot.Record)
+// obsolete reports whether a user has canceled the job, changed the command that it may hang in, or ended its backups. now is
+// what the inventory has in place of its slot, or the zero value.
+func (j job) obsolete(now backups.Slot) bool {
 	label := map[bool]string{false: volumespec.BackupDumpLabel, true: volumespec.BackupTestLabel}[j.queue.Tests]
-	return !backups.Labeled(service) || attempts(backups.Status(s, j.slot.Record)) != attempts(j.slot.Status) ||
-		service.GetSpec().GetAnnotations().GetLabels()[label] != j.slot.Service.GetSpec().GetAnnotations().GetLabels()[label]
+	return now.Record == nil || attempts(now.Status) != attempts(j.slot.Status) || now.Labels[label] != j.slot.Labels[label]
 }
 
 // term is the state of one term of leadership.
 type term struct {
 	*Controller
 
-	jobs  map[string]job         // by slot or target
+	jobs  map[string]job         // by series or target
 	lags  map[string]backups.Lag // by target
 	ended chan string
 	group sync.WaitGroup
@@ -95,11 +93,12 @@ func (c *Controller) Run(ctx context.Context) error {
 	defer t.group.Wait()
 	defer cancel()
 	for cursor := c.cfg.State.Follow(); ; {
-		if err := t.tidy(ctx, cursor.Snapshot()); err != nil && ctx.Err() == nil {
+		slots := slotsOf(cursor.Snapshot())
+		if err := t.tidy(ctx, cursor.Snapshot(), slots); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("record the state of backups: %w", err)
 		}
 		var alarm <-chan time.Time
-		if t.pass(ctx, cursor.Snapshot()) {
+		if t.pass(ctx, cursor.Snapshot(), slots) {
 			alarm = time.After(interval)
 		}
 		for due := false; !due; {
@@ -119,24 +118,53 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
+// slotsOf returns all that is backed up.
+func slotsOf(s *store.Snapshot) []backups.Slot {
+	if len(backups.Targets(s)) == 0 {
+		return nil
+	}
+	return backups.Take(s).Slots()
+}
+
+// bySeries indexes slots.
+func bySeries(slots []backups.Slot) map[backups.Series]backups.Slot {
+	index := map[backups.Series]backups.Slot{}
+	for _, slot := range slots {
+		index[slot.Series()] = slot
+	}
+	return index
+}
+
 // tidy ends what an interrupted backup has left in the state, and forgets the slots that are gone.
-func (t *term) tidy(ctx context.Context, s *store.Snapshot) error {
+func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot) error {
 	var changes []func(*store.Tx) error
 	for _, slot := range backups.Holders(s) { // the slot's status may be gone
-		if !t.running(slot) {
+		if !t.running(backups.OwnSeries(slot)) {
 			changes = append(changes, func(tx *store.Tx) error { return backups.Resume(tx, t.cfg.Random, slot) })
 		}
 	}
+	current := bySeries(slots)
 	for _, status := range backups.List(s) {
-		slot := status.GetSlot()
+		series := backups.SeriesOf(status)
+		_, isBackedUp := current[series]
+		// update reports whether it has changed a status. It is applied to the newest one, which may have a user's request.
+		update := func(s *store.Snapshot, stored *skepv1.BackupStatus) bool {
+			isRequestNew := stored.GetBackupsRequested() != status.GetBackupsRequested()
+			isIdle := backups.Idle(stored, isBackedUp || isRequestNew)
+			return backups.MarkRemoved(s, stored, t.cfg.Clock()) || isIdle
+		}
 		switch {
-		case t.running(slot):
-		case transfers.Record(s, slot) == nil:
-			changes = append(changes, func(tx *store.Tx) error { return backups.Remove(tx, slot) })
-		case backups.Idle(status, backups.Labeled(volumes.Service(s, slot))):
+		case t.running(series):
+		case !isBackedUp && backups.IsForgotten(s, status):
 			changes = append(changes, func(tx *store.Tx) error {
-				labeled := backups.Labeled(volumes.Service(tx.Snapshot(), slot))
-				return t.edit(tx, slot, func(status *skepv1.BackupStatus) { backups.Idle(status, labeled) })
+				if !proto.Equal(series.Status(tx.Snapshot()), status) { // a user has asked for a backup meanwhile
+					return nil
+				}
+				return backups.Remove(tx, series)
+			})
+		case update(s, proto.CloneOf(status)):
+			changes = append(changes, func(tx *store.Tx) error {
+				return t.edit(tx, series, func(stored *skepv1.BackupStatus) { update(tx.Snapshot(), stored) })
 			})
 		}
 	}
@@ -148,45 +176,35 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot) error {
 	return nil
 }
 
-func jobKey(slot volumes.Slot) string { return strings.ToLower(volumes.SlotName(slot)) }
-
-func (t *term) running(slot volumes.Slot) bool {
-	_, ok := t.jobs[jobKey(slot)]
+func (t *term) running(series backups.Series) bool {
+	_, ok := t.jobs[series.Path()]
 	return ok
 }
 
 // pass starts what is due, and cancels the jobs that a transfer displaces, whose node is away, or that are obsolete.
 // It reports whether the swarm has anything to back up.
-func (t *term) pass(ctx context.Context, s *store.Snapshot) (used bool) {
+func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot) (used bool) {
 	if !s.Allows(feature.LevelStorage) {
 		return false
 	}
-	all, owners, clock := transfers.List(s), teams.Of(s), t.cfg.Clock()
-	blocked := func(slot volumes.Slot, nodeID string) bool {
-		last := transfers.Last(all, slot)
-		return last != nil && !transfers.Ended(last) || s.Node(nodeID).GetStatus().GetState() != api.NodeStatus_READY
-	}
+	all, owners, clock, current := transfers.List(s), teams.Of(s), t.cfg.Clock(), bySeries(slots)
 	for _, j := range t.jobs {
-		if j.slot.Record != nil && (blocked(j.slot.Record, j.queue.NodeID) || j.obsolete(s)) {
+		if j.slot.Record != nil && (j.slot.IsDisplaced(s, all) || j.obsolete(current[j.slot.Series()])) {
 			j.cancel()
 		}
 	}
-	var due []backups.Slot
-	for _, service := range s.ServicesWithLabel(volumespec.BackupLabel) {
-		used = used || backups.Labeled(service)
-		due = append(due, backups.Slots(s, service)...)
-	}
-	due = slices.DeleteFunc(due, func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })
+	used = slices.ContainsFunc(s.ServicesWithLabel(volumespec.BackupLabel), backups.Labeled)
+	due := slices.DeleteFunc(slices.Clone(slots), func(slot backups.Slot) bool { return slot.Due(clock) == backups.Nothing })
 	slices.SortStableFunc(due, func(a, b backups.Slot) int { // so that a frequent backup does not starve the others of its node
 		return a.Status.GetLast().GetStartedAt().AsTime().Compare(b.Status.GetLast().GetStartedAt().AsTime())
 	})
 	for _, slot := range due {
-		key, queue := jobKey(slot.Record), slot.Queue(owners, slot.Due(clock))
+		key, queue := slot.Series().Path(), slot.Queue(owners, slot.Due(clock))
 		switch {
-		case t.running(slot.Record):
+		case t.running(slot.Series()):
 		case slot.Due(clock) == backups.Enroll:
 			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.enroll(ctx, slot) })
-		case t.hasRoom(queue) && !blocked(slot.Record, queue.NodeID):
+		case t.hasRoom(queue) && !slot.IsDisplaced(s, all):
 			t.start(ctx, key, job{slot: slot, queue: queue}, func(ctx context.Context) error {
 				if slot.Due(clock) == backups.Check {
 					return t.check(ctx, slot)

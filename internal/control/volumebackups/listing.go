@@ -60,7 +60,7 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 	}
 	if err == nil {
 		l.Target = target.GetName()
-		l.repo, err = repository(s, target, backups.PathOf(l.GetSlot()))
+		l.repo, err = repository(s, target, backups.OwnSeries(l.GetSlot()).Path())
 	}
 	if err == nil {
 		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/backups"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // collector reads the metrics from the state, with the same result on every manager.
@@ -36,12 +35,14 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(to chan<- prometheus.Metric) {
-	s := c.state.View()
-	for _, status := range backups.List(s) {
-		service := volumes.Service(s, status.GetSlot())
-		if !backups.Labeled(service) || volumes.Surplus(s, status.GetSlot()) { // an alert on its age would never end
+	seen := map[backups.Series]bool{}
+	for _, slot := range slotsOf(c.state.View()) { // those of labels come first
+		status, name := slot.Status, backups.OwnSeries(slot.Record)
+		hasNoBackups := status == nil || slot.Surplus || backups.StoredNothing(status.GetLast()) // an alert on its age would never end
+		if hasNoBackups || seen[name] {
 			continue
 		}
+		seen[name] = true
 		for desc, value := range map[*prometheus.Desc]float64{
 			c.backup: float64(status.GetGood().GetStartedAt().GetSeconds()), c.test: float64(status.GetGoodTest().GetStartedAt().GetSeconds()),
 			c.size: float64(status.GetGood().GetBytes()),

@@ -9,114 +9,11 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/restores"
-	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
-
-// RequestBackup implements skepv1.VolumeBackupsServer.
-func (c *Controller) RequestBackup(ctx context.Context, req *skepv1.RequestBackupRequest) (*skepv1.BackupStatus, error) {
-	if _, err := c.cfg.Mover.Read(ctx); err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	var status *skepv1.BackupStatus
-	err := c.users.Update(ctx, func(tx *store.Tx) error {
-		slot, err := backedUp(tx.Snapshot(), req.GetName())
-		if err != nil {
-			return err
-		}
-		status = slot.Enrolled(c.cfg.Clock())
-		switch {
-		case !req.GetTest():
-			status.BackupsRequested++
-			status.AcceptSize = status.GetAcceptSize() || req.GetAcceptSize()
-		case status.GetGood() == nil:
-			return model.Errorf(model.Precondition, "%s has no backup to test yet: make one with `skep volume backup %[1]s`",
-				volumes.SlotName(slot.Record))
-		default:
-			status.TestsRequested++
-		}
-		return backups.Put(tx, c.cfg.Random, status)
-	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return status, nil
-}
-
-// CancelBackup implements skepv1.VolumeBackupsServer. The leader ends a job when its attempt has a result.
-func (c *Controller) CancelBackup(ctx context.Context, req *skepv1.CancelBackupRequest) (*skepv1.CancelBackupResponse, error) {
-	var resp *skepv1.CancelBackupResponse
-	err := c.users.Update(ctx, func(tx *store.Tx) error {
-		record, err := volumes.Resolve(tx.Snapshot(), req.GetName())
-		if err != nil {
-			return err
-		}
-		status := backups.Status(tx.Snapshot(), record)
-		work := backups.Cancel(status, model.CallerName(cmp.Or(wire.PrincipalOf(ctx).GetWho(), "a user")), c.cfg.Clock())
-		if work == backups.Nothing {
-			return model.Errorf(model.NotFound, "no backup or restore test of %s is in progress", volumes.SlotName(record))
-		}
-		resp = &skepv1.CancelBackupResponse{Slot: volumes.SlotOf(record), Test: work == backups.Test}
-		return backups.Put(tx, c.cfg.Random, status)
-	})
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	return resp, nil
-}
-
-// backedUp returns the slot that a user has named, if it can be backed up now.
-func backedUp(s *store.Snapshot, name string) (none backups.Slot, _ error) {
-	record, err := volumes.Resolve(s, name)
-	if err != nil {
-		return none, err
-	}
-	for _, slot := range backups.Slots(s, volumes.Service(s, record)) {
-		if slot.Record.GetSlot() != record.GetSlot() {
-			continue
-		}
-		n := s.Node(record.GetCurrent().GetNodeId())
-		if n == nil {
-			return none, model.Errorf(model.Precondition, "the data of %s is on node %s, which %s", volumes.SlotName(record),
-				record.GetCurrent().GetHostname(), volumes.Absence(s, record.GetCurrent()))
-		}
-		return slot, model.Wrap(model.Precondition, cmp.Or(slot.Err, transfers.CheckNode(n)), "back up "+volumes.SlotName(record))
-	}
-	if gaps := backups.Gaps(s, volumes.Service(s, record).GetSpec()); len(gaps) > 0 {
-		return none, model.Errorf(model.Precondition, "%s", gaps[0])
-	}
-	return none, model.Errorf(model.Precondition, "%s is not backed up: service %s needs a local volume, and a label such as %s=\"0 3 * * *\"",
-		volumes.SlotName(record), record.GetService(), volumespec.BackupLabel)
-}
-
-// ListBackupStatus implements skepv1.VolumeBackupsServer.
-func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupStatusRequest) (*skepv1.ListBackupStatusResponse, error) {
-	s, err := c.users.Read(ctx)
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	list := backups.List(s)
-	if slices.ContainsFunc(list, busy) {
-		for _, status := range list {
-			for _, slot := range backups.Slots(s, volumes.Service(s, status.GetSlot())) {
-				if slot.Record.GetSlot() == status.GetSlot().GetSlot() {
-					status.Waiting, _ = slot.Waiting(s, c.cfg.Clock())
-				}
-			}
-		}
-	}
-	return &skepv1.ListBackupStatusResponse{Slots: list}, nil
-}
-
-// busy reports whether a backup or test runs, or a user has asked for one.
-func busy(status *skepv1.BackupStatus) bool {
-	work, _ := backups.Outstanding(status)
-	return work != backups.Nothing
-}
 
 // ListVolumeBackups implements skepv1.VolumeBackupsServer.
 func (c *Controller) ListVolumeBackups(ctx context.Context, req *skepv1.BackupSelector) (*skepv1.ListVolumeBackupsResponse, error) {

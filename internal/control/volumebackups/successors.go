@@ -34,7 +34,7 @@ func (c *Controller) markSuperseded(ctx context.Context, former *skepv1.BackupSt
 		return err
 	}
 	tags := []string{backups.SuccessorTag + "=" + successor, backups.SupersedesTag + "=" + former.GetGood().GetSnapshot()}
-	return c.withRepository(ctx, target, backups.PathOf(former.GetSlot()), func(repo *restic.Repository) error {
+	return c.withRepository(ctx, target, backups.SeriesOf(former).Path(), func(repo *restic.Repository) error {
 		all, err := repo.Snapshots(ctx)
 		marked := slices.ContainsFunc(all, func(s restic.Snapshot) bool {
 			return slices.Contains(s.Tags, tags[0]) && slices.Contains(s.Tags, tags[1])

@@ -39,7 +39,7 @@ func Repository(s *store.Snapshot, of *skepv1.BackupLocator) (*skepv1.BackupRepo
 	if err != nil {
 		return nil, err
 	}
-	return repository(s, target, backups.PathOf(of.GetSlot()))
+	return repository(s, target, backups.SeriesOf(of).Path())
 }
 
 func repository(s *store.Snapshot, target *skepv1.BackupTarget, path string) (*skepv1.BackupRepository, error) {
@@ -67,6 +67,10 @@ func (c *Controller) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupT
 		return nil, wire.ToStatus(err)
 	}
 	target, err := normalTarget(req.GetTarget())
+	if err == nil && target.GetAll() {
+		featurelevel.Await(ctx, c.cfg.State, feature.LevelRecovery)
+		err = featurelevel.Require(c.cfg.State.View(), feature.LevelRecovery, "a backup target with --all")
+	}
 	if err == nil {
 		err = cmp.Or(featurelevel.Require(s, levelFor(target.GetLocation()), "this kind of backup target"), checkNew(s, target))
 	}
@@ -102,7 +106,7 @@ func normalTarget(given *skepv1.BackupTarget) (*skepv1.BackupTarget, error) {
 	}
 	return &skepv1.BackupTarget{
 		Name: strings.ToLower(given.GetName()), Location: location, Secret: given.GetSecret(), RecoveryKey: identity.String(),
-		Swarm: given.GetSwarm(),
+		Swarm: given.GetSwarm() || given.GetAll(), All: given.GetAll(),
 	}, nil
 }
 
@@ -128,6 +132,9 @@ func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 	old, _ := backups.Target(s, target.GetName()) // nil if there is none
 	if old != nil && (old.GetLocation() != target.GetLocation() || old.GetRecoveryKey() != target.GetRecoveryKey()) {
 		return model.Errorf(model.Exists, "backup target %s exists, with another location or recovery key: choose another name", target.GetName())
+	}
+	if all := backups.AllTarget(s); target.GetAll() && all != nil && all.GetName() != target.GetName() {
+		return model.Errorf(model.Exists, "backup target %s has --all, and only one can: add that again without the flag, or remove it", all.GetName())
 	}
 	return nil
 }
@@ -256,7 +263,7 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 		}
 		for _, status := range backups.List(s) {
 			if status.GetTarget() == target.GetName() {
-				err = cmp.Or(err, backups.Remove(tx, status.GetSlot()))
+				err = cmp.Or(err, backups.Remove(tx, backups.SeriesOf(status)))
 			}
 		}
 		return cmp.Or(err, backups.RemoveTarget(tx, target))

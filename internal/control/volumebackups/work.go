@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
+	"maps"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -25,15 +25,15 @@ import (
 
 func (c *Controller) enroll(ctx context.Context, slot backups.Slot) error {
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		slot.Status = backups.Status(tx.Snapshot(), slot.Record) // a user's request may have changed it
+		slot.Status = slot.Series().Status(tx.Snapshot()) // a user's request may have changed it
 		return backups.Put(tx, c.cfg.Random, slot.Enrolled(c.cfg.Clock()))
 	})
 	return err
 }
 
-// edit changes the status of a slot, if it has one.
-func (c *Controller) edit(tx *store.Tx, slot volumes.Slot, change func(*skepv1.BackupStatus)) error {
-	status := backups.Status(tx.Snapshot(), slot)
+// edit changes the status of a series, if it has one.
+func (c *Controller) edit(tx *store.Tx, series backups.Series, change func(*skepv1.BackupStatus)) error {
+	status := series.Status(tx.Snapshot())
 	if status == nil {
 		return nil
 	}
@@ -42,15 +42,18 @@ func (c *Controller) edit(tx *store.Tx, slot volumes.Slot, change func(*skepv1.B
 }
 
 // finish is edit, and lets the tasks start that the slot's backup has stopped.
-func (c *Controller) finish(tx *store.Tx, slot volumes.Slot, change func(*skepv1.BackupStatus)) error {
-	return cmp.Or(backups.Resume(tx, c.cfg.Random, slot), c.edit(tx, slot, change))
+func (c *Controller) finish(tx *store.Tx, series backups.Series, change func(*skepv1.BackupStatus)) error {
+	if series.All { // it stops none
+		return c.edit(tx, series, change)
+	}
+	return cmp.Or(backups.Resume(tx, c.cfg.Random, series), c.edit(tx, series, change))
 }
 
 // work makes a backup or a test, and records its result unless it was interrupted.
 func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.Work) error {
 	result := &skepv1.BackupResult{StartedAt: timestamppb.New(c.cfg.Clock())}
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		return c.edit(tx, slot.Record, func(status *skepv1.BackupStatus) {
+		return c.edit(tx, slot.Series(), func(status *skepv1.BackupStatus) {
 			if work == backups.Backup {
 				status.RunningSince = result.GetStartedAt()
 			} else {
@@ -67,7 +70,9 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 		if reply, err = c.backUp(ctx, slot); err == nil {
 			suspect = suspect && !reply.GetRepaired()
 			err = c.judge(ctx, slot, reply, result)
-			c.markPredecessors(ctx, slot.Record)
+			if !slot.All { // a recovery takes the newest backup of each place, whichever series has it
+				c.markPredecessors(ctx, slot.Record)
+			}
 		}
 	} else {
 		err = c.test(ctx, slot, result)
@@ -87,7 +92,7 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 		log.Info("backup or restore test succeeded", slog.String("snapshot", result.GetSnapshot()))
 	}
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		return c.finish(tx, slot.Record, func(status *skepv1.BackupStatus) {
+		return c.finish(tx, slot.Series(), func(status *skepv1.BackupStatus) {
 			if status.GetTarget() == slot.Target.GetName() && attempts(status) == attempts(slot.Status) {
 				status.Suspect = suspect
 				backups.Finish(status, slot.Status, work, result)
@@ -104,27 +109,33 @@ func attempts(status *skepv1.BackupStatus) uint64 {
 
 // order returns the call for a backup or a test.
 func order(s *store.Snapshot, slot backups.Slot, action skepv1.VolumeCall_Action) (*skepv1.VolumeCall, error) {
-	repo, err := repository(s, slot.Target, backups.PathOf(slot.Record))
+	repo, err := repository(s, slot.Target, slot.Series().Path())
 	if err = cmp.Or(checkNode(s.Node(slot.Record.GetCurrent().GetNodeId()), repo), err); err != nil {
 		return nil, err
 	}
 	o := &skepv1.BackupOrder{
-		Slot: volumes.SlotOf(slot.Record), Labels: backups.Labels(slot.Service.GetSpec().GetAnnotations().GetLabels()),
+		Slot: volumes.SlotOf(slot.Record), Labels: maps.Clone(slot.Labels), All: slot.All, Name: slot.Name(),
+		Volumes: orderedVolumes(slot), Places: slot.Places, PauseLimitMillis: uint64(slot.PauseLimit.Milliseconds()),
 		AcceptSize: slot.Status.GetAcceptSize(), Tested: slot.Status.GetGoodTest().GetSnapshot(),
 		Swarm: s.Cluster().GetId(), Last: slot.Status.GetGood().GetSnapshot(), Repair: slot.Status.GetSuspect(),
 		PrimarySlot: volumes.Primary(s, slot.Record.GetService()), ReportOutput: true,
 	}
-	for _, v := range backups.Volumes(slot) {
-		o.Volumes = append(o.Volumes, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
-	}
-	if slot.Config.Mode == backups.Dump && volumes.ScaledDown(s, slot.Record) { // its files are consistent, and no container can dump them
+	hasNoContainer := len(slot.Volumes) > 0 && volumes.ScaledDown(s, slot.Record)
+	if slot.Config.Mode == backups.Dump && hasNoContainer { // its files are consistent
 		delete(o.GetLabels(), volumespec.BackupDumpLabel)
 		delete(o.GetLabels(), backups.ModeLabel)
 	}
 	return &skepv1.VolumeCall{Action: action, Repository: repo, Backup: o}, nil
 }
 
-// backUp has the node make a backup, and returns its last reply, which has the backup.
+func orderedVolumes(slot backups.Slot) (list []*skepv1.TransferredVolume) {
+	for _, v := range slot.Volumes {
+		list = append(list, &skepv1.TransferredVolume{Name: v.GetName(), OldId: v.GetId()})
+	}
+	return list
+}
+
+// backUp has the node make a backup, and returns its last reply, which has the backup unless every place was left out.
 func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.VolumeReply, error) {
 	call, err := order(c.cfg.State.View(), slot, skepv1.VolumeCall_BACKUP)
 	if err != nil {
@@ -147,7 +158,7 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 			}
 		case reply.GetResume():
 			_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error { return backups.Resume(tx, c.cfg.Random, slot.Record) })
-		case len(reply.GetBackups()) == 1:
+		case len(reply.GetBackups()) == 1, len(reply.GetBackups()) == 0 && len(reply.GetPlaces()) > 0:
 			return reply, nil
 		default:
 			err = model.Errorf(model.Internal, "unexpected reply")
@@ -160,6 +171,13 @@ func (c *Controller) backUp(ctx context.Context, slot backups.Slot) (*skepv1.Vol
 
 // judge fills in the result of a backup that was stored. It is not good if it lacks a volume.
 func (c *Controller) judge(ctx context.Context, slot backups.Slot, reply *skepv1.VolumeReply, result *skepv1.BackupResult) error {
+	result.Places = backups.Notable(slot, reply.GetPlaces())
+	if lost := slot.Lost(result.GetPlaces()); lost != "" {
+		result.Error = "the backup is incomplete: " + lost
+	}
+	if len(reply.GetBackups()) == 0 {
+		return nil
+	}
 	made := reply.GetBackups()[0]
 	if reply.GetLastMissing() {
 		if err := c.checkWithout(ctx, slot, made.GetSnapshot()); err != nil {
@@ -168,13 +186,17 @@ func (c *Controller) judge(ctx context.Context, slot backups.Slot, reply *skepv1
 	}
 	result.Snapshot, result.Bytes, result.Warning = made.GetSnapshot(), made.GetBytes(), reply.GetWarning()
 	result.Dump, result.PausedMillis = backups.IsDump(made), reply.GetPausedMillis()
-	for _, v := range backups.Volumes(slot) { // a node's list is not bounded
-		if slices.Contains(made.GetVolumes(), v.GetName()) {
-			result.Volumes = append(result.Volumes, v.GetName())
+	for _, name := range slot.Names() { // a node's list is not bounded
+		switch {
+		case !backups.Contains(made, name):
+		case backups.IsDirectory(name):
+			result.Directories = append(result.Directories, name)
+		default:
+			result.Volumes = append(result.Volumes, name)
 		}
 	}
 	for _, gap := range backups.Gaps(c.cfg.State.View(), slot.Service.GetSpec()) {
-		if gap.Slot.GetSlot() == slot.Record.GetSlot() {
+		if !slot.All && gap.Slot.GetSlot() == slot.Record.GetSlot() {
 			result.Error = fmt.Sprintf("backup %.8s is incomplete: %s", made.GetSnapshot(), gap)
 		}
 	}

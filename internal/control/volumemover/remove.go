@@ -96,9 +96,10 @@ func (m *Mover) planRemoval(ctx context.Context, name, node string) (*removal, e
 	if len(r.GetCopies())+len(r.recorded)+len(r.retained)+len(consumers)+len(standbys) == 0 {
 		return nil, model.Errorf(model.NotFound, "no reachable node has a volume named %s: `skep volume ls` lists the volumes", name)
 	}
-	for _, slot := range consumers {
-		if backups.Status(s, slot).GetGood() != nil {
-			r.BackedUp = append(r.BackedUp, volumes.SlotName(slot))
+	for _, status := range backups.List(s) {
+		isOwn := slices.ContainsFunc(consumers, func(slot *skepv1.Slot) bool { return backups.OwnSeries(slot) == backups.SeriesOf(status) })
+		if status.GetGood() != nil && (isOwn || backups.Contains(status.GetGood(), name)) {
+			r.BackedUp = append(r.BackedUp, volumes.SlotName(status.GetSlot()))
 		}
 	}
 	return r, nil

@@ -25,7 +25,7 @@ func Written(volumes []*skepv1.AnonymousVolume) []*skepv1.AnonymousVolume {
 		if sum := sums[v.GetPath()]; v.GetFiles() > 0 {
 			sums[v.GetPath()] = &skepv1.AnonymousVolume{
 				Path: v.GetPath(), Files: sum.GetFiles() + v.GetFiles(), Bytes: sum.GetBytes() + v.GetBytes(),
-				Partial: sum.GetPartial() || v.GetPartial(),
+				Partial: sum.GetPartial() || v.GetPartial(), EmptyVolumes: v.GetEmptyVolumes(),
 			}
 		}
 	}

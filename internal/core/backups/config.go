@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/cron"
@@ -35,7 +36,15 @@ const (
 	Dump  Mode = "dump"
 )
 
-const defaultKeep = "7d,4w,6m"
+const (
+	defaultKeep = "7d,4w,6m"
+	// defaultSchedule applies with --all, unless a label has another.
+	defaultSchedule = "0 3 * * *"
+	// DefaultPauseLimit bounds the pause of a backup that no label has asked for.
+	DefaultPauseLimit = 30 * time.Second
+	// SizeLimit is the size in bytes up to which a place is stored that no label has asked for.
+	SizeLimit = 50 << 30
+)
 
 // Config is what the labels of a service say about its backups.
 type Config struct {
@@ -98,7 +107,11 @@ func CheckLabel(key, value string) error { return new(Config).set(key, value, ""
 func (c *Config) set(key, value, zone string) (err error) {
 	switch key {
 	case volumespec.BackupLabel:
-		c.Schedule, err = cron.Parse(value, zone)
+		if value != volumespec.BackupOff {
+			c.Schedule, err = cron.Parse(value, zone)
+		}
+	case IncludeLabel, ExcludeLabel:
+		_, err = parsePaths(value)
 	case ZoneLabel:
 		_, err = cron.Zone(value)
 	case TargetLabel:

@@ -26,23 +26,35 @@ type Gap struct {
 	Engine bool
 }
 
-// String describes the gap, and how to close it.
-func (g Gap) String() string {
+// explain returns the cause of the gap, and how to close it.
+func (g Gap) explain() (reason, remedy string) {
 	if g.Engine {
-		return fmt.Sprintf("volume %s of %s is not backed up, because node %s runs Docker Engine: run the service on a Skep node",
-			strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), g.Node)
+		return "node " + g.Node + " runs Docker Engine", "run the service on a Skep node"
 	}
-	return fmt.Sprintf("volume %s of %s is not backed up, because it was created on node %s with a driver or driver options: "+
-		"use a plain volume, or declare the driver and its options in the mount to leave it out",
-		strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), g.Node)
+	return "it was created on node " + g.Node + " with a driver or driver options",
+		"use a plain volume, or declare the driver and its options in the mount to leave it out"
 }
 
-// Gaps returns the gaps of a service with a spec, by slot. Only its node knows that a volume has driver options: it
-// shows when a task has started on a volume that the slot's record lacks.
+// String describes the gap, and how to close it.
+func (g Gap) String() string {
+	reason, remedy := g.explain()
+	return fmt.Sprintf("volume %s of %s is not backed up, because %s: %s", strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), reason, remedy)
+}
+
+// Gaps returns the gaps in the backups that the labels of a spec configure, by slot.
 func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
-	name, labels := spec.GetAnnotations().GetName(), spec.GetAnnotations().GetLabels()
-	id := s.IDByName(model.Services, name)
-	if labels[volumespec.BackupLabel] == "" || id == "" {
+	if !HasOwn(s, &api.Service{Spec: spec}) {
+		return nil
+	}
+	return gaps(s, spec)
+}
+
+// gaps returns the gaps that backups of a spec would have. Only its node knows that a volume has driver options: it
+// shows when a task has started on a volume that the slot's record lacks.
+func gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
+	name, c := spec.GetAnnotations().GetName(), selectionOf(spec, nil)
+	id, labels := s.IDByName(model.Services, name), c.labels
+	if id == "" || !volumes.Tracked(spec) {
 		return nil
 	}
 	var gaps []Gap
@@ -58,7 +70,7 @@ func Gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 			continue // it was released or moved since, or its files are not what is stored
 		}
 		missing := slices.DeleteFunc(localSources(spec.GetTask()), func(source string) bool {
-			return !slices.Contains(localSources(task.GetSpec()), source) ||
+			return c.excludes(source) || !slices.Contains(localSources(task.GetSpec()), source) ||
 				slices.ContainsFunc(recorded, func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
 		})
 		if len(missing) > 0 {
@@ -101,49 +113,23 @@ func sources(spec *api.TaskSpec, match func(*api.Mount) bool) []string {
 
 func localSources(spec *api.TaskSpec) []string { return sources(spec, volumespec.IsLocalVolume) }
 
-// LeftOut describes the writable volumes that a spec excludes from its backups by declaring a driver; "" if there are
-// none.
-func LeftOut(spec *api.ServiceSpec) string {
-	labels := spec.GetAnnotations().GetLabels()
-	list := sources(spec.GetTask(), func(m *api.Mount) bool {
-		return m.GetType() != api.Mount_BIND && volumespec.PersistsWrites(m) && !volumespec.IsLocalVolume(m)
-	})
-	if len(list) == 0 || labels[volumespec.BackupLabel] == "" || labels[volumespec.BackupDumpLabel] != "" {
-		return ""
-	}
-	return fmt.Sprintf("the backups of service %s leave out volume %s: cluster volumes and volumes with a driver or driver options "+
-		"need the backups of their own storage", spec.GetAnnotations().GetName(), strings.Join(list, ", "))
-}
-
-// Warnings returns what is known at deployment about the volumes of a spec that will not be backed up.
-func Warnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
-	var list []string
-	if text := LeftOut(spec); text != "" {
-		list = append(list, text)
-	}
-	if gaps := Gaps(s, spec); len(gaps) > 0 {
-		list = append(list, gaps[0].String())
-	}
-	return list
-}
-
-// Awaiting returns the volumes that a slot's service has begun to mount since its last good backup of files.
+// Awaiting returns the places that have joined a series since its last good backup of files.
 func (s Slot) Awaiting() []string {
-	var names []string
-	stored := s.Status.GetGood().GetVolumes()
-	for _, v := range Volumes(s) {
-		if len(stored) > 0 && !slices.Contains(stored, v.GetName()) {
-			names = append(names, v.GetName())
-		}
+	good := s.Status.GetGood()
+	if len(good.GetVolumes())+len(good.GetDirectories()) == 0 {
+		return nil
 	}
-	return names
+	return slices.DeleteFunc(s.Names(), func(name string) bool {
+		return Contains(good, name) || slices.ContainsFunc(s.Status.GetLast().GetPlaces(), func(r *skepv1.PlaceReport) bool { return r.GetName() == name })
+	})
 }
 
 // Unrecorded returns the sources of the volumes that a slot's service mounts, and that backups of files lack because no
 // task has started on them beside the slot's other volumes.
 func (s Slot) Unrecorded() []string {
+	c := selectionOf(s.Service.GetSpec(), nil)
 	return slices.DeleteFunc(localSources(s.Service.GetSpec().GetTask()), func(source string) bool {
-		return s.Config.Mode == Dump || slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
+		return s.All || s.Config.Mode == Dump || c.excludes(source) || slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
 	})
 }
 

@@ -50,7 +50,7 @@ const (
 func (s Slot) Enrolled(clock time.Time) *skepv1.BackupStatus {
 	status := model.Clone(s.Status)
 	if s.Status.GetTarget() != s.Target.GetName() {
-		status = &skepv1.BackupStatus{Slot: volumes.SlotOf(s.Record), Target: s.Target.GetName(), Since: timestamppb.New(clock)}
+		status = &skepv1.BackupStatus{Slot: volumes.SlotOf(s.Record), All: s.All, Target: s.Target.GetName(), Since: timestamppb.New(clock)}
 	} else {
 		status.ScheduleSince = s.scheduleSince(clock)
 	}
@@ -137,7 +137,7 @@ func (s Slot) NextBackup(clock time.Time) time.Time {
 	switch failed := last.GetError() != "" && last.GetSnapshot() == ""; { // a retry would not add a volume that a backup lacks
 	case failed && retryAt(last, clock).Before(next):
 		return retryAt(last, clock)
-	case last.GetError() == "" && s.Status.GetGood() == nil && s.Status.GetMissing() != nil:
+	case last.GetError() == "" && !StoredNothing(last) && s.Status.GetGood() == nil && s.Status.GetMissing() != nil:
 		return clock
 	}
 	return next
@@ -185,7 +185,11 @@ func (s Slot) LateSince(clock time.Time) time.Time {
 	if s.Err != nil || s.Status == nil {
 		return time.Time{}
 	}
-	due, limit := s.after(cmp.Or(s.Status.GetGood().GetStartedAt(), s.Status.GetSince()), clock), lateAfter
+	last := s.Status.GetGood()
+	if StoredNothing(s.Status.GetLast()) {
+		last = s.Status.GetLast()
+	}
+	due, limit := s.after(cmp.Or(last.GetStartedAt(), s.Status.GetSince()), clock), lateAfter
 	if s.Status.GetRunningSince() != nil {
 		limit = hungAfter
 	}
@@ -193,6 +197,11 @@ func (s Slot) LateSince(clock time.Time) time.Time {
 		return time.Time{}
 	}
 	return due
+}
+
+// StoredNothing reports whether an attempt has made no backup because it has left out every place. The inventory says why.
+func StoredNothing(r *skepv1.BackupResult) bool {
+	return r.GetError() == "" && r.GetSnapshot() == "" && len(r.GetPlaces()) > 0
 }
 
 // FailingSince returns since when backups have failed: the start of the last attempt, or for a series of failures the
@@ -242,7 +251,7 @@ func Finish(status, began *skepv1.BackupStatus, work Work, r *skepv1.BackupResul
 		status.AcceptSize = status.GetAcceptSize() && !began.GetAcceptSize()
 	}
 	requested := r.GetRequests() > (*last).GetRequests()
-	if *last = Follow(*last, r); r.GetError() != "" {
+	if *last = Follow(*last, r); r.GetError() != "" || StoredNothing(r) {
 		return
 	}
 	*good, status.LastCheck = r, nil
@@ -281,11 +290,11 @@ func Checked(status, began *skepv1.BackupStatus, list []*skepv1.VolumeBackup, r 
 
 // Idle ends what a status has in progress, for a slot without a job. It withdraws the requests of a slot that is no longer
 // backed up, and reports whether it has changed anything.
-func Idle(status *skepv1.BackupStatus, labeled bool) bool {
+func Idle(status *skepv1.BackupStatus, isBackedUp bool) bool {
 	changed := status.GetRunningSince() != nil || status.GetTestingSince() != nil
 	status.RunningSince, status.TestingSince = nil, nil
 	backups, tests := status.GetLast().GetRequests(), status.GetLastTest().GetRequests()
-	if !labeled && (status.GetBackupsRequested() > backups || status.GetTestsRequested() > tests) {
+	if !isBackedUp && (status.GetBackupsRequested() > backups || status.GetTestsRequested() > tests) {
 		status.BackupsRequested, status.TestsRequested, status.AcceptSize, changed = backups, tests, false, true
 	}
 	return changed

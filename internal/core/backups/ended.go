@@ -18,7 +18,7 @@ import (
 // EndWarnings warns of a change of a spec that ends its backups. old is nil for a new service.
 func EndWarnings(old, spec *api.ServiceSpec) []string {
 	schedule := old.GetAnnotations().GetLabels()[volumespec.BackupLabel]
-	if schedule == "" || spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "" {
+	if !volumespec.HasBackupSchedule(old.GetAnnotations()) || spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "" {
 		return nil
 	}
 	return []string{fmt.Sprintf("service %s loses the label %s=%q, which ends its backups: to keep them, deploy it with that label",
@@ -36,8 +36,12 @@ type Ended struct {
 
 // EndedSchedules returns the schedules that have ended, until a user accepts that.
 func EndedSchedules(s *store.Snapshot) (list []Ended) {
+	if AllTarget(s) != nil { // it continues them
+		return nil
+	}
 	statuses := slices.DeleteFunc(List(s), func(status *skepv1.BackupStatus) bool {
-		return status.GetSchedule() == "" || Labeled(volumes.Service(s, status.GetSlot()))
+		label := volumes.Service(s, status.GetSlot()).GetSpec().GetAnnotations().GetLabels()[volumespec.BackupLabel]
+		return status.GetSchedule() == "" || label != ""
 	})
 	if len(statuses) == 0 {
 		return nil

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -66,7 +67,7 @@ func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, sinc
 		}
 		other := Slot{Record: volumes.Find(state, status.GetSlot().GetService(), status.GetSlot().GetSlot())}
 		name := volumes.SlotName(status.GetSlot())
-		if name == volumes.SlotName(s.Record) || other.Queue(owners, work) == s.Queue(owners, due) {
+		if SeriesOf(status) == s.Series() || other.Queue(owners, work) == s.Queue(owners, due) {
 			return fmt.Sprintf("the %s of %s waits for the %s of %s on node %s, which `skep volume cancel %[4]s` ends",
 				due.Noun(), volumes.SlotName(s.Record), work.Noun(), name, s.Record.GetCurrent().GetHostname()), began.AsTime()
 		}
@@ -103,4 +104,24 @@ func Cancel(status *skepv1.BackupStatus, who string, clock time.Time) Work {
 	}
 	Finish(status, status, work, result)
 	return work
+}
+
+// ResultOf returns the result of the first backup or test that began after a request, or else nil and what that waits for.
+// asked is the status with the request counted.
+func ResultOf(list []*skepv1.BackupStatus, asked *skepv1.BackupStatus, test bool) (_ *skepv1.BackupResult, waiting string) {
+	requests, last := (*skepv1.BackupStatus).GetBackupsRequested, (*skepv1.BackupStatus).GetLast
+	if test {
+		requests, last = (*skepv1.BackupStatus).GetTestsRequested, (*skepv1.BackupStatus).GetLastTest
+	}
+	i := slices.IndexFunc(list, func(s *skepv1.BackupStatus) bool {
+		return SeriesOf(s) == SeriesOf(asked) && s.GetTarget() == asked.GetTarget()
+	})
+	switch {
+	case i < 0 || requests(list[i]) < requests(asked):
+		return &skepv1.BackupResult{Error: "its service was removed, or is no longer backed up to that target"}, ""
+	case last(list[i]).GetRequests() < requests(asked):
+		return nil, list[i].GetWaiting()
+	default:
+		return last(list[i]), ""
+	}
 }

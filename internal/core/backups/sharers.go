@@ -20,14 +20,30 @@ func sharers(all []*skepv1.SlotVolumes, record *skepv1.SlotVolumes) []*skepv1.Sl
 	})
 }
 
-// LastKnown returns the status with the last good backup of a slot's data: its own, or else the newest of a slot that has
-// used the same volume, such as its service under a former name. It is nil if the state knows no backup.
+// statusesOf returns the status of each series that is named after a slot, and that has a good backup.
+func statusesOf(s *store.Snapshot, slot volumes.Slot) []*skepv1.BackupStatus {
+	list := []*skepv1.BackupStatus{Status(s, slot), Series{slot.GetService(), slot.GetSlot(), true}.Status(s)}
+	return slices.DeleteFunc(list, func(status *skepv1.BackupStatus) bool { return status.GetGood() == nil })
+}
+
+// LastKnown returns the status with the last good backup of a slot's data: that of its labels, or else the newest that has
+// one of its volumes, such as one of --all, or of its service under a former name. It is nil if the state knows no backup.
 func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.BackupStatus) {
-	if own := Status(s, record); own.GetGood() != nil {
+	own := Status(s, record)
+	if own.GetGood() != nil && (AllTarget(s) == nil || HasOwn(s, volumes.Service(s, record))) {
 		return own
 	}
+	var candidates []*skepv1.BackupStatus
 	for _, other := range sharers(volumes.List(s, ""), record) {
-		status := Status(s, other)
+		candidates = append(candidates, Status(s, other))
+	}
+	for _, status := range List(s) {
+		has := func(v *skepv1.LocalVolume) bool { return Contains(status.GetGood(), v.GetName()) }
+		if status.GetAll() && slices.ContainsFunc(record.GetCurrent().GetVolumes(), has) {
+			candidates = append(candidates, status)
+		}
+	}
+	for _, status := range candidates {
 		if good := status.GetGood(); good != nil && !good.GetStartedAt().AsTime().Before(last.GetGood().GetStartedAt().AsTime()) {
 			last = status
 		}

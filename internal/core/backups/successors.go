@@ -8,6 +8,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
+// SwarmTag is the tag of a snapshot that has the ID of the swarm that made it.
+const SwarmTag = "swarm"
+
 // The tags of the snapshot that points from a slot's repository to that of its successor. A new swarm knows nothing of a
 // rename, and cannot list the repositories of a target.
 const (
@@ -21,7 +24,7 @@ const (
 // has no schedule any more.
 func Predecessors(s *store.Snapshot, record *skepv1.SlotVolumes) (list []*skepv1.BackupStatus) {
 	for _, other := range sharers(volumes.List(s, ""), record) {
-		retired := !strings.EqualFold(other.GetService(), record.GetService()) && !Labeled(volumes.Service(s, other))
+		retired := !strings.EqualFold(other.GetService(), record.GetService()) && !HasOwn(s, volumes.Service(s, other))
 		if status := Status(s, other); retired && status.GetGood() != nil {
 			list = append(list, status)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
-	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // The repositories of a target, besides those of slots.
@@ -23,9 +22,6 @@ const (
 	// SwarmPath holds the swarm's own backups.
 	SwarmPath = "swarm"
 )
-
-// PathOf returns the path of a slot's repository below its target.
-func PathOf(slot volumes.Slot) string { return "volumes/" + strings.ToLower(volumes.SlotName(slot)) }
 
 // Password derives the password of the repository with a path.
 func Password(recoveryKey, path string) string {
@@ -74,11 +70,15 @@ func RemoveTarget(tx *store.Tx, t *skepv1.BackupTarget) error {
 	return tx.Remove(model.Resources, targets().Resource(tx.Snapshot(), t.GetName()).GetId())
 }
 
-// TargetOf returns the target of a slot's backups. A slot whose labels name none keeps the one that it began with.
+// TargetOf returns the target of a slot's backups. A slot whose labels name none keeps the one that it began with, and
+// begins with that of --all.
 func TargetOf(s *store.Snapshot, service *api.Service, status *skepv1.BackupStatus) (*skepv1.BackupTarget, error) {
 	name := service.GetSpec().GetAnnotations().GetLabels()[TargetLabel]
 	if t, err := Target(s, status.GetTarget()); name == "" && err == nil {
 		return t, nil
+	}
+	if all := AllTarget(s); name == "" && all != nil {
+		return all, nil
 	}
 	return Target(s, name)
 }

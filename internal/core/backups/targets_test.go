@@ -13,7 +13,7 @@ import (
 // If it changes, no existing backup can be opened.
 func TestPassword(t *testing.T) {
 	const want = "4b7b7b0c93c7fa9b1efeb0138fa5e7d104f491039126e5e49589071014996b2e"
-	if got := backups.Password("AGE-SECRET-KEY-1EXAMPLE", backups.PathOf(&skepv1.Slot{Service: "Shop_db", Slot: 1})); got != want {
+	if got := backups.Password("AGE-SECRET-KEY-1EXAMPLE", backups.OwnSeries(&skepv1.Slot{Service: "Shop_db", Slot: 1}).Path()); got != want {
 		t.Errorf("password %s, want %s", got, want)
 	}
 }

@@ -16,6 +16,8 @@ import (
 func LabelLevel(key string) Level {
 	matches := func(label string) bool { return key == label || strings.HasPrefix(key, label+".") }
 	switch {
+	case key == volumespec.BackupLabel+".include", key == volumespec.BackupLabel+".exclude":
+		return LevelRecovery
 	case key == secretenv.Label:
 		return LevelSafeguards
 	case slices.ContainsFunc([]string{

@@ -184,7 +184,12 @@ func Levels() []LevelSpec {
 			"skep.v1.ControlGitRequest.rolls_back", "skep.v1.ControlGitRequest.protect", "skep.v1.ControlGitRequest.held_commit",
 			"skep.v1.GitRecord.requester", "skep.v1.NotifyTarget.deployments", "skep.v1.NotificationItem.url",
 		}},
-		{Level: LevelRecovery, Since: "1.2.0", Kinds: []string{model.ImportedProjectKind}},
+		{Level: LevelRecovery, Since: "1.2.0", Kinds: []string{
+			model.ImportedProjectKind,
+			model.DismissedPlacesKind,
+		}, Settings: []protoreflect.FullName{
+			"skep.v1.BackupTarget.all",
+		}},
 	}
 }
 

@@ -6,11 +6,21 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/anonymous"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 // anonymousNotes names the files that services have written to anonymous volumes, unless a user has dismissed them.
 func anonymousNotes(e *evaluation) []*skepv1.Problem {
+	return slices.DeleteFunc(e.anonymousFiles(), func(p *skepv1.Problem) bool { return p.GetCode() != problemcode.AnonymousVolume })
+}
+
+// wrongPathProblems reports those of these files in whose place backups store an empty volume.
+func wrongPathProblems(e *evaluation) []*skepv1.Problem {
+	return slices.DeleteFunc(e.anonymousFiles(), func(p *skepv1.Problem) bool { return p.GetCode() != problemcode.BackupWrongPath })
+}
+
+func (e *evaluation) anonymousFiles() (list []*skepv1.Problem) {
 	byService := map[string][]*skepv1.AnonymousVolume{}
 	for n, report := range e.reports() {
 		for _, v := range report.GetAnonymousVolumes() {
@@ -19,7 +29,6 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 			}
 		}
 	}
-	var notes []*skepv1.Problem
 	for _, s := range e.services {
 		if len(byService[s.GetId()]) == 0 {
 			continue
@@ -28,13 +37,16 @@ func anonymousNotes(e *evaluation) []*skepv1.Problem {
 			if slices.Contains(anonymous.Dismissed(e.State, s.GetName()), v.GetPath()) {
 				continue
 			}
-			command := "skep volume dismiss " + s.GetName()
-			notes = append(notes, &skepv1.Problem{
-				Code: problemcode.AnonymousVolume, Kind: OfServices, Names: []string{s.GetName()}, Command: command,
-				Text: fmt.Sprintf("%s, which its next task does not get. %s; if they are temporary, run `%s`",
-					anonymous.Describe(s.GetName(), v), anonymous.Advice, command),
-			})
+			p := &skepv1.Problem{
+				Code: problemcode.AnonymousVolume, Kind: OfServices, Names: []string{s.GetName()}, Command: "skep volume dismiss " + s.GetName(),
+			}
+			text := anonymous.Describe(s.GetName(), v) + ", which its next task does not get"
+			if why := backups.WrongPath(e.State, s.record, v); why != "" {
+				p.Code, p.Severity, text = problemcode.BackupWrongPath, Soon, text+", and "+why
+			}
+			p.Text = fmt.Sprintf("%s. %s; if they are temporary, run `%s`", text, anonymous.Advice, p.GetCommand())
+			list = append(list, p)
 		}
 	}
-	return notes
+	return list
 }

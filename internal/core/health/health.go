@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/routes"
@@ -75,7 +76,8 @@ func sources() []source {
 		certificateProblems, scaleProblems,
 		reportOnly(clusterVolumeProblems),
 		transferProblems,
-		reportOnly(backupProblems, standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
+		reportOnly(backupProblems, wrongPathProblems),
+		reportOnly(standbyProblems, deploymentProblems, mixedStackProblems, gitProblems, claimProblems),
 		staleDirectoryProblems, dockerWriterProblems,
 	}
 }
@@ -101,6 +103,7 @@ func (e *evaluation) collect(list []source) (found []*skepv1.Problem) {
 func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
+		uncoveredNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, autoPruneNotes,
 		standbyManagerNotes,
 	}
@@ -120,6 +123,7 @@ type evaluation struct {
 	sites    []routes.Site
 	volumes  volumes.Survey
 	binds    []hostdirs.Finding
+	places   *backups.Inventory // see inventory
 
 	unreadyNodes []*api.Node // see unready
 

@@ -163,3 +163,13 @@ func Used(s *store.Snapshot, services []string) map[string]bool {
 	}
 	return used
 }
+
+// LastNode returns the node on which a service has last used its bind mounts. Both are "" if that is unknown.
+func LastNode(s *store.Snapshot, service string) (nodeID, hostname string) {
+	for _, u := range usesOf(s, service).GetUses() {
+		if u.GetLeftAt() == nil && u.GetNodeId() != "" {
+			return u.GetNodeId(), u.GetHostname()
+		}
+	}
+	return "", ""
+}

@@ -46,6 +46,8 @@ const (
 	AutoPruneKind = "skep.auto-prune"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
+	// DismissedPlacesKind is the kind of the resource that lists the data without a backup that status ignores.
+	DismissedPlacesKind = "skep.dismissed-places"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.
 	DismissedPathsKind = "skep.dismissed-paths"
 	// RestoredStateKind is the kind of the resource that says when the swarm's state was restored, and how old it was.

@@ -73,7 +73,7 @@ func (rs *recordSet) standsFor(r *record, slot Slot) (score int) {
 	u, spec := consumerOf(r, slot), Service(rs.s, slot).GetSpec()
 	for _, counts := range []bool{
 		u != nil && rs.isServiceWriter(u) && !rs.isRemovedSlot(u),
-		spec.GetAnnotations().GetLabels()[volumespec.BackupLabel] != "",
+		volumespec.HasBackupSchedule(spec.GetAnnotations()),
 		spec.GetReplicated() != nil,
 		rs.position(slot) <= 1,
 	} {

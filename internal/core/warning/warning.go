@@ -17,6 +17,8 @@ const (
 	VolumeBecomesCopy Code = "volume-becomes-copy"
 	// InputsDiffer is for a deployment of an imported stack that lacks one of its files, env files or profiles.
 	InputsDiffer Code = "inputs-differ"
+	// DataDiscarded is for the files in an anonymous volume of a service whose backups have an empty volume in their place.
+	DataDiscarded Code = "data-discarded"
 )
 
 // The codes of other risks to data and files.
@@ -114,7 +116,7 @@ func Filter(list []Warning, matches func(Warning) bool) []Warning {
 
 // HidesData reports whether a service may no longer see data that it has written.
 func (w Warning) HidesData() bool {
-	return w.Code == MountRemoved || w.Code == MountReplaced || w.Code == VolumeBecomesCopy || w.Code == InputsDiffer
+	return slices.Contains([]Code{MountRemoved, MountReplaced, VolumeBecomesCopy, InputsDiffer, DataDiscarded}, w.Code)
 }
 
 // IsNote reports whether the code is that of a note.

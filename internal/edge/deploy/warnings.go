@@ -54,7 +54,7 @@ func (p *Deployment) consentQuestion() string {
 	}
 	guardsProtected := p.o.AskConsent != nil || p.imported != nil
 	switch {
-	case has(warning.VolumeBecomesCopy), p.hidesProtected && guardsProtected:
+	case has(warning.VolumeBecomesCopy), has(warning.DataDiscarded), p.hidesProtected && guardsProtected:
 		return "Tasks will no longer see what they have written there. Deploy?"
 	case has(warning.InputsDiffer), p.o.Unattended && slices.ContainsFunc(p.warned, warning.Warning.HidesData):
 		return "Deploy these files, and remember them?"

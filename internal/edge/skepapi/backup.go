@@ -56,6 +56,23 @@ func (a *API) backupEndpoints() []Endpoint {
 			Summary: "requested a backup of the swarm",
 			Doc:     "Asks for an extra backup of the swarm's state on each target that stores the daily ones, and returns these targets.",
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.RequestSwarmBackup, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/all", Role: users.Admin,
+			Summary: "requested backups of all data",
+			Doc:     "Asks for a backup of every volume and directory that is covered.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.RequestAllBackups, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/dismiss", Role: users.Admin,
+			Summary: "dismissed the data without a backup",
+			Doc:     "Ends the note about the volumes and directories that have no backup now, and returns them.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DismissPlaces, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/backup/delete", Role: users.Admin, Timeout: nodeTimeout,
+			Summary: "deleted the backups of a removed service",
+			Doc:     "Deletes the backups of a service that was removed.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DeleteBackups, func(r *http.Request, req *skepv1.DeleteBackupsRequest) {
+			authz.SetObject(r, req.GetService())
+		}),
 		{
 			Pattern: "POST /skep/v1/restore", Role: users.Admin, AnyNode: true, Consumes: "application/octet-stream",
 			Response: reflect.TypeFor[client.Restored](), Handler: a.restoreBackup,

@@ -45,6 +45,13 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			req.Name = r.PathValue("name")
 		}),
 		forward(a, Endpoint{
+			Pattern: "GET /skep/v1/volumes/places", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered, Timeout: nodeTimeout,
+			Doc:   "Lists the volumes and directories in which services keep data, and whether backups have them.",
+			Query: []Param{{"measure", Boolean, "Have the nodes measure those that are covered."}},
+		}, client, skepv1.VolumeBackupsClient.ListPlaces, func(r *http.Request, req *skepv1.ListPlacesRequest) {
+			req.Measure = httpapi.Bool(r, "measure")
+		}),
+		forward(a, Endpoint{
 			Pattern: "GET /skep/v1/volumes/backup", Role: users.Viewer, Scope: httpapi.Filtered,
 			Doc: "Lists the last backups and restore tests of each slot.",
 		}, client, skepv1.VolumeBackupsClient.ListBackupStatus, nil),

@@ -174,9 +174,12 @@ func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[s
 // holds the slots and nodes that have been offered already.
 func (v *view) offerRestore(p *problem, r *skepv1.Remedy, offered map[string]bool) {
 	source := r.GetSteps()[len(r.GetSteps())-1].GetSlot()
-	record, good := transfers.Record(v.s, source), backups.Status(v.s, source).GetGood()
-	slot := volumes.SlotName(source)
-	if record == nil || good == nil || offered[slot] {
+	record, slot := transfers.Record(v.s, source), volumes.SlotName(source)
+	if record == nil || offered[slot] {
+		return
+	}
+	good := backups.LastKnown(v.s, record).GetGood()
+	if good == nil {
 		return
 	}
 	offered[slot] = true

@@ -22,7 +22,11 @@ func volumePage(v *view) []section {
 		return v.notFound("volume")
 	}
 	slot, c, found := volumes.SlotName(r), r.GetCurrent(), v.nodeVolumes().Value
-	status := backups.Status(v.s, r)
+	backedUp, err := backups.Take(v.s).Find(slot)
+	status := backedUp.Status
+	if err != nil { // its schedule may have ended
+		status = backups.Status(v.s, r)
+	}
 	head := summary{Status: cell{v.volumeBadge(r)}, Toolbar: toolbar{v.button("move", "volume", slot)}}
 	head.Facts.add("Volume", text(volumes.Names(c)))
 	head.Facts.add("Service", v.serviceLink(r.GetService()))
@@ -45,9 +49,8 @@ func volumePage(v *view) []section {
 		if status.GetGood() != nil {
 			head.Toolbar = append(head.Toolbar, v.button("test", "volume", slot))
 		}
-		labels := v.serviceNamed(r.GetService()).GetSpec().GetAnnotations().GetLabels()
-		if config, err := backups.ParseConfig(labels); err == nil && labels[volumespec.BackupLabel] != "" {
-			details.add("Backup schedule", code(labels[volumespec.BackupLabel]))
+		if config := backedUp.Config; err == nil && backedUp.Err == nil {
+			details.add("Backup schedule", code(backedUp.Labels[volumespec.BackupLabel]))
 			details.add("Backup mode", text(string(config.Mode)))
 		}
 		details.add("Backup target", text(status.GetTarget()))
@@ -69,7 +72,7 @@ func volumePage(v *view) []section {
 func (v *view) backupsCard(slot string, status *skepv1.BackupStatus) section {
 	t := table{
 		Columns: []column{{Name: "Time"}, {Name: "ID"}, {Name: "Mode"}, {"Size", numeric}, {"Actions", buttons}},
-		Empty:   nothing("No backups", "Add a target with `skep volume target add`, and give the service the label `skep.backup`."),
+		Empty:   nothing("No backups", "Add a target with `skep volume target add --all`."),
 	}
 	if status != nil {
 		t.Empty = nothing("No backups yet", "")

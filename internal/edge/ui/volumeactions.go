@@ -177,7 +177,7 @@ func planBackup(test bool) func(context.Context, *caller, url.Values) (*plan, er
 		if err != nil {
 			return p, err
 		}
-		config, err := backups.ParseConfig(found.Service.Spec.Labels)
+		config, err := backups.ParseConfig(backups.EffectiveLabels(found.Service.Spec.Labels))
 		if err != nil {
 			return p, err
 		}

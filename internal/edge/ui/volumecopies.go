@@ -25,10 +25,16 @@ func (v *view) volumeTable(copies []*skepv1.ListedCopy, found *result[*skepv1.Li
 	if found != nil {
 		t.Columns = append(t.Columns, column{Name: "Last restore test"}, column{"Size", numeric})
 	}
+	places := backups.Take(v.s).Places()
 	for _, c := range copies {
 		backup, test := cell{dim("Not configured")}, cell{none()}
-		b := backups.OfCopy(c, v.slotWithBackups)
-		if b != nil {
+		p, b := backups.PlaceOf(c, places), backups.OfCopy(c, v.slotWithBackups)
+		if p.GetSlot() != nil {
+			b = backups.StatusOf(p, v.backupStatus)
+		}
+		if p != nil && p.GetCoverage() != skepv1.Place_COVERED {
+			backup = uncoveredCell(p)
+		} else if b != nil {
 			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
 		} else if c.GetRole() == skepv1.ListedCopy_STANDBY {
 			backup = cell{dim("Copied "), ago(c.GetCopiedAt().AsTime())}
@@ -47,6 +53,40 @@ func (v *view) volumeTable(copies []*skepv1.ListedCopy, found *result[*skepv1.Li
 		t.add(cmp.Or(c.GetVolume(), strings.Join(volumes.ConsumerNames(c), " "))+" "+c.GetHostname()+c.GetKeptId(), cells...)
 	}
 	return t
+}
+
+// addDirectories adds the directories of nodes to a table of all volumes.
+func (v *view) addDirectories(t *table) {
+	for _, p := range backups.Take(v.s).Places() {
+		if p.GetKind() != skepv1.Place_DIRECTORY {
+			continue
+		}
+		backup, test, node := cell{none()}, cell{none()}, cell{none()}
+		if b := backups.StatusOf(p, v.backupStatus); p.GetCoverage() != skepv1.Place_COVERED {
+			backup = uncoveredCell(p)
+		} else if b != nil {
+			backup, test = lastResult(b.GetGood(), b.GetLast()), lastResult(b.GetGoodTest(), b.GetLastTest())
+		}
+		if p.GetNodeId() != "" {
+			node = cell{v.nodeLink(p.GetNodeId(), p.GetHostname())}
+		}
+		cells := []cell{{text(p.GetName())}, {tag("directory")}, {v.serviceLink(p.GetService())}, node, backup, test, {none()}}
+		t.add(p.GetName()+" "+p.GetService()+" "+p.GetPath(), cells[:len(t.Columns)]...)
+	}
+}
+
+func (v *view) backupStatus(series backups.Series) *skepv1.BackupStatus { return series.Status(v.s) }
+
+// uncoveredCell says why a place has no backups.
+func uncoveredCell(p *skepv1.Place) cell {
+	switch {
+	case p.GetCoverage() == skepv1.Place_EXCLUDED:
+		return cell{dim("Excluded")}
+	case backups.LacksTarget(p):
+		return cell{dim("Not configured")}
+	default:
+		return cell{dim("Not covered: " + p.GetReason())}
+	}
 }
 
 func (v *view) slotWithBackups(slot volumes.Slot) (*skepv1.SlotVolumes, *skepv1.BackupStatus) {

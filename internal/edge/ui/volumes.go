@@ -37,6 +37,9 @@ func volumesPage(v *view) []section {
 	list, pager := paged(v, "page", copies)
 	t := v.volumeTable(list, &found)
 	t.Pager = pager
+	if len(list) == 0 || list[len(list)-1] == copies[len(copies)-1] { // on the last page
+		v.addDirectories(&t)
+	}
 	return []section{
 		card("volumes-card", "Volumes of services", t.block("volumes")), v.transfersCard(nil), v.clusterVolumesCard(),
 		v.otherVolumesCard(copies, found),

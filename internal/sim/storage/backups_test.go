@@ -39,7 +39,7 @@ func (s *swarm) stepBackups() error {
 		var errs []error
 		for _, status := range backups.List(tx.Snapshot()) {
 			if transfers.Record(tx.Snapshot(), status.GetSlot()) == nil {
-				errs = append(errs, backups.Remove(tx, status.GetSlot()))
+				errs = append(errs, backups.Remove(tx, backups.SeriesOf(status)))
 			}
 		}
 		for service := range tx.Snapshot().Services() {

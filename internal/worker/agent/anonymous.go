@@ -3,17 +3,23 @@ package agent
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
+	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
+	"github.com/skep-dev/skep/internal/worker/safepath"
 )
 
 const (
@@ -36,6 +42,8 @@ type anonymousVolumes struct {
 
 type anonymousTask struct {
 	names []string
+	// named has the names of its writable named volumes, by the paths of their mounts.
+	named map[string]string
 	// measured has an entry for each name. It is replaced, never modified.
 	measured []*skepv1.AnonymousVolume
 	due      time.Time
@@ -43,11 +51,13 @@ type anonymousTask struct {
 
 // add records the anonymous volumes of a task's container, if it has any.
 func (a *anonymousVolumes) add(taskID string, c *container.InspectResponse) {
-	t := new(anonymousTask)
+	t := &anonymousTask{named: map[string]string{}}
 	for _, m := range c.Mounts {
 		named := func(asked mount.Mount) bool { return asked.Source == m.Name }
 		if m.Type == mount.TypeVolume && m.RW && docker.IsContainerID(m.Name) && !slices.ContainsFunc(c.HostConfig.Mounts, named) {
 			t.names, t.measured = append(t.names, m.Name), append(t.measured, &skepv1.AnonymousVolume{TaskId: taskID, Path: m.Destination})
+		} else if m.Type == mount.TypeVolume && m.RW {
+			t.named[m.Destination] = m.Name
 		}
 	}
 	a.mu.Lock()
@@ -138,7 +148,39 @@ func (w *worker) measureTask(ctx context.Context, id string) {
 		})
 	}
 	group.Wait()
+	for i, v := range measured {
+		if v.GetFiles() > 0 {
+			measured[i] = proto.CloneOf(v)
+			measured[i].EmptyVolumes = w.withoutFiles(context.WithoutCancel(ctx), t.named)
+		}
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t.measured, t.due = measured, time.Now().Add(measurePause*time.Since(began))
+}
+
+// withoutFiles returns the paths of those volumes that have at most directories, such as the mount point of another.
+func (w *worker) withoutFiles(ctx context.Context, byPath map[string]string) (paths []string) {
+	engine, ok := w.cfg.Engine.(runtime.VolumeFiles)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, measureTime)
+	defer cancel()
+	for _, path := range slices.Sorted(maps.Keys(byPath)) {
+		dir, err := engine.VolumeDir(ctx, byPath[path], "")
+		if err != nil { // it has a driver
+			continue
+		}
+		err = safepath.Walk(ctx, filepath.Join(dir, byPath[path], "_data"), func(e *safepath.Entry) error {
+			if e.Is(unix.S_IFDIR) {
+				return nil
+			}
+			return fs.ErrExist
+		})
+		if err == nil {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }

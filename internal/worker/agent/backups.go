@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -14,6 +15,9 @@ import (
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 	"github.com/skep-dev/skep/internal/worker/volumebackup"
 )
+
+// measurePlacesTimeout bounds the time for which a user waits for sizes.
+const measurePlacesTimeout = time.Minute
 
 // serveBackup serves the volume calls that use restic, and returns the last reply.
 func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *skepv1.VolumeCall) (_ *skepv1.VolumeReply, err error) {
@@ -39,7 +43,13 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 			}
 		}()
 	}
-	c := &volumebackup.Call{Engine: engine, Pauses: &a.pauses, Exec: a.worker.runCommand}
+	c := &volumebackup.Call{Engine: engine, Pauses: &a.pauses, Exec: a.worker.runCommand, DataRoot: a.cfg.Docker.DataRoot}
+	if call.GetAction() == skepv1.VolumeCall_MEASURE_PLACES {
+		ctx, cancel := context.WithTimeout(ctx, measurePlacesTimeout)
+		defer cancel()
+		reply.Places, err = c.Measure(ctx, call.GetBackup())
+		return reply, err
+	}
 	defer func() {
 		if err := c.Close(); err != nil {
 			a.cfg.Log.Warn("temporary files of a backup not removed", slog.Any("error", err))
@@ -55,7 +65,9 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 		reply.Backups, err = c.List(ctx)
 	case skepv1.VolumeCall_BACKUP:
 		for _, v := range call.GetBackup().GetVolumes() { // its task may be older than the label
-			err = errors.Join(err, a.cfg.Engine.GuardVolume(ctx, v.GetName(), call.GetBackup().GetSlot().GetService(), true))
+			if call.GetBackup().GetPauseLimitMillis() == 0 { // a label has asked for the backup
+				err = errors.Join(err, a.cfg.Engine.GuardVolume(ctx, v.GetName(), call.GetBackup().GetSlot().GetService(), true))
+			}
 		}
 		if err == nil {
 			reply, err = c.Backup(ctx, call.GetBackup(), leaderHold{conn})

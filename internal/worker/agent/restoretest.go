@@ -115,11 +115,26 @@ func (w *worker) testContainer(original *api.Task, command containeropt.Hook, di
 			}
 		}
 	}
+	for _, m := range mounts {
+		if m.GetType() == api.Mount_BIND {
+			bind(restoredDirectory(dir, m.GetSource()), m.GetTarget())
+		}
+	}
 	if opts.Digest, err = trust.Check(original); err != nil {
 		return nil, err
 	}
 	opts.OnRoot, err = (&managed{w: w}).rootRule(task)
 	return opts, err
+}
+
+// restoredDirectory returns where a backup in dir has a directory of the node; "" if it has none, or if a link leads there.
+func restoredDirectory(dir, source string) string {
+	root, err := filepath.EvalSymlinks(dir)
+	data := filepath.Join(root, backups.EntryOf(filepath.Clean(source)), "_data")
+	if resolved, _ := filepath.EvalSymlinks(data); err != nil || resolved != data { // "" if it is missing
+		return ""
+	}
+	return data
 }
 
 // below resolves the subpath of a mount in a restored volume. It returns "" if that is missing, or if a link leads out

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
 
+	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/platform/keyed"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
@@ -32,20 +34,43 @@ type Engine interface {
 	runtime.Freezer
 }
 
-// Volumes are some volumes of a node. All fields are required.
+// Dir is a directory or a file of the node.
+type Dir struct {
+	// Paths all lead to it.
+	Paths []string
+	// Except are the paths below it that the caller does not read.
+	Except []string
+}
+
+// isReachedBy reports whether a bind mount of a source gives access to what the caller reads. A mount of a system directory
+// such as / is for monitoring or administration, and does not count.
+func (d Dir) isReachedBy(source string) bool {
+	return hostpath.MayHoldData(source) && !slices.ContainsFunc(d.Except, func(dir string) bool { return hostpath.Within(dir, source) }) &&
+		slices.ContainsFunc(d.Paths, func(path string) bool { return hostpath.Overlap(path, source) })
+}
+
+// Volumes are some volumes and directories of a node. All fields but Dirs are required.
 type Volumes struct {
 	Engine Engine
 	Names  []string
+	Dirs   []Dir
 	// Locks are held, by container ID, during a pause.
 	Locks *keyed.Locks
 }
 
-// Writers returns the containers that mount one of the volumes for writing, running or not.
+// Writers returns the containers that mount one of them for writing, running or not.
 func (v Volumes) Writers(ctx context.Context) ([]*container.InspectResponse, error) {
 	all, err := v.Engine.List(ctx)
 	return slices.DeleteFunc(all, func(c *container.InspectResponse) bool {
-		return !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && slices.Contains(v.Names, m.Name) })
+		return !slices.ContainsFunc(c.Mounts, func(m container.MountPoint) bool { return m.RW && v.has(m) })
 	}), err
+}
+
+func (v Volumes) has(m container.MountPoint) bool {
+	if m.Type == mount.TypeBind {
+		return slices.ContainsFunc(v.Dirs, func(d Dir) bool { return d.isReachedBy(m.Source) })
+	}
+	return slices.Contains(v.Names, m.Name)
 }
 
 func (v Volumes) writerIDs(ctx context.Context, match func(*container.InspectResponse) bool) (ids []string, _ error) {

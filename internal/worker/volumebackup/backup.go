@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,8 +37,11 @@ type backup struct {
 	order  *skepv1.BackupOrder
 	config backups.Config
 	holder Holder
-	source restic.Source
-	tags   []string
+	// volumesDir has the volumes, and directories are the other places that are stored.
+	volumesDir  string
+	directories []*place
+	source      restic.Source
+	tags        []string
 	// snapshot, size and files describe the last pass.
 	snapshot    string
 	size, files uint64
@@ -49,13 +53,20 @@ type backup struct {
 	paused time.Duration
 }
 
-// Backup makes a backup and deletes those that have expired. The reply has the new backup.
+// Backup makes a backup and deletes those that have expired. The reply has the new backup, unless every place is left out.
 func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Holder) (*skepv1.VolumeReply, error) {
 	config, err := backups.ParseConfig(order.GetLabels())
 	if err != nil {
 		return nil, err
 	}
 	b := &backup{Call: c, order: order, config: config, holder: holder, tags: []string{modeTag + "=" + string(config.Mode)}}
+	reports, err := b.selectPlaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(reports) > 0 && len(order.GetVolumes())+len(b.directories) == 0 {
+		return &skepv1.VolumeReply{Places: reports}, nil
+	}
 	if err := b.findVolumes(ctx); err != nil {
 		return nil, err
 	}
@@ -92,7 +103,7 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 	if err != nil {
 		return nil, err
 	}
-	reply.PausedMillis, reply.Repaired = uint64(b.paused.Milliseconds()), order.GetRepair()
+	reply.PausedMillis, reply.Repaired, reply.Places = uint64(b.paused.Milliseconds()), order.GetRepair(), reports
 	reply.LastMissing = order.GetLast() != "" && !slices.ContainsFunc(earlier, func(s restic.Snapshot) bool { return s.ID == order.GetLast() })
 	return reply, nil
 }
@@ -101,23 +112,25 @@ func (c *Call) Backup(ctx context.Context, order *skepv1.BackupOrder, holder Hol
 func (b *backup) findVolumes(ctx context.Context) (err error) {
 	b.source.Paths, b.source.Exclude = nil, nil
 	for _, v := range b.order.GetVolumes() {
-		if b.source.Dir, err = b.Engine.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
+		if b.volumesDir, err = b.Engine.VolumeDir(ctx, v.GetName(), v.GetOldId()); err != nil {
 			return err
 		}
 		// restic would store a link to another disk instead of the data.
 		path := filepath.Join(v.GetName(), "_data")
-		if target, err := os.Readlink(filepath.Join(b.source.Dir, path)); err == nil && b.config.Mode != backups.Dump {
+		if target, err := os.Readlink(filepath.Join(b.volumesDir, path)); err == nil && b.config.Mode != backups.Dump {
 			return model.Errorf(model.Precondition, "the directory of volume %s is a link to %s: mount that disk there instead", v.GetName(), target)
 		}
 		b.source.Paths = append(b.source.Paths, path)
 		b.source.Exclude = append(b.source.Exclude, filepath.Join(path, runtime.StashDir))
 	}
+	b.source.Dir = b.volumesDir
+	b.addDirectories()
 	return nil
 }
 
-// pass stores one snapshot of the volumes.
+// pass stores one snapshot of the places.
 func (b *backup) pass(ctx context.Context) error {
-	return treecopy.Read(b.dirs(), func() error { return b.store(ctx) })
+	return b.read(func() error { return b.store(ctx) })
 }
 
 // store stores one snapshot of the source, which is the parent of the next.
@@ -127,11 +140,10 @@ func (b *backup) store(ctx context.Context) error {
 	return err
 }
 
-// dirs returns the directories of the volumes.
-func (b *backup) dirs() []string {
-	var dirs []string
-	for _, path := range b.source.Paths {
-		dirs = append(dirs, filepath.Join(b.source.Dir, path))
+// volumeDirs returns the directories of the volumes.
+func (b *backup) volumeDirs() (dirs []string) {
+	for _, v := range b.order.GetVolumes() {
+		dirs = append(dirs, filepath.Join(b.volumesDir, v.GetName(), "_data"))
 	}
 	return dirs
 }
@@ -145,6 +157,9 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 	b.tags = append(b.tags, checkpointTag+"="+strconv.FormatInt(checkpoint.Time().Unix(), 10))
 	for _, v := range b.order.GetVolumes() {
 		b.tags = append(b.tags, volumeTag+"="+v.GetName())
+	}
+	for _, p := range b.directories {
+		b.tags = append(b.tags, directoryTag+"="+url.PathEscape(p.order.GetName()))
 	}
 	began := time.Now()
 	err = b.pass(ctx)
@@ -171,7 +186,7 @@ func (b *backup) copyFiles(ctx context.Context, earlier []restic.Snapshot) error
 
 // checkpoint chooses the parent of the first pass, and makes restic notice the writes through mmap that followed it.
 func (b *backup) checkpoint(ctx context.Context, earlier []restic.Snapshot) (treecopy.Checkpoint, error) {
-	now, err := treecopy.NewCheckpoint(b.dirs()...)
+	now, err := b.newCheckpoint()
 	if err != nil {
 		return now, err
 	}
@@ -190,20 +205,38 @@ func (b *backup) checkpoint(ctx context.Context, earlier []restic.Snapshot) (tre
 		if err := backoff.Sleep(ctx, treecopy.SettleTime); err != nil { // or the second pass would read them all again
 			return now, err
 		}
-		return treecopy.NewCheckpoint(b.dirs()...)
+		return b.newCheckpoint()
 	}
 	return now, nil
 }
 
-func (b *backup) touch(ctx context.Context, since treecopy.Checkpoint) (touched bool, _ error) {
-	for _, dir := range b.dirs() {
-		some, err := since.Touch(ctx, dir)
-		if err != nil {
-			return false, err
-		}
-		touched = touched || some
+// withStaged calls f with the places that containers can write to. Volumes need no staging.
+func (b *backup) withStaged(f func(dirs []string) error) error {
+	if len(b.written()) == 0 {
+		return f(b.volumeDirs())
 	}
-	return touched, nil
+	return b.read(func() error { return f(b.changing()) })
+}
+
+func (b *backup) newCheckpoint() (c treecopy.Checkpoint, err error) {
+	err = b.withStaged(func(dirs []string) error {
+		c, err = treecopy.NewCheckpoint(dirs...)
+		return err
+	})
+	return c, err
+}
+
+func (b *backup) touch(ctx context.Context, since treecopy.Checkpoint) (touched bool, err error) {
+	err = b.withStaged(func(dirs []string) error {
+		for _, dir := range dirs {
+			some, err := since.Touch(ctx, dir)
+			if touched = touched || some; err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return touched, err
 }
 
 // dump stores the output of the dump command.

@@ -1,12 +1,14 @@
 package volumebackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"time"
 
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/worker/quiesce"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
@@ -38,8 +40,9 @@ func (p firstPass) pauseLimit() time.Duration {
 // With many files, it only captures the changes during the pause, and restic reads that image afterwards. If there are
 // too many changes, or if an image is outdated before restic has read it, restic reads the volumes during a pause.
 func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
-	for attempt := 0; first.files >= manyFiles && attempt < shortPauses; attempt++ {
-		if done, err := b.shortPause(ctx, first); done || err != nil {
+	dirs, isCapturable := b.capturable()
+	for attempt := 0; isCapturable && len(dirs) > 0 && first.files >= manyFiles && attempt < shortPauses; attempt++ {
+		if done, err := b.shortPause(ctx, first, dirs); done || err != nil {
 			return err
 		}
 	}
@@ -47,7 +50,7 @@ func (b *backup) whilePaused(ctx context.Context, first firstPass) error {
 }
 
 // shortPause is one attempt of whilePaused. It reports whether the last snapshot is consistent.
-func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ error) {
+func (b *backup) shortPause(ctx context.Context, first firstPass, dirs []string) (done bool, _ error) {
 	dir, err := os.MkdirTemp(b.work, "image")
 	if err != nil {
 		return false, err
@@ -55,7 +58,7 @@ func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ 
 	defer func() { _ = os.RemoveAll(dir) }() // Close tries again
 	var image *treecopy.Image
 	if err := b.pause(ctx, first.pauseLimit(), func(ctx context.Context) (err error) {
-		if image, err = first.checkpoint.Capture(ctx, dir, b.dirs()...); err != nil {
+		if image, err = first.checkpoint.Capture(ctx, dir, dirs...); err != nil {
 			image = nil
 			return b.pass(ctx)
 		}
@@ -65,7 +68,7 @@ func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ 
 	}
 	before := b.source.Parent
 	var failure error
-	outdated := image.Read(ctx, func() { failure = b.store(ctx) })
+	outdated := image.Read(ctx, func() { failure = b.staging(func() error { return b.store(ctx) }) })
 	if outdated == nil {
 		return true, failure
 	}
@@ -75,8 +78,12 @@ func (b *backup) shortPause(ctx context.Context, first firstPass) (done bool, _ 
 
 // pause calls read while no container writes to the volumes.
 func (b *backup) pause(ctx context.Context, limit time.Duration, read func(context.Context) error) error {
-	paused, err := b.volumes().Pause(ctx, limit, read)
-	if b.paused = max(b.paused, paused); errors.Is(err, quiesce.ErrLimit) {
+	ordered := time.Duration(b.order.GetPauseLimitMillis()) * time.Millisecond
+	paused, err := b.volumes().Pause(ctx, min(limit, cmp.Or(ordered, limit)), read)
+	if b.paused = max(b.paused, paused); errors.Is(err, quiesce.ErrLimit) && ordered > 0 {
+		return fmt.Errorf("the changed files were not stored within %s of pausing, so the service has resumed: set its label %s to dump, "+
+			"hooks or stop, or to pause for a longer pause", ordered, backups.ModeLabel)
+	} else if errors.Is(err, quiesce.ErrLimit) {
 		return fmt.Errorf("the changed files were not stored within %s of pausing: check the target, or use the mode dump, hooks or stop", limit)
 	}
 	return err

@@ -28,18 +28,21 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
-// volumes returns the volumes of the backup.
+// volumes returns the places of the backup that containers can write to.
 func (b *backup) volumes() quiesce.Volumes {
 	list := quiesce.Volumes{Engine: b.Engine, Locks: b.Pauses}
 	for _, v := range b.order.GetVolumes() {
 		list.Names = append(list.Names, v.GetName())
+	}
+	for _, p := range b.written() {
+		list.Dirs = append(list.Dirs, quiesce.Dir{Paths: []string{p.order.GetName(), p.path}, Except: p.order.GetNested()})
 	}
 	return list
 }
 
 // ownContainer returns the ID of the running container of the backup's slot, "" if there is none.
 func (b *backup) ownContainer(ctx context.Context) (string, error) {
-	list, err := b.volumes().Writers(ctx)
+	list, err := b.Engine.List(ctx)
 	prefix := strings.ToLower(volumes.SlotName(b.order.GetSlot())) + "."
 	for _, c := range list {
 		if id := c.Config.Labels[model.TaskIDLabel]; id != "" && c.State.Running && strings.EqualFold(c.Name, "/"+prefix+id) {
@@ -80,14 +83,16 @@ func (b *backup) whileStopped(ctx context.Context) error {
 	if err := b.holder.Stop(); err != nil {
 		return err
 	}
+	stopped := b.volumes()
+	stopped.Dirs = nil // the leader stops only the tasks on the volumes, so the other writers of directories are paused
 	for began := time.Now(); ; {
-		list, err := b.volumes().Writers(ctx)
+		list, err := stopped.Writers(ctx)
 		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(list, func(c *container.InspectResponse) bool { return c.State.Running })
 		if i < 0 {
-			return errors.Join(b.volumes().Undisturbed(ctx, b.pass), b.holder.Resume())
+			return errors.Join(b.pause(ctx, holdLimit, func(ctx context.Context) error { return stopped.Undisturbed(ctx, b.pass) }), b.holder.Resume())
 		}
 		c, limit := list[i], stopTimeout
 		if grace := c.Config.StopTimeout; grace != nil {

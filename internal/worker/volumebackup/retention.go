@@ -98,7 +98,7 @@ func (b *backup) prune(ctx context.Context, earlier []restic.Snapshot) (*skepv1.
 	case larger != nil:
 		reply.Warning = fmt.Sprintf("it has %s, less than a tenth of the %s of backup %.8s, so no backup is deleted: "+
 			"if data was lost, restore it; otherwise run `skep volume backup %s --accept-size`", units.HumanSize(float64(b.size)),
-			units.HumanSize(float64(larger.GetBytes())), larger.GetSnapshot(), volumes.SlotName(b.order.GetSlot()))
+			units.HumanSize(float64(larger.GetBytes())), larger.GetSnapshot(), cmp.Or(b.order.GetName(), volumes.SlotName(b.order.GetSlot())))
 	default:
 		expired, err = b.expired(ctx, all)
 		expired = slices.DeleteFunc(expired, func(id string) bool { return id == b.order.GetTested() || id == accepted(list) })

@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -40,8 +41,9 @@ const (
 	modeTag       = "mode"
 	bytesTag      = "bytes"
 	volumeTag     = "volume"
+	directoryTag  = "directory"
 	checkpointTag = "checkpoint"
-	swarmTag      = "swarm"
+	swarmTag      = backups.SwarmTag
 	primaryTag    = "primary-slot"
 	// afterTag is the highest rank among the backups that were made earlier.
 	afterTag = "after"
@@ -64,13 +66,16 @@ type Call struct {
 	Pauses *keyed.Locks
 	// Exec runs a command in a container, and returns an error unless it exits with 0. stdout may be nil.
 	Exec func(ctx context.Context, what, containerID string, command containeropt.Hook, stdout io.Writer) error
+	// DataRoot is Skep's, which no directory of a backup may overlap.
+	DataRoot string
 
-	repo *restic.Repository
-	work string
+	repo           *restic.Repository
+	work, location string
 }
 
 // Open prepares a call. Close ends it.
 func (c *Call) Open(ctx context.Context, spec *skepv1.BackupRepository) (err error) {
+	c.location = spec.GetLocation()
 	if c.work, err = c.Engine.Scratch(); err == nil {
 		c.repo, err = restic.Open(ctx, spec, c.work)
 	}
@@ -119,6 +124,7 @@ func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 			list = append(list, &skepv1.VolumeBackup{
 				Snapshot: s.ID, Time: timestamppb.New(s.Time), Mode: value(s, modeTag), Volumes: s.Values(volumeTag),
 				Bytes: size, SizeAccepted: slices.Contains(s.Tags, acceptedTag), Swarm: value(s, swarmTag), PrimarySlot: primary,
+				Directories: directoriesOf(s),
 			})
 		}
 	}
@@ -126,6 +132,15 @@ func backupsOf(snapshots []restic.Snapshot) []*skepv1.VolumeBackup {
 		markSuperseded(list, value(s, backups.SupersedesTag), value(s, backups.SuccessorTag))
 	}
 	return list
+}
+
+func directoriesOf(s restic.Snapshot) (paths []string) {
+	for _, value := range s.Values(directoryTag) {
+		if path, err := url.PathUnescape(value); err == nil {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
 
 // markSuperseded names the successor in the backup with an ID, if the list has it, and in the earlier ones of its swarm.

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/anonymous"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -37,6 +38,15 @@ func (t *stackTrial) warnOfAnonymous(measure Measurer) {
 	}
 	for _, step := range t.steps {
 		for _, v := range anonymous.Written(byStep[step]) {
+			service := t.before.Service(t.before.IDByName(model.Services, step.GetName()))
+			isDismissed := slices.Contains(anonymous.Dismissed(t.before, step.GetName()), v.GetPath())
+			if why := backups.WrongPath(t.before, service, v); why != "" && !isDismissed {
+				warning.AddToStep(step, []warning.Warning{{
+					Code: warning.DataDiscarded, Target: v.GetPath(),
+					Text: anonymous.Describe(step.GetName(), v) + ", which this change discards, and " + why + ". " + anonymous.Advice,
+				}})
+				continue
+			}
 			warn(step, warning.AnonymousVolume, anonymous.Describe(step.GetName(), v)+
 				", which is discarded with each task that this change replaces or removes. "+anonymous.Advice)
 		}

@@ -11,6 +11,8 @@ const (
 	MoveDataLabel = "skep.move"
 	// BackupLabel is the schedule of the backups of a service's volumes.
 	BackupLabel = "skep.backup"
+	// BackupOff, in place of a schedule, excludes a service from all backups.
+	BackupOff = "off"
 	// BackupDumpLabel and the next three are the commands of backups, as ReadHooks reads them.
 	BackupDumpLabel   = BackupLabel + ".dump"
 	BackupBeforeLabel = BackupLabel + ".before"
@@ -43,7 +45,13 @@ func MovesData(service *api.Annotations) bool {
 // GuardsData reports whether a service's labels ask for moves, backups or a standby, so that only a user may give up its
 // data.
 func GuardsData(service *api.Annotations) bool {
-	return MovesData(service) || HasStandby(service) || service.GetLabels()[BackupLabel] != ""
+	return MovesData(service) || HasStandby(service) || HasBackupSchedule(service)
+}
+
+// HasBackupSchedule reports whether a service's annotations have a schedule in BackupLabel.
+func HasBackupSchedule(service *api.Annotations) bool {
+	schedule := service.GetLabels()[BackupLabel]
+	return schedule != "" && schedule != BackupOff
 }
 
 // KeepsUntilMoved reports whether a node is drained, but still runs a service's tasks until their data has moved.

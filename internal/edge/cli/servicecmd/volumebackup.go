@@ -12,6 +12,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
@@ -24,8 +25,9 @@ func volumeBackupCommand(a *cmdutil.App) *cobra.Command {
 	c := requestCommand(a, req, &cobra.Command{
 		Use:   "backup VOLUME",
 		Short: "Back up a volume now",
-		Long: `Back up a volume now, with the other volumes of its replica, and wait for the result. The service needs
-the label skep.backup, whose settings apply.`,
+		Long: `Back up a volume now, with the other data of its replica, and wait for the result. VOLUME may also be a
+service or the path of a directory. The swarm needs a target with --all, or the service the label
+skep.backup, whose settings apply.`,
 		Example: `  skep volume backup shop_data`,
 	})
 	c.Flags().BoolVar(&req.AcceptSize, "accept-size", false, "let expired backups be deleted although this one is much smaller")
@@ -67,6 +69,12 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 			outcome := map[bool]string{true: "has not passed", false: "failed"}[result.GetSkipped()]
 			return cmp.Or(err, fmt.Errorf("the %s %s: %s", what, outcome, result.GetError()))
 		}
+		if !req.GetTest() {
+			defer noteLeftOut(c.Context(), a, asked)
+		}
+		if backups.StoredNothing(result) {
+			return fmt.Errorf("the %s has stored nothing, because none of its data is covered", what)
+		}
 		a.Infof("the %s succeeded: backup %.8s, %s", what, result.GetSnapshot(), cmdutil.ByteSize(int64(result.GetBytes())))
 		if paused := time.Duration(result.GetPausedMillis()) * time.Millisecond; paused >= time.Second {
 			a.Infof("its containers were paused for %s", paused.Round(time.Second/10))
@@ -79,27 +87,24 @@ func requestCommand(a *cmdutil.App, req *skepv1.RequestBackupRequest, c *cobra.C
 	return c
 }
 
+// noteLeftOut names the data of a service that its backup has left out.
+func noteLeftOut(ctx context.Context, a *cmdutil.App, status *skepv1.BackupStatus) {
+	list, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false)) // a leader before 1.2.0 has none
+	a.NoteUncovered(slices.DeleteFunc(list.GetPlaces(), func(p *skepv1.Place) bool {
+		return p.GetService() != status.GetSlot().GetService() && backups.SeriesOf(p) != backups.SeriesOf(status)
+	}))
+}
+
 // awaitResult returns the result of the first attempt that began after a request.
 func awaitResult(ctx context.Context, a *cmdutil.App, asked *skepv1.BackupStatus, test bool) (result *skepv1.BackupResult, err error) {
 	said := ""
 	err = poll(ctx, a, (*skepclient.Client).ListBackupStatus, func(list *skepv1.ListBackupStatusResponse) bool {
-		i := slices.IndexFunc(list.GetSlots(), func(s *skepv1.BackupStatus) bool {
-			return volumes.SlotName(s.GetSlot()) == volumes.SlotName(asked.GetSlot()) && s.GetTarget() == asked.GetTarget()
-		})
-		if i < 0 || test && list.GetSlots()[i].GetTestsRequested() < asked.GetTestsRequested() ||
-			!test && list.GetSlots()[i].GetBackupsRequested() < asked.GetBackupsRequested() {
-			result = &skepv1.BackupResult{Error: "its service was removed, or is no longer backed up to that target"}
-			return true
-		}
-		if waiting := list.GetSlots()[i].GetWaiting(); waiting != "" && waiting != said {
+		var waiting string
+		if result, waiting = backups.ResultOf(list.GetSlots(), asked, test); waiting != "" && waiting != said {
 			a.Infof("%s", waiting)
 			said = waiting
 		}
-		if result = list.GetSlots()[i].GetLastTest(); test {
-			return result.GetRequests() >= asked.GetTestsRequested()
-		}
-		result = list.GetSlots()[i].GetLast()
-		return result.GetRequests() >= asked.GetBackupsRequested()
+		return result != nil
 	})
 	return result, err
 }
@@ -156,7 +161,7 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 		}
 		rows = append(rows, []string{
 			fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
-			cmdutil.OrDash(strings.Join(b.GetVolumes(), ", ")), cmdutil.ByteSize(int64(b.GetBytes())), tested, swarm,
+			cmdutil.OrDash(strings.Join(slices.Concat(b.GetVolumes(), b.GetDirectories()), ", ")), cmdutil.ByteSize(int64(b.GetBytes())), tested, swarm,
 		}[:len(header)])
 	}
 	return a.Table(header, rows)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
@@ -21,7 +22,8 @@ func volumeLsCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "ls [SERVICE | VOLUME]",
 		Short: "List the volumes of all nodes, with their users, sizes and backups",
 		Long: `List the named volumes of all nodes, with one row for each copy: its size, the replicas that use it, and
-the last backup and restore test of its data.
+the last backup and restore test of its data. The directories that services mount follow. For data that
+no backup covers, a note says why, and how to cover it.
 
 The home is the copy at which new tasks start. A separate copy is used by some replicas in its place,
 and an unused one by none. A standby copy is listed with its age, and no task uses it until skep volume
@@ -33,7 +35,7 @@ driver follow; docker volume ls --cluster lists cluster volumes.`,
 			service := strings.Join(given, "")
 			return cmdutil.Show(c.Context(), a, func(api *skepclient.Client, ctx context.Context) (*skepv1.VolumeOverview, error) {
 				o, err := volumeOverview(ctx, api, service, a.Concurrency())
-				if service != "" && len(o.GetCopies()) == 0 {
+				if service != "" && len(o.GetCopies())+len(o.GetPlaces()) == 0 {
 					if all, allErr := volumeOverview(ctx, api, "", a.Concurrency()); allErr == nil && keepVolume(all, service) {
 						return all, nil
 					}
@@ -62,6 +64,9 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 	}, func() {
 		backups, failed := api.ListBackupStatus(ctx)
 		o.Backups, backupsErr = backups.GetSlots(), failed
+	}, func() {
+		places, _ := api.ListPlaces(ctx, false) // a leader before 1.2.0 has none, and the other calls report any other error
+		o.Places = places.GetPlaces()
 	})
 	switch {
 	case err != nil:
@@ -79,8 +84,9 @@ func volumeOverview(ctx context.Context, api *skepclient.Client, service string,
 		o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool {
 			return !has(func(r *skepv1.SlotVolumes) bool { return transfers.Involves(t, r) })
 		})
+		o.Places = slices.DeleteFunc(o.Places, func(p *skepv1.Place) bool { return !strings.EqualFold(p.GetService(), service) })
 		o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
-			return !strings.EqualFold(b.GetSlot().GetService(), service)
+			return !strings.EqualFold(b.GetSlot().GetService(), service) && !storesPlace(o, b)
 		})
 	}
 	return o, nil
@@ -92,12 +98,18 @@ func keepVolume(o *skepv1.VolumeOverview, name string) bool {
 	o.Volumes = slices.DeleteFunc(o.Volumes, func(v *skepv1.NodeVolume) bool { return v.GetName() != name })
 	o.Transfers = slices.DeleteFunc(o.Transfers, func(t *skepv1.VolumeTransfer) bool { return !slices.Contains(transfers.Names(t), name) })
 	o.Slots = slices.DeleteFunc(o.Slots, func(r *skepv1.SlotVolumes) bool { return !volumes.Has(r.GetCurrent(), name) })
+	o.Places = slices.DeleteFunc(o.Places, func(p *skepv1.Place) bool { return p.GetName() != name })
 	o.Backups = slices.DeleteFunc(o.Backups, func(b *skepv1.BackupStatus) bool {
-		return !slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
+		return !storesPlace(o, b) && !slices.ContainsFunc(o.GetSlots(), func(r *skepv1.SlotVolumes) bool {
 			return volumes.SlotName(r) == volumes.SlotName(b.GetSlot())
 		})
 	})
-	return len(o.GetCopies()) > 0
+	return len(o.GetCopies())+len(o.GetPlaces()) > 0
+}
+
+// storesPlace reports whether a status is that of the backups of a listed place.
+func storesPlace(o *skepv1.VolumeOverview, status *skepv1.BackupStatus) bool {
+	return slices.ContainsFunc(o.GetPlaces(), func(p *skepv1.Place) bool { return backups.SeriesOf(p) == backups.SeriesOf(status) })
 }
 
 // recorded reports whether a volume is one of a listed slot.
@@ -116,6 +128,7 @@ func printVolumes(a *cmdutil.App, o *skepv1.VolumeOverview, all bool) error {
 	} else if err := a.Table([]string{"VOLUME", "NODE", "COPY", "SIZE", "USED BY", "LAST BACKUP", "LAST TEST"}, rows); err != nil {
 		return err
 	}
+	a.NoteUncovered(o.GetPlaces())
 	for _, record := range o.GetSlots() {
 		switch {
 		case record.GetCurrent() != nil || record.GetRemoved():

@@ -21,11 +21,14 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 	lookup := slotLookup(o)
 	for _, c := range o.GetCopies() {
 		if c.GetRole() == skepv1.ListedCopy_STANDBY { // its node does not list it
-			rows = append(rows, copyRow(c, nil, nil))
+			rows = append(rows, copyRow(c, nil, nil, nil))
 			continue
 		}
-		at := place{c.GetNodeId(), c.GetVolume()}
-		rows, listed[at] = append(rows, copyRow(c, onNodes[at], backups.OfCopy(c, lookup))), true
+		at, p, status := place{c.GetNodeId(), c.GetVolume()}, backups.PlaceOf(c, o.GetPlaces()), backups.OfCopy(c, lookup)
+		if p.GetSlot() != nil {
+			status = backups.StatusOf(p, statusLookup(o))
+		}
+		rows, listed[at] = append(rows, copyRow(c, onNodes[at], p, status)), true
 	}
 	for _, t := range o.GetTransfers() {
 		for _, v := range t.GetVolumes() {
@@ -47,7 +50,7 @@ func volumeRows(o *skepv1.VolumeOverview, all bool) (rows [][]string) {
 		rows = append(rows, []string{v.GetName(), v.GetHostname(), state, cmdutil.ByteSize(v.GetBytes()), usedBy, "-", "-"})
 	}
 	slices.SortStableFunc(rows, func(a, b []string) int { return cmp.Compare(a[0], b[0]) })
-	return rows
+	return append(rows, directoryRows(o)...)
 }
 
 // slotLookup returns a function that finds the record and the backup status of a slot.
@@ -57,24 +60,25 @@ func slotLookup(o *skepv1.VolumeOverview) func(volumes.Slot) (*skepv1.SlotVolume
 		records[volumes.SlotName(r)] = r
 	}
 	for _, b := range o.GetBackups() {
-		statuses[volumes.SlotName(b.GetSlot())] = b
+		if !b.GetAll() {
+			statuses[volumes.SlotName(b.GetSlot())] = b
+		}
 	}
 	return func(slot volumes.Slot) (*skepv1.SlotVolumes, *skepv1.BackupStatus) {
 		return records[volumes.SlotName(slot)], statuses[volumes.SlotName(slot)]
 	}
 }
 
-// copyRow describes a recorded copy. found is nil if its node has not listed it, and status if it has no backups.
-func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, status *skepv1.BackupStatus) []string {
-	size, backup, test := "-", "-", "-"
+// copyRow describes a recorded copy. found is nil if its node has not listed it, p if no service mounts it, and
+// status if it has no backups.
+func copyRow(c *skepv1.ListedCopy, found *skepv1.NodeVolume, p *skepv1.Place, status *skepv1.BackupStatus) []string {
+	size := "-"
 	if found != nil {
 		size = cmdutil.ByteSize(found.GetBytes())
 	} else if c.KeptBytes != nil {
 		size = cmdutil.ByteSize(int64(c.GetKeptBytes()))
 	}
-	if status != nil {
-		backup, test = lastResult(status.GetGood(), status.GetLast()), lastResult(status.GetGoodTest(), status.GetLastTest())
-	}
+	backup, test := backupCells(p, status)
 	users := volumes.ConsumerNames(c)
 	for _, name := range slices.Concat(found.GetTasks(), found.GetContainers()) { // such as those of global services
 		if !slices.ContainsFunc(c.GetConsumers(), func(u *skepv1.CopyConsumer) bool { return volumes.SlotName(u) == name }) {

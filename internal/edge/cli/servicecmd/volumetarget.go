@@ -3,6 +3,7 @@ package servicecmd
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -38,6 +39,10 @@ func targetAddCommand(a *cmdutil.App) *cobra.Command {
 rest:https://HOST[/PATH], sftp:USER@HOST:PATH, sftp://USER@HOST:PORT/PATH, or the absolute path of a
 directory that the nodes mount. The nodes need restic 0.14 or later.
 
+With --all, the target gets the swarm's state, the images that no registry has, and each night the volumes
+and directories of all services, also of later ones. No service needs a label or a restart. The command
+lists what is covered, and what is not.
+
 Backups are encrypted with a recovery key. For a new location, -o writes a new key to a file. Keep that
 outside the swarm: without it no backup can be read once the swarm is lost, and with it all can. For a
 location that has backups, or to change the settings of a target, pass its key with --key.
@@ -45,13 +50,16 @@ location that has backups, or to change the settings of a target, pass its key w
 The secret of an S3 target has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, and may set
 other variables that begin with AWS_. That of a REST server has RESTIC_REST_USERNAME=… and
 RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the server's host keys.`,
-		Example: `  skep volume target add offsite s3:https://s3.example/bucket --secret s3_keys -o recovery.key
+		Example: `  skep volume target add offsite s3:https://s3.example/bucket --secret s3_keys -o recovery.key --all
   skep volume target add nas /mnt/backups --key recovery.key --swarm`,
 		Args: cmdutil.Args(2, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			target.Name, target.Location = given[0], given[1]
 			if _, err := backups.ParseLocation(target.GetLocation()); err != nil { // before credentials in it reach the audit log
 				return fmt.Errorf("backup target %s: %w", given[0], err)
+			}
+			if err := keepAll(c, a, target); err != nil {
+				return err
 			}
 			switch {
 			case keyFile != "":
@@ -75,6 +83,9 @@ RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the s
 					}
 					return nil
 				})
+			if err == nil && target.GetAll() && !a.JSON {
+				printCoverage(c.Context(), a)
+			}
 			if err != nil && out != "" {
 				return fmt.Errorf("%w\n%s has a new key, which opens no existing backups: to try again with a new location, "+
 					"pass it with --key instead of -o", err, out)
@@ -86,8 +97,25 @@ RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the s
 	c.Flags().StringVarP(&out, "output", "o", "", "file to write a new recovery key to")
 	c.Flags().StringVar(&keyFile, "key", "", "file with an existing recovery key; - is standard input")
 	c.Flags().BoolVar(&target.Swarm, "swarm", false, "also back up the swarm's own state there: daily, and after a secret or variable changes")
+	c.Flags().BoolVar(&target.All, "all", false, "back up the state and all data there, without labels; --all=false ends that")
 	c.MarkFlagsMutuallyExclusive("output", "key")
 	return c
+}
+
+// keepAll lets a target that is added again keep --all, unless the flag is given. With --all, it checks that the leader
+// would not ignore that.
+func keepAll(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget) error {
+	if !c.Flags().Changed("all") {
+		list, _ := cmdutil.Call(c.Context(), a, (*skepclient.Client).ListBackupTargets) // adding the target reports an error
+		target.All = slices.ContainsFunc(list.GetTargets(), func(t *skepv1.BackupTarget) bool {
+			return t.GetAll() && strings.EqualFold(t.GetName(), target.GetName())
+		})
+	}
+	if !target.GetAll() {
+		return nil
+	}
+	_, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListPlaces, false))
+	return err
 }
 
 func writeRecoveryKey(path string) (string, error) {
@@ -129,19 +157,22 @@ func targetLsCommand(a *cmdutil.App) *cobra.Command {
 			return cmdutil.Show(c.Context(), a, (*skepclient.Client).ListBackupTargets, func(r *skepv1.ListBackupTargetsResponse) error {
 				var rows [][]string
 				for _, t := range r.GetTargets() {
-					swarm := "-"
+					swarm, all := "-", "-"
+					if t.GetAll() {
+						all = "yes"
+					}
 					if last := t.GetSwarmCopy(); last.GetError() != "" {
 						swarm = "failed"
 					} else if t.GetSwarm() {
 						swarm = lastResult(last, nil)
 					}
-					rows = append(rows, []string{t.GetName(), cmdutil.OrDash(t.GetLocation()), cmdutil.OrDash(t.GetSecret()), swarm})
+					rows = append(rows, []string{t.GetName(), cmdutil.OrDash(t.GetLocation()), cmdutil.OrDash(t.GetSecret()), swarm, all})
 				}
 				if len(rows) == 0 {
 					a.Infof("The swarm has no backup target: `skep volume target add` adds one.")
 					return nil
 				}
-				return a.Table([]string{"TARGET", "LOCATION", "SECRET", "SWARM BACKUP"}, rows)
+				return a.Table([]string{"TARGET", "LOCATION", "SECRET", "SWARM BACKUP", "ALL DATA"}, rows)
 			})
 		},
 	}
@@ -166,13 +197,14 @@ key opens them.`,
 
 func volumeKeyCommand(a *cmdutil.App) *cobra.Command {
 	var keyFile string
-	var swarm bool
+	var swarm, all bool
 	c := &cobra.Command{
 		Use:   "key SERVICE[.SLOT] --key FILE",
 		Short: "Print the restic password of a replica's backups",
 		Long: `Print the restic password of a replica's backups, which is derived from the recovery key. No swarm is
 needed. The repository is LOCATION/volumes/SERVICE.SLOT, and that of the swarm's own backups is
-LOCATION/swarm. On a REST server, a replica's repository is LOCATION/volumes-SERVICE.SLOT.`,
+LOCATION/swarm. What a target stores because of --all is in LOCATION/all/SERVICE.SLOT. On a REST server,
+these are LOCATION/volumes-SERVICE.SLOT and LOCATION/all-SERVICE.SLOT.`,
 		Example: `  skep volume key shop_db --key recovery.key
   skep volume key --swarm --key recovery.key`,
 		Args: cmdutil.Args(0, 1),
@@ -186,7 +218,7 @@ LOCATION/swarm. On a REST server, a replica's repository is LOCATION/volumes-SER
 				if err != nil {
 					return err
 				}
-				path = backups.PathOf(slot)
+				path = backups.Series{Service: slot.GetService(), Slot: slot.GetSlot(), All: all}.Path()
 			}
 			key, err := readRecoveryKey(a, keyFile)
 			if err != nil {
@@ -201,6 +233,7 @@ LOCATION/swarm. On a REST server, a replica's repository is LOCATION/volumes-SER
 	}
 	c.Flags().StringVar(&keyFile, "key", "", "file with the recovery key; - is standard input")
 	c.Flags().BoolVar(&swarm, "swarm", false, "print the password of the swarm's own backups")
+	c.Flags().BoolVar(&all, "all", false, "print the password of the replica's repository below all/")
 	_ = c.MarkFlagRequired("key") // it exists
 	return c
 }

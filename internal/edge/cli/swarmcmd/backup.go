@@ -41,7 +41,7 @@ the swarm.`,
   # On a node that is not part of a swarm
   skep backup restore -i backup.key swarm.backup`,
 	}
-	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a))
+	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a), backupDismiss(a), backupRm(a))
 	return c
 }
 

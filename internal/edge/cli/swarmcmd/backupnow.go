@@ -29,34 +29,48 @@ type extraBackups struct {
 	File string `json:"file,omitempty"`
 	// Snapshots are the IDs of the backups on the targets, by the names of those.
 	Snapshots map[string]string `json:"snapshots"`
+	// Data are the backups of volumes and directories.
+	Data []dataBackup `json:"data,omitempty"`
 }
 
 func backupNow(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var all bool
+	c := &cobra.Command{
 		Use:   "now",
 		Short: "Store an extra backup where the daily ones go",
 		Long: `Store an extra backup of the swarm where the daily ones go, and wait for it: on each backup target that was
 added with --swarm, and in the backup directory of this manager, if it has a backup key.
 
-The swarm also does this by itself, about five minutes after a secret or a stored variable has changed.
+With --all, first back up every volume and directory that a target or a label covers, and list them. The
+command fails if one of these backups does.
+
+The swarm also backs up its state by itself, about five minutes after a secret or a stored variable has changed.
 Extra backups are kept apart from the daily ones, and never displace those.`,
-		Example: `  skep backup now`,
+		Example: `  skep backup now --all`,
 		Args:    cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if _, err := a.Manager(c.Context()); err != nil {
 				return err
 			}
 			made := &extraBackups{Snapshots: map[string]string{}}
-			if err := errors.Join(made.storeOnManager(c.Context(), a), made.storeOnTargets(c.Context(), a)); err != nil {
+			var dataErr error
+			if all { // first, so that the state knows these backups
+				if dataErr = made.storeData(c.Context(), a); c.Context().Err() != nil {
+					return dataErr
+				}
+			}
+			if err := errors.Join(dataErr, made.storeOnManager(c.Context(), a), made.storeOnTargets(c.Context(), a)); err != nil {
 				return err
 			}
 			if made.File == "" && len(made.Snapshots) == 0 {
 				return errors.New("no backup was made, because this manager has no backup-key and no target stores the swarm's backups: " +
-					"add one with `skep volume target add --swarm`, or write a file with `skep backup create`")
+					"add one with `skep volume target add --all` or --swarm, or write a file with `skep backup create`")
 			}
 			return a.PrintResponse(made, nil)
 		},
 	}
+	c.Flags().BoolVar(&all, "all", false, "also back up the volumes and directories of all services")
+	return c
 }
 
 func (b *extraBackups) storeOnManager(ctx context.Context, a *cmdutil.App) error {

@@ -1,0 +1,67 @@
+package volumebackups
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/restic"
+	"github.com/skep-dev/skep/internal/platform/wire"
+)
+
+// DeleteBackups implements skepv1.VolumeBackupsServer.
+func (c *Controller) DeleteBackups(ctx context.Context, req *skepv1.DeleteBackupsRequest) (*skepv1.ListBackupStatusResponse, error) {
+	s, err := c.users.Read(ctx)
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	list := slices.DeleteFunc(backups.List(s), func(status *skepv1.BackupStatus) bool {
+		return !strings.EqualFold(status.GetSlot().GetService(), req.GetService()) || status.GetGood() == nil
+	})
+	switch {
+	case s.IDByName(model.Services, req.GetService()) != "":
+		err = model.Errorf(model.Precondition, "service %s exists, so its backups stay: they expire as its label %s says",
+			req.GetService(), backups.KeepLabel)
+	case len(list) == 0:
+		err = model.Errorf(model.NotFound, "the swarm knows no backups of a service named %s", req.GetService())
+	default:
+		err = backups.Take(s).CheckUnneeded(list)
+	}
+	for i := 0; err == nil && !req.GetDryRun() && i < len(list); i++ {
+		err = c.deleteSeries(ctx, s, list[i])
+	}
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return &skepv1.ListBackupStatusResponse{Slots: list}, nil
+}
+
+// deleteSeries deletes the snapshots that this swarm has made in a repository, and then forgets that.
+func (c *Controller) deleteSeries(ctx context.Context, s *store.Snapshot, status *skepv1.BackupStatus) error {
+	target, err := backups.Target(s, status.GetTarget())
+	if err != nil {
+		return err
+	}
+	series := backups.SeriesOf(status)
+	err = c.withRepository(ctx, target, series.Path(), func(repo *restic.Repository) error {
+		all, err := repo.Prepare(ctx)
+		if err != nil {
+			return err
+		}
+		var ids []string
+		for _, snapshot := range all {
+			if slices.Contains(snapshot.Values(backups.SwarmTag), s.Cluster().GetId()) {
+				ids = append(ids, snapshot.ID)
+			}
+		}
+		return repo.Delete(ctx, ids)
+	})
+	if err != nil {
+		return model.Wrap(model.Precondition, err, "delete the backups in "+series.Path())
+	}
+	return c.users.Update(ctx, func(tx *store.Tx) error { return backups.Remove(tx, series) })
+}

@@ -1,0 +1,125 @@
+package volumebackup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/worker/safepath"
+	"github.com/skep-dev/skep/internal/worker/treecopy"
+)
+
+// A backup with directories reads its places from a staging directory, where each is mounted as ENTRY/_data. The mounts
+// exist only in the mount namespace of the thread that reads them, so no cleanup can delete the data below them.
+
+// stagingDir is where the places are mounted.
+func (b *backup) stagingDir() string { return filepath.Join(b.work, "source") }
+
+// staged returns where a directory is mounted, relative to the staging directory.
+func (p *place) staged() string { return filepath.Join(backups.EntryOf(p.order.GetName()), "_data") }
+
+// read calls f in a mount namespace in which the places are staged, and no link in them is followed.
+func (b *backup) read(f func() error) error {
+	return treecopy.Read(b.volumeDirs(), func() error { return b.staging(f) })
+}
+
+// staging stages the places and calls f. The calling thread must have a private mount namespace.
+func (b *backup) staging(f func() error) error {
+	if len(b.directories) == 0 {
+		return f()
+	}
+	root := b.stagingDir()
+	if err := os.MkdirAll(root, 0o700); err != nil {
+		return err
+	}
+	if err := unix.Mount("tmpfs", root, "tmpfs", unix.MS_NODEV|unix.MS_NOSUID, "mode=0700"); err != nil {
+		return fmt.Errorf("mount the staging directory: %w", err)
+	}
+	for _, v := range b.order.GetVolumes() {
+		to := filepath.Join(root, v.GetName())
+		if err := os.Mkdir(to, 0o700); err != nil {
+			return err
+		}
+		if err := unix.Mount(filepath.Join(b.volumesDir, v.GetName()), to, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+			return fmt.Errorf("mount volume %s: %w", v.GetName(), err)
+		}
+	}
+	for _, p := range b.directories {
+		if err := p.mount(filepath.Join(root, p.staged())); err != nil {
+			return fmt.Errorf("mount %s: %w", p.order.GetName(), err)
+		}
+	}
+	return f()
+}
+
+// mount mounts the place at a new path, without the file systems below it. It fails if a link has replaced a part of its path.
+func (p *place) mount(to string) error {
+	fd, err := unix.Openat2(unix.AT_FDCWD, p.path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Close(fd) }() // the mount keeps the file
+	var stat unix.Stat_t
+	if err := errors.Join(unix.Fstat(fd, &stat), os.MkdirAll(filepath.Dir(to), 0o755)); err != nil {
+		return err
+	}
+	switch kind := stat.Mode & unix.S_IFMT; {
+	case p.isFile && kind == unix.S_IFREG:
+		err = os.WriteFile(to, nil, 0o600)
+	case !p.isFile && kind == unix.S_IFDIR:
+		err = os.Mkdir(to, 0o700)
+	default:
+		err = errors.New("it was replaced during the backup")
+	}
+	if err == nil {
+		err = unix.Mount(safepath.Proc(fd), to, "", unix.MS_BIND, "")
+	}
+	if err != nil {
+		return err
+	}
+	return safepath.Restrict(to)
+}
+
+// addDirectories makes the staging directory the source, if there are directories.
+func (b *backup) addDirectories() {
+	literal := strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+	for _, p := range b.directories {
+		b.source.Dir, b.source.Paths = b.stagingDir(), append(b.source.Paths, p.staged())
+		for _, rel := range p.nested() {
+			b.source.Exclude = append(b.source.Exclude, literal.Replace(filepath.Join(p.staged(), rel)))
+		}
+	}
+}
+
+// written returns the directories that containers can write to.
+func (b *backup) written() []*place {
+	return slices.DeleteFunc(slices.Clone(b.directories), func(p *place) bool { return !p.order.GetWritten() })
+}
+
+// changing returns the staged places that containers can write to.
+func (b *backup) changing() []string {
+	dirs := b.volumeDirs()
+	for _, p := range b.written() {
+		dirs = append(dirs, filepath.Join(b.stagingDir(), p.staged()))
+	}
+	return dirs
+}
+
+// capturable returns the paths of the places that containers can write to, if an image of changes can stand for them. That is
+// made by path, so they must be directories that no task can replace, with nothing to leave out.
+func (b *backup) capturable() (dirs []string, ok bool) {
+	dirs = b.volumeDirs()
+	for _, p := range b.written() {
+		if p.isFile || p.order.GetWithin() != "" || len(p.order.GetNested())+len(p.report.GetMounts()) > 0 {
+			return nil, false
+		}
+		dirs = append(dirs, p.path)
+	}
+	return dirs, true
+}
