@@ -26,6 +26,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
+	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/volumecall"
 )
@@ -135,6 +136,11 @@ func bySeries(slots []backups.Slot) map[backups.Series]backups.Slot {
 	return index
 }
 
+// hasSchedule reports whether the label of a service asks for a series, even if its slot has no data now.
+func hasSchedule(s *store.Snapshot, status *skepv1.BackupStatus) bool {
+	return !status.GetAll() && backups.Labeled(volumes.Service(s, status.GetSlot()))
+}
+
 // tidy ends what an interrupted backup has left in the state, and forgets the slots that are gone.
 func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot) error {
 	var changes []func(*store.Tx) error
@@ -150,7 +156,7 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 		// update reports whether it has changed a status. It is applied to the newest one, which may have a user's request.
 		update := func(s *store.Snapshot, stored *skepv1.BackupStatus) bool {
 			isRequestNew := stored.GetBackupsRequested() != status.GetBackupsRequested()
-			isIdle := backups.Idle(stored, isBackedUp || isRequestNew)
+			isIdle := backups.Idle(stored, isBackedUp || hasSchedule(s, stored) || isRequestNew)
 			return backups.MarkRemoved(s, stored, t.cfg.Clock()) || isIdle
 		}
 		switch {

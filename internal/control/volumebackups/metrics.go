@@ -7,6 +7,7 @@ import (
 
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // collector reads the metrics from the state, with the same result on every manager.
@@ -35,11 +36,13 @@ func (c collector) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c collector) Collect(to chan<- prometheus.Metric) {
-	seen := map[backups.Series]bool{}
-	for _, slot := range slotsOf(c.state.View()) { // those of labels come first
-		status, name := slot.Status, backups.OwnSeries(slot.Record)
-		hasNoBackups := status == nil || slot.Surplus || backups.StoredNothing(status.GetLast()) // an alert on its age would never end
-		if hasNoBackups || seen[name] {
+	s, seen := c.state.View(), map[backups.Series]bool{}
+	current := bySeries(slotsOf(s))
+	for _, status := range backups.List(s) { // of two series with one name, that of the labels comes first
+		_, isBackedUp := current[backups.SeriesOf(status)]
+		name := backups.OwnSeries(status.GetSlot())
+		isContinued := (isBackedUp || hasSchedule(s, status)) && !volumes.Surplus(s, name) && !backups.StoredNothing(status.GetLast())
+		if !isContinued || seen[name] { // an alert on its age would never end
 			continue
 		}
 		seen[name] = true

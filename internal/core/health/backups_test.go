@@ -63,7 +63,7 @@ func TestBackupProblems(t *testing.T) {
 			code: "backup-incomplete", text: "volume nfs of web.1 is not backed up",
 		},
 		"declared driver": {
-			last: recent, good: recent, test: recent, note: true, code: "backup-omits-volume", text: "leave out volume nfs",
+			last: recent, good: recent, test: recent, note: true, code: "backup-omits-volume", text: "volume nfs of service web is not backed up",
 			mount: &api.Mount{
 				Type: api.Mount_VOLUME, Source: "nfs", Target: "/nfs", VolumeOptions: &api.Mount_VolumeOptions{DriverConfig: &api.Driver{Name: "nfs"}},
 			},

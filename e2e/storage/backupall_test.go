@@ -1,0 +1,101 @@
+package storage
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skep-dev/skep/e2e/harness"
+	"github.com/skep-dev/skep/e2e/testimage"
+	"github.com/skep-dev/skep/internal/core/backups"
+)
+
+// TestBackupAll covers a stack without labels, and reads the result with restic alone.
+func TestBackupAll(t *testing.T) {
+	t.Parallel()
+	needPrograms(t, "rsync")
+	s, host, outside := newBackupSwarm(t, 1, 0), t.TempDir(), t.TempDir()
+	photos, conf := filepath.Join(host, "photos, [new]"), filepath.Join(host, "app.conf")
+	harness.Run(t, "sh", "-ec", `echo setting >"$2"; echo private >"$3/file"; mkdir "$1"; cd "$1"; mkdir cache; echo x >cache/x
+ln -s "$3" escape`+everyKindOfFile, "sh", photos, conf, outside)
+	p := s.NewProject(t, "shop", strings.NewReplacer("PHOTOS", photos, "CONF", conf).Replace(`
+services:
+  app:
+    image: IMAGE
+    command: [serve]
+    volumes: ["db:/db", "PHOTOS:/photos", "PHOTOS/cache:/cache", "CONF:/app.conf:ro"]
+    deploy: {labels: {skep.backup.exclude: /cache}}
+  linked: {image: IMAGE, command: [serve], volumes: ["PHOTOS/escape:/data:ro"]}
+volumes: {db: }
+`))
+	p.Must(t, "", harness.DeployAndWait)
+	task := p.TaskID(t, "app")
+	s.ExecInTask(t, "m1", "shop_app", "sh", "-c", "echo row >/db/table")
+	s.must(t, "status", "are not backed up")
+	s.refused(t, "backup now --all", "no target has --all")
+	s.must(t, "backup dismiss", "volume shop_db of service shop_app stays without a backup")
+	if out := s.must(t, "status", ""); strings.Contains(out, "not backed up") {
+		t.Errorf("the note was not dismissed:\n%s", out)
+	}
+
+	s.must(t, "volume target add nas "+s.location+" --key "+s.key+" --all", "a link that a task may have made")
+	s.must(t, "volume target add nas "+s.location+" --key "+s.key, "covered") // it keeps --all
+	s.refused(t, "volume target add other "+t.TempDir()+" --key "+s.key+" --all", "only one can")
+	s.must(t, "backup now --all", "shop_db, "+photos+", "+conf)
+	s.must(t, "volume test "+conf, "succeeded")
+	if now := p.TaskID(t, "app"); now != task {
+		t.Errorf("task %s was replaced by %s", task, now)
+	}
+
+	restored, password := t.TempDir(), strings.TrimSpace(s.must(t, "volume key shop_app --all --key "+s.key, ""))
+	restic := func(args ...string) string {
+		return harness.Run(t, "env", append([]string{"RESTIC_PASSWORD=" + password, "restic", "--no-cache", "--no-lock", "-r",
+			s.location + "/all/shop_app.1"}, args...)...)
+	}
+	restic("restore", "latest", "--tag", "skep", "--target", restored)
+	stored := func(place string) string { return filepath.Join(restored, backups.EntryOf(place), "_data") }
+	if diff := harness.Run(t, "rsync", "-aHAXnci", "--delete", "--numeric-ids", "--exclude=/cache", photos+"/", stored(photos)); diff != "" {
+		t.Errorf("the directory differs from the original:\n%s", diff)
+	}
+	for file, want := range map[string]string{stored("shop_db") + "/table": "row\n", stored(conf): "setting\n", stored(photos) + "/cache/x": ""} {
+		if got, _ := os.ReadFile(file); string(got) != want {
+			t.Errorf("%s has %q, want %q", file, got, want)
+		}
+	}
+	if _, err := os.Stat(s.location + "/all/shop_linked.1"); err == nil {
+		t.Error("a link has led a backup out of its directory")
+	}
+
+	s.refused(t, "backup rm shop_app --yes", "service shop_app exists")
+	p.Must(t, "", "rm shop")
+	s.must(t, "backup rm shop_app --yes", "deleted the backups of shop_app")
+	if list := restic("snapshots", "--json"); strings.Contains(list, "short_id") {
+		t.Errorf("the backups were not deleted: %s", list)
+	}
+}
+
+// TestBackupOfWrongPath mounts a volume above the one that the image declares, so that it stays empty.
+func TestBackupOfWrongPath(t *testing.T) {
+	t.Parallel()
+	s, archive := newBackupSwarm(t, 1, 0), filepath.Join(t.TempDir(), "files.tar")
+	s.Docker(t, "m1", "export", "-o", archive, s.Docker(t, "m1", "create", testimage.V1, "serve"))
+	s.Docker(t, "m1", "import", "-c", "ENV PATH=/bin", "-c", "VOLUME /db/data", archive, "skep.test/db:1")
+	compose := `
+services:
+  db: {image: "skep.test/db:1", init: true, command: [sleep, "1000"], volumes: ["data:/db"], deploy: {labels: {skep.backup: "` + yearly + `"}}}
+volumes: {data: }
+`
+	p := s.NewProject(t, "shop", compose)
+	p.Must(t, "", harness.DeployAndWait)
+	s.ExecInTask(t, "m1", "shop_db", "sh", "-c", "sleep 1; printf orders >/db/data/rows")
+	p.Write(t, "compose.yaml", strings.Replace(compose, "1000", "2000", 1))
+	if out, err := p.Skep(t, "", strings.Fields(harness.DeployAndWait)...); err == nil || !strings.Contains(out, "--accept") {
+		t.Fatalf("the deployment did not need consent: %v\n%s", err, out)
+	}
+	p.WantFiles(t, "db", "orders", "/db/data/rows")
+	s.WantProblem(t, "m1", time.Minute, "meant to be mounted at /db/data")
+	s.must(t, "volume dismiss shop_db", "/db/data")
+	p.Must(t, "", harness.DeployAndWait)
+}
