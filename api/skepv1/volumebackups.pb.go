@@ -40,7 +40,7 @@ type BackupTarget struct {
 	SwarmCopy *BackupResult `protobuf:"bytes,6,opt,name=swarm_copy,json=swarmCopy,proto3" json:"swarm_copy,omitempty"`
 	// When the last daily one that succeeded began. Absent if a version before 1.1.0 made it.
 	SwarmDailyAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=swarm_daily_at,json=swarmDailyAt,proto3" json:"swarm_daily_at,omitempty"`
-	// Identifies the versions of the secrets and stored variables in the last one that succeeded. It depends on no value.
+	// Identifies the versions of the secrets and stored variables in the last one that succeeded, and with all, the specs.
 	SwarmInputs string `protobuf:"bytes,8,opt,name=swarm_inputs,json=swarmInputs,proto3" json:"swarm_inputs,omitempty"`
 	// Counts the requests of users for one. A request is served by the first attempt that begins after it.
 	SwarmRequests uint64 `protobuf:"varint,9,opt,name=swarm_requests,json=swarmRequests,proto3" json:"swarm_requests,omitempty"`
@@ -1754,7 +1754,7 @@ var File_skep_v1_volumebackups_proto protoreflect.FileDescriptor
 
 const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\n" +
-	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xed\x02\n" +
+	"\x1bskep/v1/volumebackups.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x14skep/v1/places.proto\x1a\x16skep/v1/recovery.proto\x1a\x17skep/v1/transfers.proto\x1a\x15skep/v1/volumes.proto\"\xed\x02\n" +
 	"\fBackupTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x1b\n" +
@@ -1891,7 +1891,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
 	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12&\n" +
-	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\xd1\v\n" +
+	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\x9c\r\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
@@ -1911,6 +1911,10 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\rDismissPlaces\x12\x1d.skep.v1.DismissPlacesRequest\x1a\x12.skep.v1.PlaceList\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12j\n" +
 	"\rDeleteBackups\x12\x1d.skep.v1.DeleteBackupsRequest\x1a!.skep.v1.ListBackupStatusResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12f\n" +
+	"\x10ContinueRecovery\x12 .skep.v1.ContinueRecoveryRequest\x1a\x17.skep.v1.RecoveryReport\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12a\n" +
+	"\vSkipRestore\x12\x1b.skep.v1.SkipRestoreRequest\x1a\x1c.skep.v1.SkipRestoreResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12f\n" +
 	"\fCancelBackup\x12\x1c.skep.v1.CancelBackupRequest\x1a\x1d.skep.v1.CancelBackupResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x02 \x01\x12r\n" +
@@ -1971,7 +1975,11 @@ var file_skep_v1_volumebackups_proto_goTypes = []any{
 	(*Place)(nil),                     // 31: skep.v1.Place
 	(*ListPlacesRequest)(nil),         // 32: skep.v1.ListPlacesRequest
 	(*DismissPlacesRequest)(nil),      // 33: skep.v1.DismissPlacesRequest
-	(*PlaceList)(nil),                 // 34: skep.v1.PlaceList
+	(*ContinueRecoveryRequest)(nil),   // 34: skep.v1.ContinueRecoveryRequest
+	(*SkipRestoreRequest)(nil),        // 35: skep.v1.SkipRestoreRequest
+	(*PlaceList)(nil),                 // 36: skep.v1.PlaceList
+	(*RecoveryReport)(nil),            // 37: skep.v1.RecoveryReport
+	(*SkipRestoreResponse)(nil),       // 38: skep.v1.SkipRestoreResponse
 }
 var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	8,  // 0: skep.v1.BackupTarget.swarm_copy:type_name -> skep.v1.BackupResult
@@ -2019,27 +2027,31 @@ var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	32, // 42: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
 	33, // 43: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
 	13, // 44: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
-	14, // 45: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	16, // 46: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	18, // 47: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	21, // 48: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	18, // 49: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 50: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 51: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 52: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	4,  // 53: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
-	7,  // 54: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	12, // 55: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
-	34, // 56: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
-	34, // 57: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
-	17, // 58: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
-	15, // 59: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	17, // 60: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	19, // 61: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	29, // 62: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	22, // 63: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	50, // [50:64] is the sub-list for method output_type
-	36, // [36:50] is the sub-list for method input_type
+	34, // 45: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
+	35, // 46: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
+	14, // 47: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	16, // 48: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	18, // 49: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	21, // 50: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	18, // 51: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 52: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 53: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 54: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	4,  // 55: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	7,  // 56: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	12, // 57: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
+	36, // 58: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
+	36, // 59: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
+	17, // 60: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
+	37, // 61: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
+	38, // 62: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
+	15, // 63: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	17, // 64: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	19, // 65: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	29, // 66: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	22, // 67: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	52, // [52:68] is the sub-list for method output_type
+	36, // [36:52] is the sub-list for method input_type
 	36, // [36:36] is the sub-list for extension type_name
 	36, // [36:36] is the sub-list for extension extendee
 	0,  // [0:36] is the sub-list for field type_name
@@ -2052,6 +2064,7 @@ func file_skep_v1_volumebackups_proto_init() {
 	}
 	file_skep_v1_access_proto_init()
 	file_skep_v1_places_proto_init()
+	file_skep_v1_recovery_proto_init()
 	file_skep_v1_transfers_proto_init()
 	file_skep_v1_volumes_proto_init()
 	type x struct{}

@@ -30,6 +30,8 @@ const (
 	VolumeBackups_ListPlaces_FullMethodName         = "/skep.v1.VolumeBackups/ListPlaces"
 	VolumeBackups_DismissPlaces_FullMethodName      = "/skep.v1.VolumeBackups/DismissPlaces"
 	VolumeBackups_DeleteBackups_FullMethodName      = "/skep.v1.VolumeBackups/DeleteBackups"
+	VolumeBackups_ContinueRecovery_FullMethodName   = "/skep.v1.VolumeBackups/ContinueRecovery"
+	VolumeBackups_SkipRestore_FullMethodName        = "/skep.v1.VolumeBackups/SkipRestore"
 	VolumeBackups_CancelBackup_FullMethodName       = "/skep.v1.VolumeBackups/CancelBackup"
 	VolumeBackups_ListBackupStatus_FullMethodName   = "/skep.v1.VolumeBackups/ListBackupStatus"
 	VolumeBackups_ListVolumeBackups_FullMethodName  = "/skep.v1.VolumeBackups/ListVolumeBackups"
@@ -59,6 +61,10 @@ type VolumeBackupsClient interface {
 	DismissPlaces(ctx context.Context, in *DismissPlacesRequest, opts ...grpc.CallOption) (*PlaceList, error)
 	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
 	DeleteBackups(ctx context.Context, in *DeleteBackupsRequest, opts ...grpc.CallOption) (*ListBackupStatusResponse, error)
+	// ContinueRecovery does the next step of the swarm's recovery from a target, and reports its state.
+	ContinueRecovery(ctx context.Context, in *ContinueRecoveryRequest, opts ...grpc.CallOption) (*RecoveryReport, error)
+	// SkipRestore lets services start without data that the recovery has not restored.
+	SkipRestore(ctx context.Context, in *SkipRestoreRequest, opts ...grpc.CallOption) (*SkipRestoreResponse, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
 	CancelBackup(ctx context.Context, in *CancelBackupRequest, opts ...grpc.CallOption) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
@@ -169,6 +175,26 @@ func (c *volumeBackupsClient) DeleteBackups(ctx context.Context, in *DeleteBacku
 	return out, nil
 }
 
+func (c *volumeBackupsClient) ContinueRecovery(ctx context.Context, in *ContinueRecoveryRequest, opts ...grpc.CallOption) (*RecoveryReport, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecoveryReport)
+	err := c.cc.Invoke(ctx, VolumeBackups_ContinueRecovery_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) SkipRestore(ctx context.Context, in *SkipRestoreRequest, opts ...grpc.CallOption) (*SkipRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SkipRestoreResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_SkipRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *volumeBackupsClient) CancelBackup(ctx context.Context, in *CancelBackupRequest, opts ...grpc.CallOption) (*CancelBackupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelBackupResponse)
@@ -250,6 +276,10 @@ type VolumeBackupsServer interface {
 	DismissPlaces(context.Context, *DismissPlacesRequest) (*PlaceList, error)
 	// DeleteBackups deletes the backups of a removed service from the target with all, and returns their last status.
 	DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error)
+	// ContinueRecovery does the next step of the swarm's recovery from a target, and reports its state.
+	ContinueRecovery(context.Context, *ContinueRecoveryRequest) (*RecoveryReport, error)
+	// SkipRestore lets services start without data that the recovery has not restored.
+	SkipRestore(context.Context, *SkipRestoreRequest) (*SkipRestoreResponse, error)
 	// CancelBackup ends the backup or restore test of a slot that is in progress or was requested.
 	CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error)
 	// ListBackupStatus returns the status of the backups of each slot.
@@ -296,6 +326,12 @@ func (UnimplementedVolumeBackupsServer) DismissPlaces(context.Context, *DismissP
 }
 func (UnimplementedVolumeBackupsServer) DeleteBackups(context.Context, *DeleteBackupsRequest) (*ListBackupStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteBackups not implemented")
+}
+func (UnimplementedVolumeBackupsServer) ContinueRecovery(context.Context, *ContinueRecoveryRequest) (*RecoveryReport, error) {
+	return nil, status.Error(codes.Unimplemented, "method ContinueRecovery not implemented")
+}
+func (UnimplementedVolumeBackupsServer) SkipRestore(context.Context, *SkipRestoreRequest) (*SkipRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SkipRestore not implemented")
 }
 func (UnimplementedVolumeBackupsServer) CancelBackup(context.Context, *CancelBackupRequest) (*CancelBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelBackup not implemented")
@@ -495,6 +531,42 @@ func _VolumeBackups_DeleteBackups_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _VolumeBackups_ContinueRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ContinueRecoveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).ContinueRecovery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_ContinueRecovery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).ContinueRecovery(ctx, req.(*ContinueRecoveryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_SkipRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SkipRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).SkipRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_SkipRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).SkipRestore(ctx, req.(*SkipRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _VolumeBackups_CancelBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CancelBackupRequest)
 	if err := dec(in); err != nil {
@@ -620,6 +692,14 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteBackups",
 			Handler:    _VolumeBackups_DeleteBackups_Handler,
+		},
+		{
+			MethodName: "ContinueRecovery",
+			Handler:    _VolumeBackups_ContinueRecovery_Handler,
+		},
+		{
+			MethodName: "SkipRestore",
+			Handler:    _VolumeBackups_SkipRestore_Handler,
 		},
 		{
 			MethodName: "CancelBackup",

@@ -61,6 +61,7 @@ func All() []Kind {
 		{model.BackupKind, Service, Viewers, WarnedOnly, Listed, slotInScope},
 		{model.BackupTargetKind, Swarm, Admins, AdminsWrite, Unlisted, nil},
 		{model.DismissedPlacesKind, Swarm, Everyone, NoInput, Unlisted, nil},
+		{model.RecoveryKind, Swarm, Admins, NoInput, Unlisted, nil},
 		{model.VolumeSettingsKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.HostDirKind, Swarm, Everyone, NoInput, Unlisted, nil},
 

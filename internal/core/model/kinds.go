@@ -50,6 +50,8 @@ const (
 	DismissedPlacesKind = "skep.dismissed-places"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.
 	DismissedPathsKind = "skep.dismissed-paths"
+	// RecoveryKind is the kind of the resource that lists what a swarm that is recovered from a backup target still needs.
+	RecoveryKind = "skep.recovery"
 	// RestoredStateKind is the kind of the resource that says when the swarm's state was restored, and how old it was.
 	RestoredStateKind = "skep.restored-state"
 	// SlotVolumesKind is the kind of the resources that record the volumes of a service's slot below LevelVolumes.

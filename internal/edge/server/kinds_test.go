@@ -76,6 +76,7 @@ func samples() map[string]kindSample {
 		"skep.primary-slot":       {new(skepv1.Slot), "shop_web"},
 		"skep.project-volume":     {new(skepv1.ProjectVolume), "shop_data"},
 		"skep.registry-login":     {new(skepv1.RegistryLogin), "r.example"},
+		"skep.recovery":           {new(skepv1.Recovery), ""},
 		"skep.restored-state":     {new(skepv1.RestoredState), ""},
 		"skep.revision":           {new(skepv1.ServiceRevision), "ID/1"},
 		"skep.rollouts":           {new(skepv1.ServiceRollouts), "ID"},
