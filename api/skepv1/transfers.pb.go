@@ -192,7 +192,7 @@ func (x Standby_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Standby_State.Descriptor instead.
 func (Standby_State) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2, 0}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5, 0}
 }
 
 // VolumeTransfer is the payload of a resource of kind skep.transfer, named skep.transfer/SERVICE/ID.
@@ -244,7 +244,19 @@ type VolumeTransfer struct {
 	Standby   *StandbyLocator `protobuf:"bytes,27,opt,name=standby,proto3" json:"standby,omitempty"`
 	NodeIsOff bool            `protobuf:"varint,28,opt,name=node_is_off,json=nodeIsOff,proto3" json:"node_is_off,omitempty"`
 	// Only in the response that plans or starts a failover, and unset if the leader is older than 1.1.0.
-	Verification  *StandbyVerification `protobuf:"bytes,29,opt,name=verification,proto3" json:"verification,omitempty"`
+	Verification *StandbyVerification `protobuf:"bytes,29,opt,name=verification,proto3" json:"verification,omitempty"`
+	// For a restore: the directories and files of the target node. They are written in place, in the step INSTALLING.
+	Directories []*RestoredDirectory `protobuf:"bytes,30,rep,name=directories,proto3" json:"directories,omitempty"`
+	// True if the user accepts that data is overwritten without a way back.
+	Replace bool `protobuf:"varint,31,opt,name=replace,proto3" json:"replace,omitempty"`
+	// True if the old copies of the volumes are deleted before the new ones are made, for lack of room.
+	InPlace bool `protobuf:"varint,32,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
+	// For a restore to a new name: the only file or directory that it gets, relative to the root of the volume.
+	Path string `protobuf:"bytes,33,opt,name=path,proto3" json:"path,omitempty"`
+	// Identifies the order of a recovery that has started it.
+	Tag string `protobuf:"bytes,34,opt,name=tag,proto3" json:"tag,omitempty"`
+	// True if it has failed after it began to write in place.
+	Partial       bool `protobuf:"varint,35,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -482,6 +494,384 @@ func (x *VolumeTransfer) GetVerification() *StandbyVerification {
 	return nil
 }
 
+func (x *VolumeTransfer) GetDirectories() []*RestoredDirectory {
+	if x != nil {
+		return x.Directories
+	}
+	return nil
+}
+
+func (x *VolumeTransfer) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *VolumeTransfer) GetInPlace() bool {
+	if x != nil {
+		return x.InPlace
+	}
+	return false
+}
+
+func (x *VolumeTransfer) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *VolumeTransfer) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+func (x *VolumeTransfer) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+// RestoredDirectory is a directory or a mounted file that a restore writes.
+type RestoredDirectory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// Absent if it is that of the transfer.
+	Backup *BackupLocator `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
+	// The outermost ancestor that a task could write to, below which no link is followed; or empty.
+	Within string `protobuf:"bytes,3,opt,name=within,proto3" json:"within,omitempty"`
+	// The paths below it that are left as they are, and those that are unless the backup has them.
+	Nested []string `protobuf:"bytes,4,rep,name=nested,proto3" json:"nested,omitempty"`
+	Inner  []string `protobuf:"bytes,5,rep,name=inner,proto3" json:"inner,omitempty"`
+	// True if it is left out, instead of refused, when it has files.
+	IfEmpty bool `protobuf:"varint,6,opt,name=if_empty,json=ifEmpty,proto3" json:"if_empty,omitempty"`
+	// Its size in the backup; 0 if that is unknown.
+	Bytes uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// What the node has found before the restore.
+	State         *DirectoryState `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoredDirectory) Reset() {
+	*x = RestoredDirectory{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoredDirectory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoredDirectory) ProtoMessage() {}
+
+func (x *RestoredDirectory) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoredDirectory.ProtoReflect.Descriptor instead.
+func (*RestoredDirectory) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RestoredDirectory) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *RestoredDirectory) GetBackup() *BackupLocator {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *RestoredDirectory) GetWithin() string {
+	if x != nil {
+		return x.Within
+	}
+	return ""
+}
+
+func (x *RestoredDirectory) GetNested() []string {
+	if x != nil {
+		return x.Nested
+	}
+	return nil
+}
+
+func (x *RestoredDirectory) GetInner() []string {
+	if x != nil {
+		return x.Inner
+	}
+	return nil
+}
+
+func (x *RestoredDirectory) GetIfEmpty() bool {
+	if x != nil {
+		return x.IfEmpty
+	}
+	return false
+}
+
+func (x *RestoredDirectory) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *RestoredDirectory) GetState() *DirectoryState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// DirectoryState describes the path of a RestoredDirectory on its node.
+type DirectoryState struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The mount point and the type of its file system, and the free space there.
+	FileSystem string `protobuf:"bytes,1,opt,name=file_system,json=fileSystem,proto3" json:"file_system,omitempty"`
+	Type       string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	FreeBytes  uint64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	// True if that is the file system of the volumes.
+	WithVolumes bool `protobuf:"varint,4,opt,name=with_volumes,json=withVolumes,proto3" json:"with_volumes,omitempty"`
+	// True if it has files that a restore would delete, and their size as far as it was measured.
+	Occupied  bool   `protobuf:"varint,5,opt,name=occupied,proto3" json:"occupied,omitempty"`
+	UsedBytes uint64 `protobuf:"varint,6,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// True if it has the working directory of a restore that did not end.
+	Begun bool `protobuf:"varint,7,opt,name=begun,proto3" json:"begun,omitempty"`
+	// The other file systems that are mounted below it. They are left as they are.
+	Mounts []string `protobuf:"bytes,8,rep,name=mounts,proto3" json:"mounts,omitempty"`
+	// Between a node and the leader only: the running standalone containers that mount it, and whether a task does.
+	Containers    []string `protobuf:"bytes,9,rep,name=containers,proto3" json:"containers,omitempty"`
+	Busy          bool     `protobuf:"varint,10,opt,name=busy,proto3" json:"busy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DirectoryState) Reset() {
+	*x = DirectoryState{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DirectoryState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DirectoryState) ProtoMessage() {}
+
+func (x *DirectoryState) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DirectoryState.ProtoReflect.Descriptor instead.
+func (*DirectoryState) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DirectoryState) GetFileSystem() string {
+	if x != nil {
+		return x.FileSystem
+	}
+	return ""
+}
+
+func (x *DirectoryState) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *DirectoryState) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DirectoryState) GetWithVolumes() bool {
+	if x != nil {
+		return x.WithVolumes
+	}
+	return false
+}
+
+func (x *DirectoryState) GetOccupied() bool {
+	if x != nil {
+		return x.Occupied
+	}
+	return false
+}
+
+func (x *DirectoryState) GetUsedBytes() uint64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *DirectoryState) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
+func (x *DirectoryState) GetMounts() []string {
+	if x != nil {
+		return x.Mounts
+	}
+	return nil
+}
+
+func (x *DirectoryState) GetContainers() []string {
+	if x != nil {
+		return x.Containers
+	}
+	return nil
+}
+
+func (x *DirectoryState) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
+// RestoreHold is the payload of a resource of kind skep.restore-hold, named skep.restore-hold/OWNER/ID. It keeps tasks from
+// being placed, and their data from being backed up.
+type RestoreHold struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The service and the ID of its transfer, or other names that identify it.
+	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Id    string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// What the tasks wait for.
+	Text string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	// It holds all services, those with some names, or the tasks that would mount some volumes or paths of a node.
+	All      bool     `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
+	Services []string `protobuf:"bytes,5,rep,name=services,proto3" json:"services,omitempty"`
+	Places   []string `protobuf:"bytes,6,rep,name=places,proto3" json:"places,omitempty"`
+	NodeId   string   `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// True once the places may have been partly written. The hold then outlasts a failure of its transfer.
+	Partial       bool `protobuf:"varint,8,opt,name=partial,proto3" json:"partial,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreHold) Reset() {
+	*x = RestoreHold{}
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreHold) ProtoMessage() {}
+
+func (x *RestoreHold) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreHold.ProtoReflect.Descriptor instead.
+func (*RestoreHold) Descriptor() ([]byte, []int) {
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RestoreHold) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *RestoreHold) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RestoreHold) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *RestoreHold) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *RestoreHold) GetServices() []string {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *RestoreHold) GetPlaces() []string {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *RestoreHold) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RestoreHold) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 // StandbyLocator identifies a standby copy.
 type StandbyLocator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -496,7 +886,7 @@ type StandbyLocator struct {
 
 func (x *StandbyLocator) Reset() {
 	*x = StandbyLocator{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -508,7 +898,7 @@ func (x *StandbyLocator) String() string {
 func (*StandbyLocator) ProtoMessage() {}
 
 func (x *StandbyLocator) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[1]
+	mi := &file_skep_v1_transfers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -521,7 +911,7 @@ func (x *StandbyLocator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyLocator.ProtoReflect.Descriptor instead.
 func (*StandbyLocator) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StandbyLocator) GetId() string {
@@ -575,7 +965,7 @@ type Standby struct {
 
 func (x *Standby) Reset() {
 	*x = Standby{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -587,7 +977,7 @@ func (x *Standby) String() string {
 func (*Standby) ProtoMessage() {}
 
 func (x *Standby) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[2]
+	mi := &file_skep_v1_transfers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -600,7 +990,7 @@ func (x *Standby) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standby.ProtoReflect.Descriptor instead.
 func (*Standby) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Standby) GetId() string {
@@ -709,7 +1099,7 @@ type StandbySeal struct {
 
 func (x *StandbySeal) Reset() {
 	*x = StandbySeal{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +1111,7 @@ func (x *StandbySeal) String() string {
 func (*StandbySeal) ProtoMessage() {}
 
 func (x *StandbySeal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[3]
+	mi := &file_skep_v1_transfers_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +1124,7 @@ func (x *StandbySeal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbySeal.ProtoReflect.Descriptor instead.
 func (*StandbySeal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StandbySeal) GetDirectory() uint32 {
@@ -781,7 +1171,7 @@ type FailOverVolumeRequest struct {
 
 func (x *FailOverVolumeRequest) Reset() {
 	*x = FailOverVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +1183,7 @@ func (x *FailOverVolumeRequest) String() string {
 func (*FailOverVolumeRequest) ProtoMessage() {}
 
 func (x *FailOverVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[4]
+	mi := &file_skep_v1_transfers_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +1196,7 @@ func (x *FailOverVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailOverVolumeRequest.ProtoReflect.Descriptor instead.
 func (*FailOverVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FailOverVolumeRequest) GetName() string {
@@ -851,7 +1241,7 @@ type KeptStandbySelector struct {
 
 func (x *KeptStandbySelector) Reset() {
 	*x = KeptStandbySelector{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +1253,7 @@ func (x *KeptStandbySelector) String() string {
 func (*KeptStandbySelector) ProtoMessage() {}
 
 func (x *KeptStandbySelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[5]
+	mi := &file_skep_v1_transfers_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +1266,7 @@ func (x *KeptStandbySelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStandbySelector.ProtoReflect.Descriptor instead.
 func (*KeptStandbySelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *KeptStandbySelector) GetName() string {
@@ -913,7 +1303,7 @@ type ChangesSinceBackup struct {
 
 func (x *ChangesSinceBackup) Reset() {
 	*x = ChangesSinceBackup{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1315,7 @@ func (x *ChangesSinceBackup) String() string {
 func (*ChangesSinceBackup) ProtoMessage() {}
 
 func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[6]
+	mi := &file_skep_v1_transfers_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1328,7 @@ func (x *ChangesSinceBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesSinceBackup.ProtoReflect.Descriptor instead.
 func (*ChangesSinceBackup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChangesSinceBackup) GetSecrets() []*StackChange {
@@ -967,7 +1357,7 @@ type StackChange struct {
 
 func (x *StackChange) Reset() {
 	*x = StackChange{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1369,7 @@ func (x *StackChange) String() string {
 func (*StackChange) ProtoMessage() {}
 
 func (x *StackChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[7]
+	mi := &file_skep_v1_transfers_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1382,7 @@ func (x *StackChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackChange.ProtoReflect.Descriptor instead.
 func (*StackChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StackChange) GetName() string {
@@ -1020,7 +1410,7 @@ type Slot struct {
 
 func (x *Slot) Reset() {
 	*x = Slot{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1422,7 @@ func (x *Slot) String() string {
 func (*Slot) ProtoMessage() {}
 
 func (x *Slot) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[8]
+	mi := &file_skep_v1_transfers_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1435,7 @@ func (x *Slot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Slot.ProtoReflect.Descriptor instead.
 func (*Slot) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Slot) GetService() string {
@@ -1069,17 +1459,21 @@ type TransferredVolume struct {
 	OldId  string            `protobuf:"bytes,2,opt,name=old_id,json=oldId,proto3" json:"old_id,omitempty"`
 	NewId  string            `protobuf:"bytes,3,opt,name=new_id,json=newId,proto3" json:"new_id,omitempty"`
 	Labels map[string]string `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// For a restore: the name of the volume in the backup.
+	// For a restore: the name of the volume, or the path of the directory, in the backup.
 	BackupName string `protobuf:"bytes,5,opt,name=backup_name,json=backupName,proto3" json:"backup_name,omitempty"`
 	// In the record of a standby: the ID of the copy that has taken over the data of old_id, by a move or a failover.
-	SuccessorId   string `protobuf:"bytes,6,opt,name=successor_id,json=successorId,proto3" json:"successor_id,omitempty"`
+	SuccessorId string `protobuf:"bytes,6,opt,name=successor_id,json=successorId,proto3" json:"successor_id,omitempty"`
+	// For a restore: its backup, if that is not the one of the transfer.
+	Backup *BackupLocator `protobuf:"bytes,7,opt,name=backup,proto3" json:"backup,omitempty"`
+	// For a restore: true if it is created without files, because backups leave it out.
+	Empty         bool `protobuf:"varint,8,opt,name=empty,proto3" json:"empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TransferredVolume) Reset() {
 	*x = TransferredVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1485,7 @@ func (x *TransferredVolume) String() string {
 func (*TransferredVolume) ProtoMessage() {}
 
 func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[9]
+	mi := &file_skep_v1_transfers_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1498,7 @@ func (x *TransferredVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferredVolume.ProtoReflect.Descriptor instead.
 func (*TransferredVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferredVolume) GetName() string {
@@ -1149,6 +1543,20 @@ func (x *TransferredVolume) GetSuccessorId() string {
 	return ""
 }
 
+func (x *TransferredVolume) GetBackup() *BackupLocator {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *TransferredVolume) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
 // BackupLocator identifies one backup.
 type BackupLocator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1169,7 +1577,7 @@ type BackupLocator struct {
 
 func (x *BackupLocator) Reset() {
 	*x = BackupLocator{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1589,7 @@ func (x *BackupLocator) String() string {
 func (*BackupLocator) ProtoMessage() {}
 
 func (x *BackupLocator) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[10]
+	mi := &file_skep_v1_transfers_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1602,7 @@ func (x *BackupLocator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupLocator.ProtoReflect.Descriptor instead.
 func (*BackupLocator) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BackupLocator) GetTarget() string {
@@ -1249,7 +1657,7 @@ type VolumeSelector struct {
 
 func (x *VolumeSelector) Reset() {
 	*x = VolumeSelector{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1261,7 +1669,7 @@ func (x *VolumeSelector) String() string {
 func (*VolumeSelector) ProtoMessage() {}
 
 func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[11]
+	mi := &file_skep_v1_transfers_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1274,7 +1682,7 @@ func (x *VolumeSelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeSelector.ProtoReflect.Descriptor instead.
 func (*VolumeSelector) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *VolumeSelector) GetName() string {
@@ -1300,7 +1708,7 @@ type MoveVolumeRequest struct {
 
 func (x *MoveVolumeRequest) Reset() {
 	*x = MoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1720,7 @@ func (x *MoveVolumeRequest) String() string {
 func (*MoveVolumeRequest) ProtoMessage() {}
 
 func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[12]
+	mi := &file_skep_v1_transfers_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1733,7 @@ func (x *MoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*MoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MoveVolumeRequest) GetName() string {
@@ -1364,7 +1772,7 @@ type ListTransfersRequest struct {
 
 func (x *ListTransfersRequest) Reset() {
 	*x = ListTransfersRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1784,7 @@ func (x *ListTransfersRequest) String() string {
 func (*ListTransfersRequest) ProtoMessage() {}
 
 func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[13]
+	mi := &file_skep_v1_transfers_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1797,7 @@ func (x *ListTransfersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersRequest.ProtoReflect.Descriptor instead.
 func (*ListTransfersRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{16}
 }
 
 type ListTransfersResponse struct {
@@ -1401,7 +1809,7 @@ type ListTransfersResponse struct {
 
 func (x *ListTransfersResponse) Reset() {
 	*x = ListTransfersResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1821,7 @@ func (x *ListTransfersResponse) String() string {
 func (*ListTransfersResponse) ProtoMessage() {}
 
 func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[14]
+	mi := &file_skep_v1_transfers_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1834,7 @@ func (x *ListTransfersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransfersResponse.ProtoReflect.Descriptor instead.
 func (*ListTransfersResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListTransfersResponse) GetTransfers() []*VolumeTransfer {
@@ -1444,7 +1852,7 @@ type ListNodeVolumesRequest struct {
 
 func (x *ListNodeVolumesRequest) Reset() {
 	*x = ListNodeVolumesRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[15]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1864,7 @@ func (x *ListNodeVolumesRequest) String() string {
 func (*ListNodeVolumesRequest) ProtoMessage() {}
 
 func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[15]
+	mi := &file_skep_v1_transfers_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1877,7 @@ func (x *ListNodeVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{18}
 }
 
 type ListNodeVolumesResponse struct {
@@ -1483,7 +1891,7 @@ type ListNodeVolumesResponse struct {
 
 func (x *ListNodeVolumesResponse) Reset() {
 	*x = ListNodeVolumesResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[16]
+	mi := &file_skep_v1_transfers_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1903,7 @@ func (x *ListNodeVolumesResponse) String() string {
 func (*ListNodeVolumesResponse) ProtoMessage() {}
 
 func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[16]
+	mi := &file_skep_v1_transfers_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1916,7 @@ func (x *ListNodeVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodeVolumesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodeVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListNodeVolumesResponse) GetVolumes() []*NodeVolume {
@@ -1539,7 +1947,7 @@ type RemoveVolumeRequest struct {
 
 func (x *RemoveVolumeRequest) Reset() {
 	*x = RemoveVolumeRequest{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[17]
+	mi := &file_skep_v1_transfers_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1959,7 @@ func (x *RemoveVolumeRequest) String() string {
 func (*RemoveVolumeRequest) ProtoMessage() {}
 
 func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[17]
+	mi := &file_skep_v1_transfers_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1972,7 @@ func (x *RemoveVolumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveVolumeRequest) GetName() string {
@@ -1602,7 +2010,7 @@ type RemoveVolumeResponse struct {
 
 func (x *RemoveVolumeResponse) Reset() {
 	*x = RemoveVolumeResponse{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[18]
+	mi := &file_skep_v1_transfers_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1614,7 +2022,7 @@ func (x *RemoveVolumeResponse) String() string {
 func (*RemoveVolumeResponse) ProtoMessage() {}
 
 func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[18]
+	mi := &file_skep_v1_transfers_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1627,7 +2035,7 @@ func (x *RemoveVolumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVolumeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveVolumeResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RemoveVolumeResponse) GetCopies() []*NodeVolume {
@@ -1680,7 +2088,7 @@ type NodeVolume struct {
 
 func (x *NodeVolume) Reset() {
 	*x = NodeVolume{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[19]
+	mi := &file_skep_v1_transfers_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +2100,7 @@ func (x *NodeVolume) String() string {
 func (*NodeVolume) ProtoMessage() {}
 
 func (x *NodeVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[19]
+	mi := &file_skep_v1_transfers_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +2113,7 @@ func (x *NodeVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVolume.ProtoReflect.Descriptor instead.
 func (*NodeVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeVolume) GetName() string {
@@ -1818,7 +2226,7 @@ type StandbyVerification struct {
 
 func (x *StandbyVerification) Reset() {
 	*x = StandbyVerification{}
-	mi := &file_skep_v1_transfers_proto_msgTypes[20]
+	mi := &file_skep_v1_transfers_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +2238,7 @@ func (x *StandbyVerification) String() string {
 func (*StandbyVerification) ProtoMessage() {}
 
 func (x *StandbyVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_transfers_proto_msgTypes[20]
+	mi := &file_skep_v1_transfers_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +2251,7 @@ func (x *StandbyVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyVerification.ProtoReflect.Descriptor instead.
 func (*StandbyVerification) Descriptor() ([]byte, []int) {
-	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_transfers_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StandbyVerification) GetFiles() uint64 {
@@ -1892,7 +2300,8 @@ var File_skep_v1_transfers_proto protoreflect.FileDescriptor
 
 const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\n" +
-	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb6\t\n" +
+	"\x17skep/v1/transfers.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xe9\n" +
+	"\n" +
 	"\x0eVolumeTransfer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.skep.v1.VolumeTransfer.KindR\x04kind\x120\n" +
@@ -1926,7 +2335,13 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\fsince_backup\x18\x1a \x01(\v2\x1b.skep.v1.ChangesSinceBackupR\vsinceBackup\x121\n" +
 	"\astandby\x18\x1b \x01(\v2\x17.skep.v1.StandbyLocatorR\astandby\x12\x1e\n" +
 	"\vnode_is_off\x18\x1c \x01(\bR\tnodeIsOff\x12@\n" +
-	"\fverification\x18\x1d \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\"7\n" +
+	"\fverification\x18\x1d \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\x12<\n" +
+	"\vdirectories\x18\x1e \x03(\v2\x1a.skep.v1.RestoredDirectoryR\vdirectories\x12\x18\n" +
+	"\areplace\x18\x1f \x01(\bR\areplace\x12\x19\n" +
+	"\bin_place\x18  \x01(\bR\ainPlace\x12\x12\n" +
+	"\x04path\x18! \x01(\tR\x04path\x12\x10\n" +
+	"\x03tag\x18\" \x01(\tR\x03tag\x12\x18\n" +
+	"\apartial\x18# \x01(\bR\apartial\"7\n" +
 	"\x04Kind\x12\b\n" +
 	"\x04MOVE\x10\x00\x12\v\n" +
 	"\aRESTORE\x10\x01\x12\n" +
@@ -1941,7 +2356,42 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x04DONE\x10\x03\x12\v\n" +
 	"\aUNDOING\x10\x04\x12\n" +
 	"\n" +
-	"\x06FAILED\x10\x05\"n\n" +
+	"\x06FAILED\x10\x05\"\xfd\x01\n" +
+	"\x11RestoredDirectory\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12.\n" +
+	"\x06backup\x18\x02 \x01(\v2\x16.skep.v1.BackupLocatorR\x06backup\x12\x16\n" +
+	"\x06within\x18\x03 \x01(\tR\x06within\x12\x16\n" +
+	"\x06nested\x18\x04 \x03(\tR\x06nested\x12\x14\n" +
+	"\x05inner\x18\x05 \x03(\tR\x05inner\x12\x19\n" +
+	"\bif_empty\x18\x06 \x01(\bR\aifEmpty\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12-\n" +
+	"\x05state\x18\b \x01(\v2\x17.skep.v1.DirectoryStateR\x05state\"\xa4\x02\n" +
+	"\x0eDirectoryState\x12\x1f\n" +
+	"\vfile_system\x18\x01 \x01(\tR\n" +
+	"fileSystem\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x03 \x01(\x04R\tfreeBytes\x12!\n" +
+	"\fwith_volumes\x18\x04 \x01(\bR\vwithVolumes\x12\x1a\n" +
+	"\boccupied\x18\x05 \x01(\bR\boccupied\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x06 \x01(\x04R\tusedBytes\x12\x14\n" +
+	"\x05begun\x18\a \x01(\bR\x05begun\x12\x16\n" +
+	"\x06mounts\x18\b \x03(\tR\x06mounts\x12\x1e\n" +
+	"\n" +
+	"containers\x18\t \x03(\tR\n" +
+	"containers\x12\x12\n" +
+	"\x04busy\x18\n" +
+	" \x01(\bR\x04busy\"\xc0\x01\n" +
+	"\vRestoreHold\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\x12\x1a\n" +
+	"\bservices\x18\x05 \x03(\tR\bservices\x12\x16\n" +
+	"\x06places\x18\x06 \x03(\tR\x06places\x12\x17\n" +
+	"\anode_id\x18\a \x01(\tR\x06nodeId\x12\x18\n" +
+	"\apartial\x18\b \x01(\bR\apartial\"n\n" +
 	"\x0eStandbyLocator\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\rR\tdirectory\x12.\n" +
@@ -1995,7 +2445,7 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"4\n" +
 	"\x04Slot\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x12\n" +
-	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\x94\x02\n" +
+	"\x04slot\x18\x02 \x01(\x04R\x04slot\"\xda\x02\n" +
 	"\x11TransferredVolume\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
 	"\x06old_id\x18\x02 \x01(\tR\x05oldId\x12\x15\n" +
@@ -2003,7 +2453,9 @@ const file_skep_v1_transfers_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\v2&.skep.v1.TransferredVolume.LabelsEntryR\x06labels\x12\x1f\n" +
 	"\vbackup_name\x18\x05 \x01(\tR\n" +
 	"backupName\x12!\n" +
-	"\fsuccessor_id\x18\x06 \x01(\tR\vsuccessorId\x1a9\n" +
+	"\fsuccessor_id\x18\x06 \x01(\tR\vsuccessorId\x12.\n" +
+	"\x06backup\x18\a \x01(\v2\x16.skep.v1.BackupLocatorR\x06backup\x12\x14\n" +
+	"\x05empty\x18\b \x01(\bR\x05empty\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc2\x01\n" +
@@ -2100,91 +2552,98 @@ func file_skep_v1_transfers_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_transfers_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_skep_v1_transfers_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_skep_v1_transfers_proto_goTypes = []any{
 	(VolumeTransfer_Kind)(0),        // 0: skep.v1.VolumeTransfer.Kind
 	(VolumeTransfer_Step)(0),        // 1: skep.v1.VolumeTransfer.Step
 	(Standby_State)(0),              // 2: skep.v1.Standby.State
 	(*VolumeTransfer)(nil),          // 3: skep.v1.VolumeTransfer
-	(*StandbyLocator)(nil),          // 4: skep.v1.StandbyLocator
-	(*Standby)(nil),                 // 5: skep.v1.Standby
-	(*StandbySeal)(nil),             // 6: skep.v1.StandbySeal
-	(*FailOverVolumeRequest)(nil),   // 7: skep.v1.FailOverVolumeRequest
-	(*KeptStandbySelector)(nil),     // 8: skep.v1.KeptStandbySelector
-	(*ChangesSinceBackup)(nil),      // 9: skep.v1.ChangesSinceBackup
-	(*StackChange)(nil),             // 10: skep.v1.StackChange
-	(*Slot)(nil),                    // 11: skep.v1.Slot
-	(*TransferredVolume)(nil),       // 12: skep.v1.TransferredVolume
-	(*BackupLocator)(nil),           // 13: skep.v1.BackupLocator
-	(*VolumeSelector)(nil),          // 14: skep.v1.VolumeSelector
-	(*MoveVolumeRequest)(nil),       // 15: skep.v1.MoveVolumeRequest
-	(*ListTransfersRequest)(nil),    // 16: skep.v1.ListTransfersRequest
-	(*ListTransfersResponse)(nil),   // 17: skep.v1.ListTransfersResponse
-	(*ListNodeVolumesRequest)(nil),  // 18: skep.v1.ListNodeVolumesRequest
-	(*ListNodeVolumesResponse)(nil), // 19: skep.v1.ListNodeVolumesResponse
-	(*RemoveVolumeRequest)(nil),     // 20: skep.v1.RemoveVolumeRequest
-	(*RemoveVolumeResponse)(nil),    // 21: skep.v1.RemoveVolumeResponse
-	(*NodeVolume)(nil),              // 22: skep.v1.NodeVolume
-	(*StandbyVerification)(nil),     // 23: skep.v1.StandbyVerification
-	nil,                             // 24: skep.v1.StandbySeal.ManifestHashesEntry
-	nil,                             // 25: skep.v1.TransferredVolume.LabelsEntry
-	nil,                             // 26: skep.v1.NodeVolume.LabelsEntry
-	(*timestamppb.Timestamp)(nil),   // 27: google.protobuf.Timestamp
+	(*RestoredDirectory)(nil),       // 4: skep.v1.RestoredDirectory
+	(*DirectoryState)(nil),          // 5: skep.v1.DirectoryState
+	(*RestoreHold)(nil),             // 6: skep.v1.RestoreHold
+	(*StandbyLocator)(nil),          // 7: skep.v1.StandbyLocator
+	(*Standby)(nil),                 // 8: skep.v1.Standby
+	(*StandbySeal)(nil),             // 9: skep.v1.StandbySeal
+	(*FailOverVolumeRequest)(nil),   // 10: skep.v1.FailOverVolumeRequest
+	(*KeptStandbySelector)(nil),     // 11: skep.v1.KeptStandbySelector
+	(*ChangesSinceBackup)(nil),      // 12: skep.v1.ChangesSinceBackup
+	(*StackChange)(nil),             // 13: skep.v1.StackChange
+	(*Slot)(nil),                    // 14: skep.v1.Slot
+	(*TransferredVolume)(nil),       // 15: skep.v1.TransferredVolume
+	(*BackupLocator)(nil),           // 16: skep.v1.BackupLocator
+	(*VolumeSelector)(nil),          // 17: skep.v1.VolumeSelector
+	(*MoveVolumeRequest)(nil),       // 18: skep.v1.MoveVolumeRequest
+	(*ListTransfersRequest)(nil),    // 19: skep.v1.ListTransfersRequest
+	(*ListTransfersResponse)(nil),   // 20: skep.v1.ListTransfersResponse
+	(*ListNodeVolumesRequest)(nil),  // 21: skep.v1.ListNodeVolumesRequest
+	(*ListNodeVolumesResponse)(nil), // 22: skep.v1.ListNodeVolumesResponse
+	(*RemoveVolumeRequest)(nil),     // 23: skep.v1.RemoveVolumeRequest
+	(*RemoveVolumeResponse)(nil),    // 24: skep.v1.RemoveVolumeResponse
+	(*NodeVolume)(nil),              // 25: skep.v1.NodeVolume
+	(*StandbyVerification)(nil),     // 26: skep.v1.StandbyVerification
+	nil,                             // 27: skep.v1.StandbySeal.ManifestHashesEntry
+	nil,                             // 28: skep.v1.TransferredVolume.LabelsEntry
+	nil,                             // 29: skep.v1.NodeVolume.LabelsEntry
+	(*timestamppb.Timestamp)(nil),   // 30: google.protobuf.Timestamp
 }
 var file_skep_v1_transfers_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeTransfer.kind:type_name -> skep.v1.VolumeTransfer.Kind
 	1,  // 1: skep.v1.VolumeTransfer.step:type_name -> skep.v1.VolumeTransfer.Step
-	11, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
-	12, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
-	13, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
-	27, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
-	27, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
-	27, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
-	9,  // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
-	4,  // 9: skep.v1.VolumeTransfer.standby:type_name -> skep.v1.StandbyLocator
-	23, // 10: skep.v1.VolumeTransfer.verification:type_name -> skep.v1.StandbyVerification
-	27, // 11: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
-	2,  // 12: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
-	11, // 13: skep.v1.Standby.slot:type_name -> skep.v1.Slot
-	27, // 14: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
-	6,  // 15: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
-	27, // 16: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
-	12, // 17: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
-	24, // 18: skep.v1.StandbySeal.manifest_hashes:type_name -> skep.v1.StandbySeal.ManifestHashesEntry
-	10, // 19: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
-	10, // 20: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
-	27, // 21: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
-	25, // 22: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
-	11, // 23: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
-	27, // 24: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
-	3,  // 25: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
-	22, // 26: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
-	22, // 27: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
-	26, // 28: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
-	27, // 29: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
-	15, // 30: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
-	14, // 31: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
-	7,  // 32: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
-	8,  // 33: skep.v1.Transfers.RecoverStandby:input_type -> skep.v1.KeptStandbySelector
-	8,  // 34: skep.v1.Transfers.RemoveStandby:input_type -> skep.v1.KeptStandbySelector
-	14, // 35: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
-	16, // 36: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
-	18, // 37: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
-	20, // 38: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
-	3,  // 39: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 40: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 41: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
-	3,  // 42: skep.v1.Transfers.RecoverStandby:output_type -> skep.v1.VolumeTransfer
-	21, // 43: skep.v1.Transfers.RemoveStandby:output_type -> skep.v1.RemoveVolumeResponse
-	3,  // 44: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
-	17, // 45: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
-	19, // 46: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
-	21, // 47: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
-	39, // [39:48] is the sub-list for method output_type
-	30, // [30:39] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	14, // 2: skep.v1.VolumeTransfer.slots:type_name -> skep.v1.Slot
+	15, // 3: skep.v1.VolumeTransfer.volumes:type_name -> skep.v1.TransferredVolume
+	16, // 4: skep.v1.VolumeTransfer.backup:type_name -> skep.v1.BackupLocator
+	30, // 5: skep.v1.VolumeTransfer.started_at:type_name -> google.protobuf.Timestamp
+	30, // 6: skep.v1.VolumeTransfer.ended_at:type_name -> google.protobuf.Timestamp
+	30, // 7: skep.v1.VolumeTransfer.ran_at:type_name -> google.protobuf.Timestamp
+	12, // 8: skep.v1.VolumeTransfer.since_backup:type_name -> skep.v1.ChangesSinceBackup
+	7,  // 9: skep.v1.VolumeTransfer.standby:type_name -> skep.v1.StandbyLocator
+	26, // 10: skep.v1.VolumeTransfer.verification:type_name -> skep.v1.StandbyVerification
+	4,  // 11: skep.v1.VolumeTransfer.directories:type_name -> skep.v1.RestoredDirectory
+	16, // 12: skep.v1.RestoredDirectory.backup:type_name -> skep.v1.BackupLocator
+	5,  // 13: skep.v1.RestoredDirectory.state:type_name -> skep.v1.DirectoryState
+	30, // 14: skep.v1.StandbyLocator.time:type_name -> google.protobuf.Timestamp
+	2,  // 15: skep.v1.Standby.state:type_name -> skep.v1.Standby.State
+	14, // 16: skep.v1.Standby.slot:type_name -> skep.v1.Slot
+	30, // 17: skep.v1.Standby.created_at:type_name -> google.protobuf.Timestamp
+	9,  // 18: skep.v1.Standby.seal:type_name -> skep.v1.StandbySeal
+	30, // 19: skep.v1.StandbySeal.time:type_name -> google.protobuf.Timestamp
+	15, // 20: skep.v1.StandbySeal.volumes:type_name -> skep.v1.TransferredVolume
+	27, // 21: skep.v1.StandbySeal.manifest_hashes:type_name -> skep.v1.StandbySeal.ManifestHashesEntry
+	13, // 22: skep.v1.ChangesSinceBackup.secrets:type_name -> skep.v1.StackChange
+	13, // 23: skep.v1.ChangesSinceBackup.jobs:type_name -> skep.v1.StackChange
+	30, // 24: skep.v1.StackChange.time:type_name -> google.protobuf.Timestamp
+	28, // 25: skep.v1.TransferredVolume.labels:type_name -> skep.v1.TransferredVolume.LabelsEntry
+	16, // 26: skep.v1.TransferredVolume.backup:type_name -> skep.v1.BackupLocator
+	14, // 27: skep.v1.BackupLocator.slot:type_name -> skep.v1.Slot
+	30, // 28: skep.v1.BackupLocator.time:type_name -> google.protobuf.Timestamp
+	3,  // 29: skep.v1.ListTransfersResponse.transfers:type_name -> skep.v1.VolumeTransfer
+	25, // 30: skep.v1.ListNodeVolumesResponse.volumes:type_name -> skep.v1.NodeVolume
+	25, // 31: skep.v1.RemoveVolumeResponse.copies:type_name -> skep.v1.NodeVolume
+	29, // 32: skep.v1.NodeVolume.labels:type_name -> skep.v1.NodeVolume.LabelsEntry
+	30, // 33: skep.v1.NodeVolume.written_at:type_name -> google.protobuf.Timestamp
+	18, // 34: skep.v1.Transfers.MoveVolume:input_type -> skep.v1.MoveVolumeRequest
+	17, // 35: skep.v1.Transfers.RevertVolume:input_type -> skep.v1.VolumeSelector
+	10, // 36: skep.v1.Transfers.FailOverVolume:input_type -> skep.v1.FailOverVolumeRequest
+	11, // 37: skep.v1.Transfers.RecoverStandby:input_type -> skep.v1.KeptStandbySelector
+	11, // 38: skep.v1.Transfers.RemoveStandby:input_type -> skep.v1.KeptStandbySelector
+	17, // 39: skep.v1.Transfers.CancelTransfer:input_type -> skep.v1.VolumeSelector
+	19, // 40: skep.v1.Transfers.ListTransfers:input_type -> skep.v1.ListTransfersRequest
+	21, // 41: skep.v1.Transfers.ListNodeVolumes:input_type -> skep.v1.ListNodeVolumesRequest
+	23, // 42: skep.v1.Transfers.RemoveVolume:input_type -> skep.v1.RemoveVolumeRequest
+	3,  // 43: skep.v1.Transfers.MoveVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 44: skep.v1.Transfers.RevertVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 45: skep.v1.Transfers.FailOverVolume:output_type -> skep.v1.VolumeTransfer
+	3,  // 46: skep.v1.Transfers.RecoverStandby:output_type -> skep.v1.VolumeTransfer
+	24, // 47: skep.v1.Transfers.RemoveStandby:output_type -> skep.v1.RemoveVolumeResponse
+	3,  // 48: skep.v1.Transfers.CancelTransfer:output_type -> skep.v1.VolumeTransfer
+	20, // 49: skep.v1.Transfers.ListTransfers:output_type -> skep.v1.ListTransfersResponse
+	22, // 50: skep.v1.Transfers.ListNodeVolumes:output_type -> skep.v1.ListNodeVolumesResponse
+	24, // 51: skep.v1.Transfers.RemoveVolume:output_type -> skep.v1.RemoveVolumeResponse
+	43, // [43:52] is the sub-list for method output_type
+	34, // [34:43] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_transfers_proto_init() }
@@ -2193,14 +2652,14 @@ func file_skep_v1_transfers_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
-	file_skep_v1_transfers_proto_msgTypes[2].OneofWrappers = []any{}
+	file_skep_v1_transfers_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_transfers_proto_rawDesc), len(file_skep_v1_transfers_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -637,8 +637,10 @@ type BackupResult struct {
 	// The part of error that quotes the output of a command.
 	Output string `protobuf:"bytes,14,opt,name=output,proto3" json:"output,omitempty"`
 	// For a backup of files: the paths of its directories, and the places that it has left out, in whole or in part.
-	Directories   []string       `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
-	Places        []*PlaceReport `protobuf:"bytes,16,rep,name=places,proto3" json:"places,omitempty"`
+	Directories []string       `protobuf:"bytes,15,rep,name=directories,proto3" json:"directories,omitempty"`
+	Places      []*PlaceReport `protobuf:"bytes,16,rep,name=places,proto3" json:"places,omitempty"`
+	// For a restore test: true if the backup was read and verified, but not unpacked.
+	OnlyVerified  bool `protobuf:"varint,17,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -783,6 +785,13 @@ func (x *BackupResult) GetPlaces() []*PlaceReport {
 		return x.Places
 	}
 	return nil
+}
+
+func (x *BackupResult) GetOnlyVerified() bool {
+	if x != nil {
+		return x.OnlyVerified
+	}
+	return false
 }
 
 // VolumeBackup is one snapshot in a repository.
@@ -1340,7 +1349,7 @@ func (x *ListBackupStatusResponse) GetSlots() []*BackupStatus {
 
 type BackupSelector struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in VolumeSelector. If the swarm does not know the slot, it must be SERVICE or SERVICE.SLOT.
+	// As in VolumeSelector, or the path of a directory. If the swarm does not know the slot, it must be SERVICE or SERVICE.SLOT.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The name of a target; empty for the slot's own, or the only one.
 	Target string `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
@@ -1548,8 +1557,12 @@ type RestoreVolumeRequest struct {
 	// A host name or a node ID; empty for the node that has the data, or the scheduler's choice.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// If set, the backup is restored into a new volume of this name, and the slot is not changed.
-	As            string `protobuf:"bytes,3,opt,name=as,proto3" json:"as,omitempty"`
-	DryRun        bool   `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	As     string `protobuf:"bytes,3,opt,name=as,proto3" json:"as,omitempty"`
+	DryRun bool   `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// True if directories that have files may be overwritten, and volumes too if there is no room for a second copy.
+	Replace bool `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
+	// With as: the only file or directory to restore, relative to the root of the volume or directory.
+	Path          string `protobuf:"bytes,6,opt,name=path,proto3" json:"path,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1610,6 +1623,20 @@ func (x *RestoreVolumeRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *RestoreVolumeRequest) GetReplace() bool {
+	if x != nil {
+		return x.Replace
+	}
+	return false
+}
+
+func (x *RestoreVolumeRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
 }
 
 type DumpPart struct {
@@ -1802,7 +1829,7 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\awaiting\x18\x12 \x01(\tR\awaiting\x12\x10\n" +
 	"\x03all\x18\x13 \x01(\bR\x03all\x129\n" +
 	"\n" +
-	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\x8c\x04\n" +
+	"removed_at\x18\x14 \x01(\v2\x1a.google.protobuf.TimestampR\tremovedAt\"\xb1\x04\n" +
 	"\fBackupResult\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x129\n" +
 	"\n" +
@@ -1821,7 +1848,8 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\rpaused_millis\x18\r \x01(\x04R\fpausedMillis\x12\x1b\n" +
 	"\x06output\x18\x0e \x01(\tB\x03\x80\x01\x01R\x06output\x12 \n" +
 	"\vdirectories\x18\x0f \x03(\tR\vdirectories\x12,\n" +
-	"\x06places\x18\x10 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\"\xcb\x03\n" +
+	"\x06places\x18\x10 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\x12#\n" +
+	"\ronly_verified\x18\x11 \x01(\bR\fonlyVerified\"\xcb\x03\n" +
 	"\fVolumeBackup\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -1876,12 +1904,14 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\rRestoredState\x125\n" +
 	"\bsaved_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\asavedAt\x12;\n" +
 	"\vrestored_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"restoredAt\"\x84\x01\n" +
+	"restoredAt\"\xb2\x01\n" +
 	"\x14RestoreVolumeRequest\x12/\n" +
 	"\x06backup\x18\x01 \x01(\v2\x17.skep.v1.BackupSelectorR\x06backup\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x0e\n" +
 	"\x02as\x18\x03 \x01(\tR\x02as\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\x1e\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12\x18\n" +
+	"\areplace\x18\x05 \x01(\bR\areplace\x12\x12\n" +
+	"\x04path\x18\x06 \x01(\tR\x04path\"\x1e\n" +
 	"\bDumpPart\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\xc4\x02\n" +
 	"\x0eVolumeOverview\x12*\n" +

@@ -80,6 +80,20 @@ const (
 	VolumeCall_TRIM_STANDBY VolumeCall_Action = 25
 	// Reports on the places of backup, and stores nothing.
 	VolumeCall_MEASURE_PLACES VolumeCall_Action = 26
+	// Returns the state of the directories of transfer. names are the locations of the targets, which none may overlap.
+	VolumeCall_DESCRIBE_DIRECTORIES VolumeCall_Action = 27
+	// Returns the sizes that the volumes and directories of transfer have in its backup in repository.
+	VolumeCall_MEASURE_BACKUP VolumeCall_Action = 28
+	// Reads them from there, and writes nothing.
+	VolumeCall_VERIFY_BACKUP VolumeCall_Action = 29
+	// Deletes the files of the old copies that transfer has locked.
+	VolumeCall_EMPTY VolumeCall_Action = 30
+	// Replaces the directories of transfer with their backup in repository. names are as for DESCRIBE_DIRECTORIES.
+	VolumeCall_RESTORE_DIRECTORIES VolumeCall_Action = 31
+	// Removes the working directories that this has left in them.
+	VolumeCall_FINISH_DIRECTORIES VolumeCall_Action = 32
+	// Removes what `skep disk prune` does.
+	VolumeCall_PRUNE VolumeCall_Action = 33
 )
 
 // Enum value maps for VolumeCall_Action.
@@ -112,35 +126,49 @@ var (
 		24: "SEAL",
 		25: "TRIM_STANDBY",
 		26: "MEASURE_PLACES",
+		27: "DESCRIBE_DIRECTORIES",
+		28: "MEASURE_BACKUP",
+		29: "VERIFY_BACKUP",
+		30: "EMPTY",
+		31: "RESTORE_DIRECTORIES",
+		32: "FINISH_DIRECTORIES",
+		33: "PRUNE",
 	}
 	VolumeCall_Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED": 0,
-		"DESCRIBE":           1,
-		"PULL":               2,
-		"SEND":               3,
-		"RECEIVE":            4,
-		"LOCK":               5,
-		"INSTALL":            6,
-		"RETIRE":             7,
-		"UNDO":               8,
-		"PURGE":              9,
-		"UNLOCK":             10,
-		"RESTORE":            11,
-		"BACKUP":             12,
-		"LIST":               13,
-		"TEST":               14,
-		"DUMP":               15,
-		"CHECK":              16,
-		"MEASURE_ANONYMOUS":  17,
-		"AWAIT":              18,
-		"PUSH":               19,
-		"FIND_PATHS":         20,
-		"REMOVE":             21,
-		"DESCRIBE_STANDBY":   22,
-		"CAPTURE":            23,
-		"SEAL":               24,
-		"TRIM_STANDBY":       25,
-		"MEASURE_PLACES":     26,
+		"ACTION_UNSPECIFIED":   0,
+		"DESCRIBE":             1,
+		"PULL":                 2,
+		"SEND":                 3,
+		"RECEIVE":              4,
+		"LOCK":                 5,
+		"INSTALL":              6,
+		"RETIRE":               7,
+		"UNDO":                 8,
+		"PURGE":                9,
+		"UNLOCK":               10,
+		"RESTORE":              11,
+		"BACKUP":               12,
+		"LIST":                 13,
+		"TEST":                 14,
+		"DUMP":                 15,
+		"CHECK":                16,
+		"MEASURE_ANONYMOUS":    17,
+		"AWAIT":                18,
+		"PUSH":                 19,
+		"FIND_PATHS":           20,
+		"REMOVE":               21,
+		"DESCRIBE_STANDBY":     22,
+		"CAPTURE":              23,
+		"SEAL":                 24,
+		"TRIM_STANDBY":         25,
+		"MEASURE_PLACES":       26,
+		"DESCRIBE_DIRECTORIES": 27,
+		"MEASURE_BACKUP":       28,
+		"VERIFY_BACKUP":        29,
+		"EMPTY":                30,
+		"RESTORE_DIRECTORIES":  31,
+		"FINISH_DIRECTORIES":   32,
+		"PRUNE":                33,
 	}
 )
 
@@ -364,7 +392,10 @@ type VolumeCall struct {
 	// For CAPTURE: for how long containers may be paused.
 	PauseMillis uint64 `protobuf:"varint,12,opt,name=pause_millis,json=pauseMillis,proto3" json:"pause_millis,omitempty"`
 	// For DESCRIBE_STANDBY: true if the node must also verify the sealed copy of the volumes of transfer.
-	Verify        bool `protobuf:"varint,13,opt,name=verify,proto3" json:"verify,omitempty"`
+	// For TEST: true if the node may only read a backup for which it has no room.
+	Verify bool `protobuf:"varint,13,opt,name=verify,proto3" json:"verify,omitempty"`
+	// For PRUNE: true if nothing is removed.
+	DryRun        bool `protobuf:"varint,14,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -490,6 +521,13 @@ func (x *VolumeCall) GetVerify() bool {
 	return false
 }
 
+func (x *VolumeCall) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type VolumeReply struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Volumes []*NodeVolume          `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
@@ -530,7 +568,15 @@ type VolumeReply struct {
 	// For FIND_PATHS: those that a running container of Docker Engine has mounted for writing.
 	DockerWrites []string `protobuf:"bytes,21,rep,name=docker_writes,json=dockerWrites,proto3" json:"docker_writes,omitempty"`
 	// For MEASURE_PLACES and BACKUP. If BACKUP can store no place, its reply has no backup.
-	Places        []*PlaceReport `protobuf:"bytes,22,rep,name=places,proto3" json:"places,omitempty"`
+	Places []*PlaceReport `protobuf:"bytes,22,rep,name=places,proto3" json:"places,omitempty"`
+	// For DESCRIBE_DIRECTORIES, in the order of the call.
+	Directories []*DirectoryState `protobuf:"bytes,23,rep,name=directories,proto3" json:"directories,omitempty"`
+	// For MEASURE_BACKUP, by the names in the backup. Those that it lacks are left out.
+	Sizes map[string]uint64 `protobuf:"bytes,24,rep,name=sizes,proto3" json:"sizes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// For PRUNE: an estimate of the space that it frees.
+	FreedBytes uint64 `protobuf:"varint,25,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`
+	// For TEST: why the backup was only read; empty if it was restored.
+	OnlyVerified  string `protobuf:"bytes,26,opt,name=only_verified,json=onlyVerified,proto3" json:"only_verified,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -717,6 +763,34 @@ func (x *VolumeReply) GetPlaces() []*PlaceReport {
 		return x.Places
 	}
 	return nil
+}
+
+func (x *VolumeReply) GetDirectories() []*DirectoryState {
+	if x != nil {
+		return x.Directories
+	}
+	return nil
+}
+
+func (x *VolumeReply) GetSizes() map[string]uint64 {
+	if x != nil {
+		return x.Sizes
+	}
+	return nil
+}
+
+func (x *VolumeReply) GetFreedBytes() uint64 {
+	if x != nil {
+		return x.FreedBytes
+	}
+	return 0
+}
+
+func (x *VolumeReply) GetOnlyVerified() string {
+	if x != nil {
+		return x.OnlyVerified
+	}
+	return ""
 }
 
 // BackupRepository is what a node needs to open a restic repository.
@@ -1386,7 +1460,7 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"VolumePeer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x1b\n" +
-	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xbd\x06\n" +
+	"\x06ticket\x18\x03 \x01(\tB\x03\x80\x01\x01R\x06ticket\"\xde\a\n" +
 	"\n" +
 	"VolumeCall\x122\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1a.skep.v1.VolumeCall.ActionR\x06action\x12\x14\n" +
@@ -1404,7 +1478,8 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	" \x01(\v2\x13.skep.v1.VolumePeerR\x04peer\x12\x12\n" +
 	"\x04rate\x18\v \x01(\x04R\x04rate\x12!\n" +
 	"\fpause_millis\x18\f \x01(\x04R\vpauseMillis\x12\x16\n" +
-	"\x06verify\x18\r \x01(\bR\x06verify\"\xf0\x02\n" +
+	"\x06verify\x18\r \x01(\bR\x06verify\x12\x17\n" +
+	"\adry_run\x18\x0e \x01(\bR\x06dryRun\"\xf8\x03\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bDESCRIBE\x10\x01\x12\b\n" +
@@ -1438,7 +1513,14 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\aCAPTURE\x10\x17\x12\b\n" +
 	"\x04SEAL\x10\x18\x12\x10\n" +
 	"\fTRIM_STANDBY\x10\x19\x12\x12\n" +
-	"\x0eMEASURE_PLACES\x10\x1a\"\x82\x06\n" +
+	"\x0eMEASURE_PLACES\x10\x1a\x12\x18\n" +
+	"\x14DESCRIBE_DIRECTORIES\x10\x1b\x12\x12\n" +
+	"\x0eMEASURE_BACKUP\x10\x1c\x12\x11\n" +
+	"\rVERIFY_BACKUP\x10\x1d\x12\t\n" +
+	"\x05EMPTY\x10\x1e\x12\x17\n" +
+	"\x13RESTORE_DIRECTORIES\x10\x1f\x12\x16\n" +
+	"\x12FINISH_DIRECTORIES\x10 \x12\t\n" +
+	"\x05PRUNE\x10!\"\xf4\a\n" +
 	"\vVolumeReply\x12-\n" +
 	"\avolumes\x18\x01 \x03(\v2\x13.skep.v1.NodeVolumeR\avolumes\x12\x1d\n" +
 	"\n" +
@@ -1464,7 +1546,16 @@ const file_skep_v1_volumecalls_proto_rawDesc = "" +
 	"\fverification\x18\x13 \x01(\v2\x1c.skep.v1.StandbyVerificationR\fverification\x12#\n" +
 	"\rchecked_files\x18\x14 \x01(\x04R\fcheckedFiles\x12#\n" +
 	"\rdocker_writes\x18\x15 \x03(\tR\fdockerWrites\x12,\n" +
-	"\x06places\x18\x16 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\"\xcc\x01\n" +
+	"\x06places\x18\x16 \x03(\v2\x14.skep.v1.PlaceReportR\x06places\x129\n" +
+	"\vdirectories\x18\x17 \x03(\v2\x17.skep.v1.DirectoryStateR\vdirectories\x125\n" +
+	"\x05sizes\x18\x18 \x03(\v2\x1f.skep.v1.VolumeReply.SizesEntryR\x05sizes\x12\x1f\n" +
+	"\vfreed_bytes\x18\x19 \x01(\x04R\n" +
+	"freedBytes\x12#\n" +
+	"\ronly_verified\x18\x1a \x01(\tR\fonlyVerified\x1a8\n" +
+	"\n" +
+	"SizesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcc\x01\n" +
 	"\x10BackupRepository\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
@@ -1554,7 +1645,7 @@ func file_skep_v1_volumecalls_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_volumecalls_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_skep_v1_volumecalls_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(VolumeCall_Action)(0),      // 0: skep.v1.VolumeCall.Action
 	(TreeMessage_Type)(0),       // 1: skep.v1.TreeMessage.Type
@@ -1569,45 +1660,49 @@ var file_skep_v1_volumecalls_proto_goTypes = []any{
 	(*ExtendedAttribute)(nil),   // 10: skep.v1.ExtendedAttribute
 	(*TreeManifest)(nil),        // 11: skep.v1.TreeManifest
 	(*ManifestEntry)(nil),       // 12: skep.v1.ManifestEntry
-	nil,                         // 13: skep.v1.BackupOrder.LabelsEntry
-	(*VolumeTransfer)(nil),      // 14: skep.v1.VolumeTransfer
-	(*NodeVolume)(nil),          // 15: skep.v1.NodeVolume
-	(*VolumeBackup)(nil),        // 16: skep.v1.VolumeBackup
-	(*AnonymousVolume)(nil),     // 17: skep.v1.AnonymousVolume
-	(*StandbySeal)(nil),         // 18: skep.v1.StandbySeal
-	(*StandbyVerification)(nil), // 19: skep.v1.StandbyVerification
-	(*PlaceReport)(nil),         // 20: skep.v1.PlaceReport
-	(*Slot)(nil),                // 21: skep.v1.Slot
-	(*TransferredVolume)(nil),   // 22: skep.v1.TransferredVolume
-	(*PlaceOrder)(nil),          // 23: skep.v1.PlaceOrder
+	nil,                         // 13: skep.v1.VolumeReply.SizesEntry
+	nil,                         // 14: skep.v1.BackupOrder.LabelsEntry
+	(*VolumeTransfer)(nil),      // 15: skep.v1.VolumeTransfer
+	(*NodeVolume)(nil),          // 16: skep.v1.NodeVolume
+	(*VolumeBackup)(nil),        // 17: skep.v1.VolumeBackup
+	(*AnonymousVolume)(nil),     // 18: skep.v1.AnonymousVolume
+	(*StandbySeal)(nil),         // 19: skep.v1.StandbySeal
+	(*StandbyVerification)(nil), // 20: skep.v1.StandbyVerification
+	(*PlaceReport)(nil),         // 21: skep.v1.PlaceReport
+	(*DirectoryState)(nil),      // 22: skep.v1.DirectoryState
+	(*Slot)(nil),                // 23: skep.v1.Slot
+	(*TransferredVolume)(nil),   // 24: skep.v1.TransferredVolume
+	(*PlaceOrder)(nil),          // 25: skep.v1.PlaceOrder
 }
 var file_skep_v1_volumecalls_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.VolumeCall.action:type_name -> skep.v1.VolumeCall.Action
-	14, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
+	15, // 1: skep.v1.VolumeCall.transfer:type_name -> skep.v1.VolumeTransfer
 	6,  // 2: skep.v1.VolumeCall.repository:type_name -> skep.v1.BackupRepository
 	7,  // 3: skep.v1.VolumeCall.backup:type_name -> skep.v1.BackupOrder
 	3,  // 4: skep.v1.VolumeCall.peer:type_name -> skep.v1.VolumePeer
-	15, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
-	16, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
-	17, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
-	18, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
-	19, // 9: skep.v1.VolumeReply.verification:type_name -> skep.v1.StandbyVerification
-	20, // 10: skep.v1.VolumeReply.places:type_name -> skep.v1.PlaceReport
-	21, // 11: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
-	22, // 12: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
-	13, // 13: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
-	23, // 14: skep.v1.BackupOrder.places:type_name -> skep.v1.PlaceOrder
-	1,  // 15: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
-	9,  // 16: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
-	10, // 17: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
-	12, // 18: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
-	2,  // 19: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
-	2,  // 20: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
-	20, // [20:21] is the sub-list for method output_type
-	19, // [19:20] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	16, // 5: skep.v1.VolumeReply.volumes:type_name -> skep.v1.NodeVolume
+	17, // 6: skep.v1.VolumeReply.backups:type_name -> skep.v1.VolumeBackup
+	18, // 7: skep.v1.VolumeReply.anonymous:type_name -> skep.v1.AnonymousVolume
+	19, // 8: skep.v1.VolumeReply.seal:type_name -> skep.v1.StandbySeal
+	20, // 9: skep.v1.VolumeReply.verification:type_name -> skep.v1.StandbyVerification
+	21, // 10: skep.v1.VolumeReply.places:type_name -> skep.v1.PlaceReport
+	22, // 11: skep.v1.VolumeReply.directories:type_name -> skep.v1.DirectoryState
+	13, // 12: skep.v1.VolumeReply.sizes:type_name -> skep.v1.VolumeReply.SizesEntry
+	23, // 13: skep.v1.BackupOrder.slot:type_name -> skep.v1.Slot
+	24, // 14: skep.v1.BackupOrder.volumes:type_name -> skep.v1.TransferredVolume
+	14, // 15: skep.v1.BackupOrder.labels:type_name -> skep.v1.BackupOrder.LabelsEntry
+	25, // 16: skep.v1.BackupOrder.places:type_name -> skep.v1.PlaceOrder
+	1,  // 17: skep.v1.TreeMessage.type:type_name -> skep.v1.TreeMessage.Type
+	9,  // 18: skep.v1.TreeMessage.attributes:type_name -> skep.v1.TreeAttributes
+	10, // 19: skep.v1.TreeAttributes.xattrs:type_name -> skep.v1.ExtendedAttribute
+	12, // 20: skep.v1.TreeManifest.entries:type_name -> skep.v1.ManifestEntry
+	2,  // 21: skep.v1.VolumePeers.Push:input_type -> skep.v1.VolumeFrame
+	2,  // 22: skep.v1.VolumePeers.Push:output_type -> skep.v1.VolumeFrame
+	22, // [22:23] is the sub-list for method output_type
+	21, // [21:22] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_volumecalls_proto_init() }
@@ -1626,7 +1721,7 @@ func file_skep_v1_volumecalls_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_volumecalls_proto_rawDesc), len(file_skep_v1_volumecalls_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -81,6 +82,12 @@ func Take(s *store.Snapshot) *Inventory {
 	}
 	inv.addGroups()
 	inv.orderDirectories()
+	holds := restorehold.List(s)
+	for _, slot := range inv.slots {
+		if why := slot.awaited(holds); why != "" {
+			slot.Doubt = "its tasks are " + why
+		}
+	}
 	for _, u := range inv.uses {
 		u.describe(inv.stored[u.location()])
 	}
@@ -291,8 +298,19 @@ func (inv *Inventory) Find(name string) (Slot, error) {
 
 // IsDisplaced reports whether a transfer is replacing some of the data of a slot, or its node is away.
 func (s Slot) IsDisplaced(state *store.Snapshot, all []*skepv1.VolumeTransfer) bool {
+	if s.awaited(restorehold.List(state)) != "" {
+		return true
+	}
 	return !model.NodeReady(state.Node(s.NodeID())) || slices.ContainsFunc(s.Members, func(m *skepv1.Slot) bool {
 		last := transfers.Last(all, m)
 		return last != nil && !transfers.Ended(last)
 	})
+}
+
+// awaited returns the restore that some of the data of a slot waits for, or "".
+func (s Slot) awaited(holds restorehold.Holds) (why string) {
+	for i := 0; len(holds) > 0 && why == "" && i < len(s.Members); i++ {
+		why = holds.Why(s.Members[i].GetService(), s.NodeID(), s.Names())
+	}
+	return why
 }

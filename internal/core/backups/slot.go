@@ -39,7 +39,7 @@ type Slot struct {
 	Task *api.Task
 	// Surplus is the result of the function of that name.
 	Surplus bool
-	// Doubt says why the copy that a restored state names may be outdated. A backup of it would pass for the newest data.
+	// Doubt says why its data may be outdated or partly restored. A backup of it would pass for the newest data.
 	Doubt string
 
 	// isShadowed is set for the backups of --all if the slot's name selects those of its service's labels.

@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -41,9 +42,9 @@ func Labeled(service *api.Service) bool {
 	return volumespec.HasBackupSchedule(service.GetSpec().GetAnnotations())
 }
 
-// Concerns reports whether an event changes a status, a target, or a service with backups.
+// Concerns reports whether an event changes a status, a target, a hold, or a service with backups.
 func Concerns(e model.Event) bool {
 	old, _ := e.Old.(*api.Service)
 	updated, _ := e.New.(*api.Service)
-	return Labeled(old) || Labeled(updated) || statuses().Concerns(e) || targets().Concerns(e)
+	return Labeled(old) || Labeled(updated) || statuses().Concerns(e) || targets().Concerns(e) || restorehold.Concerns(e)
 }

@@ -187,9 +187,11 @@ func Levels() []LevelSpec {
 		{Level: LevelRecovery, Since: "1.2.0", Kinds: []string{
 			model.ImportedProjectKind,
 			model.DismissedPlacesKind,
+			model.RestoreHoldKind,
 			model.RecoveryKind,
 		}, Settings: []protoreflect.FullName{
 			"skep.v1.BackupTarget.all",
+			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
 		}},
 	}
 }

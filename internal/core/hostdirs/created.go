@@ -64,6 +64,15 @@ func Claim(tx *store.Tx, random io.Reader, t *api.Task, existing map[string]stri
 	return "", nil
 }
 
+// NoteRestored records that a node has a directory from a backup, if the swarm has created it on one that is down or gone.
+func NoteRestored(tx *store.Tx, random io.Reader, dir string, node *api.Node) error {
+	if d := Directory(tx.Snapshot(), dir); d == nil || !down(tx.Snapshot().Node(d.GetNodeId())) {
+		return nil
+	}
+	d := &skepv1.HostDirectory{Path: dir, NodeId: node.GetId(), Hostname: model.NodeName(node), Created: true}
+	return directories().Put(tx, random, keyOf(dir), d)
+}
+
 func describeMissing(s *store.Snapshot, d *skepv1.HostDirectory, t *api.Task) string {
 	text := fmt.Sprintf("directory %s is missing on node %s", d.GetPath(), model.NodeName(s.Node(t.GetNodeId())))
 	if d.GetNodeId() != t.GetNodeId() {

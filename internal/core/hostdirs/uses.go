@@ -173,3 +173,22 @@ func LastNode(s *store.Snapshot, service string) (nodeID, hostname string) {
 	}
 	return "", ""
 }
+
+// Written returns the paths that services may write to, or are known to have written to.
+func Written(s *store.Snapshot) (paths []string) {
+	for service := range s.Whole().Services() {
+		for _, b := range Binds(service.GetSpec().GetTask()) {
+			if !b.ReadOnly {
+				paths = append(paths, b.Path)
+			}
+		}
+	}
+	for _, r := range uses().List(s.Whole(), "") {
+		for _, u := range r.GetUses() {
+			if u.GetWritten() {
+				paths = append(paths, u.GetPath())
+			}
+		}
+	}
+	return paths
+}

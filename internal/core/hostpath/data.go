@@ -26,3 +26,14 @@ func Overlap(a, b string) bool { return Within(a, b) || Within(b, a) }
 func Listable(p string) bool {
 	return Creatable(p) && MayHoldData(p) && p == path.Clean(p) && !strings.Contains(p, ",") && !strings.Contains(p, "{{")
 }
+
+// Restorable reports whether a restore may write to a path. The programs and the accounts of the host are out of its reach.
+func Restorable(p string) bool {
+	exact := []string{"/usr", "/usr/local", "/usr/share", "/var/lib", "/root", "/etc/shadow", "/etc/gshadow", "/etc/sudoers", "/etc/fstab"}
+	trees := []string{
+		"/bin", "/sbin", "/boot", "/lib", "/lib64", "/usr/sbin", "/usr/lib", "/usr/lib64", "/usr/libexec", "/usr/local/bin", "/usr/local/sbin",
+		"/etc/ssh", "/etc/sudoers.d", "/etc/pam.d", "/etc/systemd", "/etc/cron.d", "/etc/skep", "/root/.ssh",
+	}
+	isSystem := slices.Contains(exact, p) || slices.ContainsFunc(trees, func(dir string) bool { return Within(dir, p) })
+	return p == path.Clean(p) && MayHoldData(p) && !isSystem
+}

@@ -57,6 +57,7 @@ func All() []Kind {
 		{model.SlotVolumesKind, Service, Everyone, WarnedOnly, Listed, slotInScope},
 		{model.PrimarySlotKind, Service, Everyone, WarnedOnly, Unlisted, slotInScope},
 		{model.TransferKind, Service, Everyone, WarnedOnly, Listed, slotInScope},
+		{model.RestoreHoldKind, Service, Everyone, WarnedOnly, Unlisted, slotInScope},
 		{model.StandbyKind, Service, Everyone, WarnedOnly, Listed, slotInScope},
 		{model.BackupKind, Service, Viewers, WarnedOnly, Listed, slotInScope},
 		{model.BackupTargetKind, Swarm, Admins, AdminsWrite, Unlisted, nil},

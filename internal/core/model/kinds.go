@@ -46,6 +46,8 @@ const (
 	AutoPruneKind = "skep.auto-prune"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.
 	VolumeSettingsKind = "skep.volume-settings"
+	// RestoreHoldKind is the kind of the resources that keep tasks from starting until their data is restored.
+	RestoreHoldKind = "skep.restore-hold"
 	// DismissedPlacesKind is the kind of the resource that lists the data without a backup that status ignores.
 	DismissedPlacesKind = "skep.dismissed-places"
 	// DismissedPathsKind is the kind of the resources that list the anonymous volumes of a service that status ignores.

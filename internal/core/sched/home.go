@@ -69,11 +69,17 @@ type home struct {
 // home returns the home of a task, or nil if it has no data.
 func (s *State) home(t *api.Task) *home {
 	h := &home{stay: volumespec.Stays(t.GetServiceAnnotations())}
-	if t.GetNodeId() != "" || !h.stay && !volumespec.HasNodeVolume(t.GetSpec()) {
+	if t.GetNodeId() != "" && t.GetStatus().GetState() != api.TaskState_PENDING {
 		return nil
 	}
 	if s.locate != nil {
 		h.Location = s.locate(t)
+	}
+	if t.GetNodeId() != "" || !h.stay && !volumespec.HasNodeVolume(t.GetSpec()) { // only a hold concerns it
+		if h.Held == "" {
+			return nil
+		}
+		return &home{Location: volumes.Location{Held: h.Held}}
 	}
 	if n := s.nodes[s.homes[slotOf(t)].GetNodeId()]; n != nil && !h.Known && (h.stay || volumespec.HasLocalVolume(t.GetSpec())) {
 		h.NodeID, h.Hostname, h.Required = n.GetId(), model.NodeName(n.Node), h.Required || h.stay

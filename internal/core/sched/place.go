@@ -64,7 +64,7 @@ func (s *State) confirm(p *model.Plan, nodeID string, now time.Time) {
 			continue // its service's orchestrator removes it
 		}
 		s.without(s.replaced(t), func() {
-			if pipe := s.newPipeline(t); pipe.refusedBy(n) >= 0 {
+			if pipe := s.pipeline(t); pipe.refusedBy(n) >= 0 {
 				s.refuse(p, t, pipe.why(slices.Values([]*node{n})), now)
 				return
 			}

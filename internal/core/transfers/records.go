@@ -144,3 +144,21 @@ func State(t *skepv1.VolumeTransfer) string {
 		return "done"
 	}
 }
+
+// Paths returns the paths of a transfer's directories.
+func Paths(t *skepv1.VolumeTransfer) (paths []string) {
+	for _, d := range t.GetDirectories() {
+		paths = append(paths, d.GetPath())
+	}
+	return paths
+}
+
+// Tagged returns the newest transfer with a tag, or nil.
+func Tagged(s *store.Snapshot, tag string) (last *skepv1.VolumeTransfer) {
+	for _, t := range List(s.Whole()) {
+		if tag != "" && t.GetTag() == tag {
+			last = t
+		}
+	}
+	return last
+}

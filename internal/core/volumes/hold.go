@@ -8,7 +8,9 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -46,6 +48,37 @@ func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
 		}
 	}
 	return rs.save(tx, random)
+}
+
+// AwaitedRestore returns why a hold of package restorehold keeps a task from a node, or "". nodeID is "" for any node.
+func AwaitedRestore(s *store.Snapshot, t *api.Task, nodeID string) string {
+	holds := restorehold.List(s)
+	if len(holds) == 0 || t.GetServiceId() == "" {
+		return ""
+	}
+	return holds.Why(t.GetServiceAnnotations().GetName(), nodeID, Places(t))
+}
+
+// Places returns the names of a task's volumes, and the paths of its bind mounts that may hold data.
+func Places(t *api.Task) []string {
+	places := Shared(t)
+	for _, b := range hostdirs.Binds(t.GetSpec()) {
+		places = append(places, b.Path)
+	}
+	return places
+}
+
+// StopUsers stops the tasks on a node that mount one of some places. It lets those of jobs finish.
+func StopUsers(tx *store.Tx, nodeID string, places []string) error {
+	s := tx.Snapshot().Whole()
+	for _, t := range slices.Collect(s.TasksByNode(nodeID)) {
+		if wanted(t) && !model.IsJob(s.Service(t.GetServiceId()).GetSpec()) && restorehold.Overlap(places, Places(t)) {
+			if err := evict(tx, t); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // BackupHold is a slot that is held for the backup Of itself or of another.

@@ -16,7 +16,7 @@ import (
 
 // Location says where a task has its data. The zero value means that any node will do.
 type Location struct {
-	// Held is set while a transfer or a backup keeps the task from starting, and Undecided while a user must choose a copy.
+	// Held is set while a transfer, a recovery or a backup keeps the task from starting, and Undecided while a user must choose a copy.
 	// Each says why.
 	Held, Undecided string
 	// Question has the details of Undecided, and is nil without that.
@@ -43,11 +43,16 @@ func (at Location) excludes(nodeID string) bool {
 }
 
 // Locate returns where a task of a service has its data.
-func Locate(s *store.Snapshot, t *api.Task) Location {
-	if !volumespec.HasNodeVolume(t.GetSpec()) && !volumespec.Stays(t.GetServiceAnnotations()) {
-		return Location{}
+func Locate(s *store.Snapshot, t *api.Task) (at Location) {
+	if volumespec.HasNodeVolume(t.GetSpec()) || volumespec.Stays(t.GetServiceAnnotations()) {
+		at = open(s).locate(s.Whole().Service(t.GetServiceId()).GetSpec(), t)
 	}
-	return open(s).locate(s.Whole().Service(t.GetServiceId()).GetSpec(), t)
+	nodeID := t.GetNodeId()
+	if nodeID == "" && at.Required {
+		nodeID = at.NodeID
+	}
+	at.Held = cmp.Or(AwaitedRestore(s, t, nodeID), at.Held)
+	return at
 }
 
 // Locator returns Locate for one snapshot.

@@ -45,13 +45,15 @@ func Service(s *store.Snapshot, slot Slot) *api.Service {
 	return service
 }
 
-// ServiceOf returns the name of the service that a slot's index, record, transfer, standby or backup status, or a
+// ServiceOf returns the name of the service that a slot's index, record, transfer, hold, standby or backup status, or a
 // primary slot, belongs to, and "" for other resources.
 func ServiceOf(r *api.Resource) string {
 	if r.GetKind() == model.PrimarySlotKind {
 		return primaries().Decode(r).GetService()
 	}
-	kinds := []string{model.VolumeIndexKind, model.SlotVolumesKind, model.TransferKind, model.StandbyKind, model.BackupKind}
+	kinds := []string{
+		model.VolumeIndexKind, model.SlotVolumesKind, model.TransferKind, model.RestoreHoldKind, model.StandbyKind, model.BackupKind,
+	}
 	if !slices.Contains(kinds, r.GetKind()) {
 		return ""
 	}

@@ -77,6 +77,7 @@ func samples() map[string]kindSample {
 		"skep.project-volume":     {new(skepv1.ProjectVolume), "shop_data"},
 		"skep.registry-login":     {new(skepv1.RegistryLogin), "r.example"},
 		"skep.recovery":           {new(skepv1.Recovery), ""},
+		"skep.restore-hold":       {new(skepv1.RestoreHold), "shop_web/1"},
 		"skep.restored-state":     {new(skepv1.RestoredState), ""},
 		"skep.revision":           {new(skepv1.ServiceRevision), "ID/1"},
 		"skep.rollouts":           {new(skepv1.ServiceRollouts), "ID"},
