@@ -85,3 +85,19 @@ func (c *Client) Restore(ctx context.Context, backup io.Reader, o RestoreOptions
 	query := params(map[string]any{"listen": o.ListenAddr, "advertise": o.AdvertiseAddr, "datapath": o.DataPathAddr, "alone": o.Alone})
 	return call[Restored](ctx, c, post("/restore", query, backup))
 }
+
+// Recover reads a backup target and, unless that is a dry run, makes the daemon the only manager of the swarm that it has. Call
+// ContinueRecovery then.
+func (c *Client) Recover(ctx context.Context, req *skepv1.RecoverRequest) (*skepv1.RecoveryPlan, error) {
+	return call[skepv1.RecoveryPlan](ctx, c, post("/recovery", nil, req))
+}
+
+// ContinueRecovery does the next step of a recovery. Repeat it while its report has activities.
+func (c *Client) ContinueRecovery(ctx context.Context, req *skepv1.ContinueRecoveryRequest) (*skepv1.RecoveryReport, error) {
+	return call[skepv1.RecoveryReport](ctx, c, post("/recovery/continue", nil, req))
+}
+
+// SkipRestore lets services start without data that a recovery has not restored.
+func (c *Client) SkipRestore(ctx context.Context, req *skepv1.SkipRestoreRequest) (*skepv1.SkipRestoreResponse, error) {
+	return call[skepv1.SkipRestoreResponse](ctx, c, post("/recovery/skip", nil, req))
+}

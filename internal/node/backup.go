@@ -91,26 +91,7 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err != nil {
 		return client.Restored{}, err
 	}
-	listen := req.ListenAddr
-	if listen == "" {
-		listen = defaultListen
-	}
-	saved, err := s.addresses(ctx, listen, req.AdvertiseAddr, req.DataPathAddr)
-	if err != nil {
-		return client.Restored{}, err
-	}
-	if level := cmp.Or(s.cfg.Level, feature.LevelNewest); level >= feature.LevelSafety {
-		if err := statebackup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
-			return client.Restored{}, err
-		}
-	}
-	if err := statebackup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
-		return client.Restored{}, err
-	}
-	if err := statebackup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
-		return client.Restored{}, err
-	}
-	if err := statebackup.RecordAge(state, info, rand.Reader, time.Now()); err != nil {
+	if err := s.prepareState(info, state); err != nil {
 		return client.Restored{}, err
 	}
 	nodes := state.GetStore().GetNodes()
@@ -121,25 +102,57 @@ func (s *membership) Restore(ctx context.Context, data []byte, req client.Restor
 	if err != nil {
 		return client.Restored{}, err
 	}
-	saved.DefaultAddressPool, saved.SubnetSize = cluster.GetDefaultAddressPool(), cluster.GetSubnetSize()
-	saved.DataPathPort = cluster.GetVXLANUDPPort()
-	m, err := s.placeRestored(cluster, state, info.Index, saved, id)
+	m, err := s.startRestored(ctx, state, info.Index, req, id)
 	if err != nil {
-		return client.Restored{}, errors.Join(err, s.clear())
+		return client.Restored{}, err
 	}
-	s.start(m)
-	wait, cancel := context.WithTimeout(ctx, activateTimeout)
-	defer cancel()
-	if err := s.active(wait, m); err != nil {
-		return client.Restored{}, errors.Join(err, s.clear())
-	}
-	s.cfg.Log.Info("swarm restored from a backup", slog.String("node_id", m.creds.NodeID()),
-		slog.String("cluster_id", cluster.GetId()), slog.Uint64("index", info.Index))
 	return client.Restored{
 		NodeID: m.creds.NodeID(), ClusterID: cluster.GetId(), CreatedAt: info.CreatedAt,
 		RemovedManagers: removed.Managers, RemovedWorkers: removed.Workers, OrphanedTasks: removed.Tasks,
 		Locked: pki.ManagersKEK(cluster) != nil, Warnings: warnings,
 	}, nil
+}
+
+// prepareState changes the records of a state from a backup, which still has its nodes, to those of a restored one.
+func (s *membership) prepareState(info statebackup.Info, state *api.Snapshot) error {
+	if level := cmp.Or(s.cfg.Level, feature.LevelNewest); level >= feature.LevelSafety {
+		if err := statebackup.RecordVolumes(state, info.Index, level, rand.Reader, time.Now()); err != nil {
+			return err
+		}
+	}
+	if err := statebackup.ResetSchedules(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return err
+	}
+	if err := statebackup.ForgetTransfers(state, info.Index, rand.Reader, time.Now()); err != nil {
+		return err
+	}
+	return statebackup.RecordAge(state, info, rand.Reader, time.Now())
+}
+
+// startRestored makes this node the only manager of a restored state. The caller has called begin.
+func (s *membership) startRestored(
+	ctx context.Context, state *api.Snapshot, index uint64, o client.RestoreOptions, id keystore.Identity,
+) (*member, error) {
+	saved, err := s.addresses(ctx, cmp.Or(o.ListenAddr, defaultListen), o.AdvertiseAddr, o.DataPathAddr)
+	if err != nil {
+		return nil, err
+	}
+	cluster := state.GetStore().GetClusters()[0]
+	saved.DefaultAddressPool, saved.SubnetSize = cluster.GetDefaultAddressPool(), cluster.GetSubnetSize()
+	saved.DataPathPort = cluster.GetVXLANUDPPort()
+	m, err := s.placeRestored(cluster, state, index, saved, id)
+	if err != nil {
+		return nil, errors.Join(err, s.clear())
+	}
+	s.start(m)
+	wait, cancel := context.WithTimeout(ctx, activateTimeout)
+	defer cancel()
+	if err := s.active(wait, m); err != nil {
+		return nil, errors.Join(err, s.clear())
+	}
+	s.cfg.Log.Info("swarm restored from a backup", slog.String("node_id", m.creds.NodeID()),
+		slog.String("cluster_id", cluster.GetId()), slog.Uint64("index", index))
+	return m, nil
 }
 
 // placeRestored writes the files from which a manager starts with a restored state. The file that

@@ -37,6 +37,11 @@ func (s *membership) Leave(ctx context.Context, force bool) error {
 		return model.Errorf(model.Unavailable,
 			"This node cannot determine whether the swarm needs it: %s. Use `--force` to leave the swarm anyway.", status.Error)
 	}
+	return s.leave(ctx)
+}
+
+// leave takes the node out of its swarm. The caller has called begin.
+func (s *membership) leave(ctx context.Context) error {
 	if err := s.clear(); err != nil {
 		return err
 	}

@@ -193,7 +193,7 @@ func (r *managerRole) register(m *member) {
 	responses := usage.Responses()
 	status.Autoscaler, status.Responses = scaler, responses
 	r.deploymentLogs = &deploylogs.Store{NodeID: m.creds.NodeID(), Dir: deploymentLogDir(m.cfg.DataRoot), Reach: r.reach}
-	mover, backups := r.newVolumeControllers(m, tunnels)
+	mover, backups := r.newVolumeControllers(m, tunnels, images)
 	status.Volumes = r.volumeDialer(tunnels)
 	leader := manager.New(manager.Config{
 		State: r.replica, Membership: r.replica, NodeID: m.creds.NodeID(), Bootstrap: m.founding, Log: r.log, Registerer: registerer,

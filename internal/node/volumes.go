@@ -19,7 +19,9 @@ import (
 )
 
 // newVolumeControllers assembles the leader's side of the moves and backups of volumes.
-func (r *managerRole) newVolumeControllers(m *member, tunnels *tunnelbroker.Broker) (*volumemover.Mover, *volumebackups.Controller) {
+func (r *managerRole) newVolumeControllers(
+	m *member, tunnels *tunnelbroker.Broker, images volumebackups.ImageReader,
+) (*volumemover.Mover, *volumebackups.Controller) {
 	clock := m.cfg.Clock
 	if clock == nil {
 		clock = time.Now
@@ -30,7 +32,8 @@ func (r *managerRole) newVolumeControllers(m *member, tunnels *tunnelbroker.Brok
 	})
 	backups := volumebackups.New(volumebackups.Config{
 		State: r.replica, Dial: dial, Mover: mover, NodeID: m.creds.NodeID(), Random: rand.Reader, Clock: clock, Log: r.log,
-		Swarm: func(ctx context.Context) ([]byte, error) { return r.backup(ctx, m.cfg.Version) },
+		Swarm:  func(ctx context.Context) ([]byte, error) { return r.backup(ctx, m.cfg.Version) },
+		Images: images, Engine: m.cfg.Engine,
 	})
 	r.registry.MustRegister(backups.Metrics())
 	return mover, backups

@@ -25,7 +25,8 @@ func Warnings(before []*api.Node, state *api.Snapshot) []string {
 		case c == nil || s.Node(c.GetNodeId()) != nil || !volumes.Needed(s, record):
 		case record.GetProtected():
 			list = append(list,
-				fmt.Sprintf("%s waits until host %s, which has its data, is in the swarm again", volumes.SlotName(record), c.GetHostname()))
+				fmt.Sprintf("%s waits until host %s, which has its data, is in the swarm again. If that is lost, restore a backup "+
+					"with `skep volume restore %[1]s`", volumes.SlotName(record), c.GetHostname()))
 		default:
 			list = append(list,
 				fmt.Sprintf("%s starts with an empty volume unless host %s, which has its data, is in the swarm again within a minute",

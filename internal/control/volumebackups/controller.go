@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -49,7 +50,10 @@ type Config struct {
 	Clock func() time.Time
 	// Swarm returns the swarm's state as a backup, unencrypted.
 	Swarm func(context.Context) ([]byte, error)
-	Log   *slog.Logger
+	// Images are those of the nodes, and Engine is this node's.
+	Images ImageReader
+	Engine ImageLoader
+	Log    *slog.Logger
 }
 
 // Controller implements skepv1.VolumeBackupsServer, and runs the backups while this manager leads.
@@ -58,10 +62,14 @@ type Controller struct {
 
 	cfg   Config
 	users txn.State
+	// recovering has an element while a step of a recovery runs.
+	recovering chan struct{}
 }
 
 // New returns a Controller.
-func New(cfg Config) *Controller { return &Controller{cfg: cfg, users: txn.New(cfg.State)} }
+func New(cfg Config) *Controller {
+	return &Controller{cfg: cfg, users: txn.New(cfg.State), recovering: make(chan struct{}, 1)}
+}
 
 // job is a backup, a test or a write in progress.
 type job struct {
@@ -147,6 +155,11 @@ func (t *term) tidy(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 	for _, slot := range backups.Holders(s) { // the slot's status may be gone
 		if !t.running(backups.OwnSeries(slot)) {
 			changes = append(changes, func(tx *store.Tx) error { return backups.Resume(tx, t.cfg.Random, slot) })
+		}
+	}
+	if recoveries.Get(s) != nil {
+		if err := t.settleRecovery(ctx); err != nil && ctx.Err() == nil { // it must not stop the backups
+			t.cfg.Log.Warn("state of the recovery not recorded", slog.Any("error", err))
 		}
 	}
 	current := bySeries(slots)

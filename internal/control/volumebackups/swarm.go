@@ -2,13 +2,13 @@ package volumebackups
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"filippo.io/age"
@@ -16,18 +16,23 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/imagebackup"
+	"github.com/skep-dev/skep/internal/control/statebackup"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/recoveries"
+	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
 const (
-	// swarmFile is the name of the only file in a snapshot of the swarm, and swarmTag the tag of such snapshots.
-	swarmFile    = "swarm.backup"
+	// swarmTag is the tag of the snapshots of the swarm.
 	swarmTag     = "skep"
 	swarmTimeout = time.Hour
+	// imagesTimeout bounds the time for which images delay the state.
+	imagesTimeout = 6 * time.Hour
 	// extraCopies is how many extra backups of the swarm a target keeps.
 	extraCopies = 7
 )
@@ -66,7 +71,7 @@ func (t *term) copySwarmWhereDue(ctx context.Context, s *store.Snapshot) (used b
 			continue
 		}
 		used = true
-		key, clock, inputs := "target/"+target.GetName(), t.cfg.Clock(), backups.Inputs(s)
+		key, clock, inputs := "target/"+target.GetName(), t.cfg.Clock(), backups.InputsOf(s, target)
 		if _, running := t.jobs[key]; running {
 			continue
 		}
@@ -111,14 +116,43 @@ func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget,
 func (c *Controller) storeSwarm(
 	ctx context.Context, target *skepv1.BackupTarget, kind backups.StateBackup, result *skepv1.BackupResult,
 ) error {
-	ctx, cancel := context.WithTimeout(ctx, swarmTimeout)
-	defer cancel()
-	sealed, err := c.sealSwarm(ctx, target.GetRecoveryKey())
+	data, err := c.cfg.Swarm(ctx)
 	if err != nil {
 		return err
 	}
+	tags := []string{swarmTag}
+	if target.GetAll() { // first, so that the target has what the state names
+		info, state, err := statebackup.Parse(data)
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, imagesTimeout)
+		defer cancel()
+		refs, missing := c.storeImages(ctx, target, store.Decode(state.GetStore(), info.Index))
+		for _, ref := range refs {
+			tags = append(tags, imagebackup.ImageTag+"="+ref)
+		}
+		result.Warning = strings.Join(missing, "; ")
+	}
+	sealed, err := seal(data, target.GetRecoveryKey())
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, swarmTimeout)
+	defer cancel()
 	return c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error {
-		return c.addSwarm(ctx, repo, sealed, kind, result)
+		kept, expired, err := c.addSwarm(ctx, repo, sealed, tags, kind, result)
+		// Until a recovery is complete, the earlier states and their images may be needed for another attempt.
+		if err != nil || len(expired) == 0 || recoveryplan.AwaitsRestores(recoveries.Get(c.cfg.State.View())) {
+			return err
+		}
+		if err := repo.Delete(ctx, expired); err != nil || !target.GetAll() {
+			return err
+		}
+		if err := c.dropImages(ctx, target, append(kept, restic.Snapshot{Tags: tags})); err != nil { // the next backup tries again
+			c.cfg.Log.Warn("expired images not deleted", slog.String("target", target.GetName()), slog.Any("error", err))
+		}
+		return nil
 	})
 }
 
@@ -142,22 +176,23 @@ func (c *Controller) withRepository(
 	return f(repo)
 }
 
-// addSwarm stores a sealed backup of the swarm, and deletes the expired ones of its kind.
+// addSwarm stores a sealed backup of the swarm. It returns the earlier snapshots that stay, and the IDs of the expired ones of its
+// kind.
 func (c *Controller) addSwarm(
-	ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, kind backups.StateBackup, result *skepv1.BackupResult,
-) error {
+	ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, tags []string, kind backups.StateBackup, result *skepv1.BackupResult,
+) (kept []restic.Snapshot, expired []string, _ error) {
 	all, err := repo.Prepare(ctx)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	// A new swarm on the same target must not age out the backups of the one that it replaces.
-	own := "swarm=" + c.cfg.State.View().Cluster().GetId()
+	own := backups.SwarmTag + "=" + c.cfg.State.View().Cluster().GetId()
 	if kind == backups.Extra {
-		own = "extra-" + own
+		own = backups.ExtraSwarmTag + "=" + c.cfg.State.View().Cluster().GetId()
 	}
-	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: swarmFile}, []string{swarmTag, own})
+	stored, err := repo.Backup(ctx, restic.Source{Stream: sealed, Name: backups.SwarmFile}, append(slices.Clone(tags), own))
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	result.Snapshot, result.Bytes = stored.ID, stored.Bytes
 	var earlier []string
@@ -167,24 +202,18 @@ func (c *Controller) addSwarm(
 		}
 	}
 	if kind == backups.Extra {
-		return repo.Delete(ctx, earlier[:max(0, len(earlier)+1-extraCopies)])
+		expired = earlier[:max(0, len(earlier)+1-extraCopies)]
+	} else if len(earlier) > 0 {
+		expired, err = repo.Expired(ctx, own, map[string]int{"daily": 7, "weekly": 4})
 	}
-	if len(earlier) == 0 {
-		return nil
-	}
-	expired, err := repo.Expired(ctx, own, map[string]int{"daily": 7, "weekly": 4})
-	return cmp.Or(err, repo.Delete(ctx, expired))
+	return slices.DeleteFunc(all, func(s restic.Snapshot) bool { return slices.Contains(expired, s.ID) }), expired, err
 }
 
-// sealSwarm returns the swarm's backup, encrypted to a recovery key.
-func (c *Controller) sealSwarm(ctx context.Context, recoveryKey string) (*bytes.Buffer, error) {
+// seal encrypts the swarm's backup to a recovery key.
+func seal(data []byte, recoveryKey string) (*bytes.Buffer, error) {
 	identity, err := age.ParseX25519Identity(recoveryKey)
 	if err != nil {
 		return nil, fmt.Errorf("read the recovery key: %w", err)
-	}
-	data, err := c.cfg.Swarm(ctx)
-	if err != nil {
-		return nil, err
 	}
 	sealed := new(bytes.Buffer)
 	w, err := age.Encrypt(sealed, identity.Recipient())

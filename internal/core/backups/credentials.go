@@ -3,6 +3,7 @@ package backups
 import (
 	"encoding/pem"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -102,4 +103,28 @@ func sshCredentials(text string) (key string, hostKeys []string, _ error) {
 		return "", nil, model.Errorf(model.Invalid, "it has no host key, which identifies the server: add the output of `ssh-keyscan HOST`")
 	}
 	return string(pem.EncodeToMemory(block)), hostKeys, nil
+}
+
+// CredentialsIn returns the credentials for a location that an environment has, as the text of a secret; "" if it has none.
+func CredentialsIn(location string, getenv func(string) string) (text string) {
+	names := map[Backend][]string{
+		S3:   {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"},
+		REST: {RESTUser, RESTPassword},
+	}[BackendOf(location)]
+	for _, name := range names {
+		if value := getenv(name); value != "" && getenv(names[0]) != "" {
+			text += name + "=" + value + "\n"
+		}
+	}
+	return text
+}
+
+// SameCredentials reports whether the text of a secret has all the credentials for a location that another has.
+func SameCredentials(location, given, stored string) bool {
+	a, b := &skepv1.BackupRepository{Location: location}, &skepv1.BackupRepository{Location: location}
+	if ParseCredentials(a, given) != nil || ParseCredentials(b, stored) != nil {
+		return false
+	}
+	differs := slices.ContainsFunc(a.GetEnvironment(), func(v string) bool { return !slices.Contains(b.GetEnvironment(), v) })
+	return !differs && a.GetSshKey() == b.GetSshKey() && slices.Equal(a.GetSshHostKeys(), b.GetSshHostKeys())
 }

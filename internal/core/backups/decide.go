@@ -231,11 +231,13 @@ func (s Slot) UntestedSince(clock time.Time) time.Time {
 	return due
 }
 
+// Shorten bounds a text that is stored, and may come from a node.
+func Shorten(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
+
 // Follow completes the result of an attempt that follows another, which may be nil.
 func Follow(previous, r *skepv1.BackupResult) *skepv1.BackupResult {
-	cut := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxText)], "") }
-	r.Number, r.Error, r.Warning, r.Snapshot = previous.GetNumber()+1, cut(r.GetError()), cut(r.GetWarning()), cut(r.GetSnapshot())
-	r.Output = cut(r.GetOutput())
+	r.Number, r.Error, r.Warning, r.Snapshot = previous.GetNumber()+1, Shorten(r.GetError()), Shorten(r.GetWarning()), Shorten(r.GetSnapshot())
+	r.Output = Shorten(r.GetOutput())
 	if r.GetError() != "" {
 		r.Failures = previous.GetFailures() + 1
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -82,9 +83,9 @@ func Take(s *store.Snapshot) *Inventory {
 	}
 	inv.addGroups()
 	inv.orderDirectories()
-	holds := restorehold.List(s)
+	holds, recovery := restorehold.List(s), recoveries.Get(s)
 	for _, slot := range inv.slots {
-		if why := slot.awaited(holds); why != "" {
+		if why := cmp.Or(slot.awaited(holds), slot.unrecovered(inv.s, recovery)); why != "" {
 			slot.Doubt = "its tasks are " + why
 		}
 	}
@@ -305,6 +306,16 @@ func (s Slot) IsDisplaced(state *store.Snapshot, all []*skepv1.VolumeTransfer) b
 		last := transfers.Last(all, m)
 		return last != nil && !transfers.Ended(last)
 	})
+}
+
+// unrecovered returns why a recovery, which may be nil, holds one of the slots whose data a slot has, or "".
+func (s Slot) unrecovered(state *store.Snapshot, r *skepv1.Recovery) string {
+	for i := 0; r != nil && i < len(s.Members); i++ {
+		if places := recoveries.Awaited(state, r, volumes.Service(state, s.Members[i]).GetSpec(), s.Members[i].GetSlot()); len(places) > 0 {
+			return recoveries.Waiting + places[0].GetName()
+		}
+	}
+	return ""
 }
 
 // awaited returns the restore that some of the data of a slot waits for, or "".

@@ -7,14 +7,24 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
 // This file decides when the swarm's own state is backed up.
 
-// ChangeDelay is how long after a change of a secret or a stored variable the state is backed up. One backup covers all
+// The only file in a snapshot of the state, and the tag that an Extra one has in place of SwarmTag.
+const (
+	SwarmFile     = "swarm.backup"
+	ExtraSwarmTag = "extra-" + SwarmTag
+)
+
+// ChangeDelay is how long after a change of the InputsOf a target the state is backed up. One backup covers all
 // changes of that time.
 const ChangeDelay = 5 * time.Minute
 
@@ -35,6 +45,26 @@ func Inputs(s *store.Snapshot) string {
 	}
 	if !found {
 		return ""
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:16])
+}
+
+// InputsOf returns the Inputs, which for a target with --all also identify what is deployed. Scaling and the runs of jobs do not
+// change them.
+func InputsOf(s *store.Snapshot, t *skepv1.BackupTarget) string {
+	if !t.GetAll() {
+		return Inputs(s)
+	}
+	sum := sha256.New()
+	_, _ = fmt.Fprintln(sum, Inputs(s)) // a hash does not fail
+	for service := range s.Whole().Services() {
+		if spec := service.GetSpec(); workload.OneOffOf(spec.GetAnnotations()) == "" {
+			deployed := &api.ServiceSpec{Annotations: spec.GetAnnotations(), Endpoint: spec.GetEndpoint(), Task: &api.TaskSpec{
+				Runtime: spec.GetTask().GetRuntime(), Placement: spec.GetTask().GetPlacement(), Networks: spec.GetTask().GetNetworks(),
+			}}
+			data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(deployed) // it has been stored
+			_, _ = sum.Write(append(data, service.GetId()...))
+		}
 	}
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }

@@ -36,6 +36,9 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
 			list = append(list, withCommand("skep volume target ls", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
 				"the leader could not store the swarm's own backup on target "+target.GetName()+": "+last.GetError()))...)
+		} else if target.GetAll() && last.GetWarning() != "" && e.State.Whole() == e.State {
+			list = append(list, withCommand("skep backup now", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
+				"the swarm's own backup on target "+target.GetName()+" is incomplete: "+last.GetWarning()))...)
 		}
 	}
 	return list

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -148,7 +149,7 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 			return err
 		}
 	}
-	if err := updateStandbys(tx, random, t); err != nil {
+	if err := cmp.Or(updateStandbys(tx, random, t), recoveries.MarkRestored(tx, random, t, slices.Concat(Names(t), Paths(t)))); err != nil {
 		return err
 	}
 	t.EndedAt, t.Cleanup = timestamppb.New(tx.Now()), HasSource(t) && t.GetFromNodeId() != t.GetToNodeId()

@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -81,6 +82,9 @@ func (c Command) Release(selector *skepv1.SlotSelector) (r Result, err error) {
 	}
 	for _, slot := range r.Before {
 		if err := c.release(slot); err != nil {
+			return r, err
+		}
+		if err := c.unscoped(func() error { return recoveries.Release(c.Tx, c.Random, slot.GetService(), slot.GetSlot()) }); err != nil {
 			return r, err
 		}
 		if r.Kept, err = c.checkStandby(selector, slot); err != nil {

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -50,13 +52,16 @@ func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
 	return rs.save(tx, random)
 }
 
-// AwaitedRestore returns why a hold of package restorehold keeps a task from a node, or "". nodeID is "" for any node.
+// AwaitedRestore returns why a hold of package restorehold or a recovery keeps a task from a node, or "". nodeID is "" for any node.
 func AwaitedRestore(s *store.Snapshot, t *api.Task, nodeID string) string {
-	holds := restorehold.List(s)
-	if len(holds) == 0 || t.GetServiceId() == "" {
+	if t.GetServiceId() == "" {
 		return ""
 	}
-	return holds.Why(t.GetServiceAnnotations().GetName(), nodeID, Places(t))
+	why := recoveries.Holds(s, &api.ServiceSpec{Annotations: t.GetServiceAnnotations(), Task: t.GetSpec()}, t.GetSlot())
+	if holds := restorehold.List(s); len(holds) > 0 {
+		why = cmp.Or(holds.Why(t.GetServiceAnnotations().GetName(), nodeID, Places(t)), why)
+	}
+	return why
 }
 
 // Places returns the names of a task's volumes, and the paths of its bind mounts that may hold data.

@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -56,7 +57,7 @@ func Concerns(e model.Event) bool {
 	}
 	r, _ := e.New.(*api.Resource)
 	isRecord := records().Concerns(e) || slotRecords().Concerns(e) || primaries().Concerns(e)
-	return isRecord || r.GetKind() == model.VolumeSettingsKind || hostdirs.Concerns(e) || restorehold.Concerns(e)
+	return isRecord || r.GetKind() == model.VolumeSettingsKind || hostdirs.Concerns(e) || restorehold.Concerns(e) || recoveries.Concerns(e)
 }
 
 // NamesIn returns the names of the volume and of the services in the resource of a record, and nil for other resources.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -22,6 +23,9 @@ import (
 
 // maxBackup bounds what a restore reads, in bytes.
 const maxBackup = 4 << 30
+
+// imageTimeout bounds the restore of one image.
+const imageTimeout = 6 * time.Hour
 
 // Backups backs up and restores the swarm.
 type Backups interface {
@@ -33,6 +37,9 @@ type Backups interface {
 	// Restore makes this node, which must be in no swarm, the only manager of a swarm that
 	// is restored from a backup.
 	Restore(ctx context.Context, data []byte, req client.RestoreOptions) (client.Restored, error)
+	// Recover reads a target and, unless that is a dry run, makes this node the only manager of the swarm that it has. isUser is
+	// set if the caller's access ends with the node's current swarm.
+	Recover(ctx context.Context, req *skepv1.RecoverRequest, isUser bool) (*skepv1.RecoveryPlan, error)
 }
 
 func (a *API) backupEndpoints() []Endpoint {
@@ -72,6 +79,22 @@ func (a *API) backupEndpoints() []Endpoint {
 			Doc:     "Deletes the backups of a service that was removed.",
 		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.DeleteBackups, func(r *http.Request, req *skepv1.DeleteBackupsRequest) {
 			authz.SetObject(r, req.GetService())
+		}),
+		handle(Endpoint{
+			Pattern: "POST /skep/v1/recovery", Role: users.Admin, AnyNode: true, MaxBody: mediumBody,
+			Summary: "began a recovery from a backup target",
+			Doc:     "Reads a backup target, and makes this node the only manager of the swarm that it has. Its services wait for their data.",
+		}, a.recoverSwarm),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/recovery/continue", Role: users.Admin, Timeout: imageTimeout, Audit: httpapi.AuditNothing,
+			Doc: "Restores the next image of a recovery, or starts its next restores of data, and returns its state.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.ContinueRecovery, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/recovery/skip", Role: users.Admin,
+			Summary: "skipped the restore of",
+			Doc:     "Lets services start without data that the recovery has not restored.",
+		}, skepv1.NewVolumeBackupsClient, skepv1.VolumeBackupsClient.SkipRestore, func(r *http.Request, req *skepv1.SkipRestoreRequest) {
+			authz.SetObject(r, req.GetName())
 		}),
 		{
 			Pattern: "POST /skep/v1/restore", Role: users.Admin, AnyNode: true, Consumes: "application/octet-stream",
@@ -135,6 +158,16 @@ func (a *API) storeBackup(w http.ResponseWriter, r *http.Request) error {
 	}
 	authz.SetChange(r, file)
 	return httpapi.WriteJSON(w, http.StatusOK, client.StoredBackup{File: file})
+}
+
+func (a *API) recoverSwarm(r *http.Request, req *skepv1.RecoverRequest) (*skepv1.RecoveryPlan, error) {
+	if a.Backups == nil {
+		return nil, errNoBackups()
+	}
+	if _, err := backups.ParseLocation(req.GetLocation()); err != nil { // it may have a password
+		authz.SetChange(r, "")
+	}
+	return a.Backups.Recover(r.Context(), req, authz.CallerOf(r.Context()).User != "")
 }
 
 func (a *API) restoreBackup(w http.ResponseWriter, r *http.Request) error {

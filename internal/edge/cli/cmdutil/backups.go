@@ -1,8 +1,11 @@
 package cmdutil
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+
+	"filippo.io/age"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
@@ -27,4 +30,19 @@ func (a *App) NoteUncovered(places []*skepv1.Place) {
 			a.Infof("%s", line)
 		}
 	}
+}
+
+// ReadRecoveryKey reads the key of a backup target from a file; - is standard input.
+func (a *App) ReadRecoveryKey(path string) (string, error) {
+	text, err := a.ReadKey(path)
+	if err != nil {
+		return "", err
+	}
+	list, _ := age.ParseIdentities(strings.NewReader(strings.ToUpper(text))) // its error may quote the key
+	if len(list) == 1 {
+		if identity, ok := list[0].(*age.X25519Identity); ok {
+			return identity.String(), nil
+		}
+	}
+	return "", fmt.Errorf("%s is not a recovery key, which is one line that begins with AGE-SECRET-KEY-1", path)
 }

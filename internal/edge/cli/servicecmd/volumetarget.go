@@ -63,7 +63,7 @@ RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the s
 			}
 			switch {
 			case keyFile != "":
-				target.RecoveryKey, err = readRecoveryKey(a, keyFile)
+				target.RecoveryKey, err = a.ReadRecoveryKey(keyFile)
 			case localfile.IsStdout(out):
 				err = errors.New("backups are encrypted: write a new recovery key to a file with -o, or name an existing one with --key")
 			default:
@@ -130,20 +130,6 @@ func writeRecoveryKey(path string) (string, error) {
 		return "", fmt.Errorf("save the recovery key: %w", err)
 	}
 	return identity.String(), nil
-}
-
-func readRecoveryKey(a *cmdutil.App, path string) (string, error) {
-	text, err := a.ReadKey(path)
-	if err != nil {
-		return "", err
-	}
-	list, _ := age.ParseIdentities(strings.NewReader(strings.ToUpper(text))) // its error may quote the key
-	if len(list) == 1 {
-		if identity, ok := list[0].(*age.X25519Identity); ok {
-			return identity.String(), nil
-		}
-	}
-	return "", fmt.Errorf("%s is not a recovery key, which is one line that begins with AGE-SECRET-KEY-1", path)
 }
 
 func targetLsCommand(a *cmdutil.App) *cobra.Command {
@@ -220,7 +206,7 @@ these are LOCATION/volumes-SERVICE.SLOT and LOCATION/all-SERVICE.SLOT.`,
 				}
 				path = backups.Series{Service: slot.GetService(), Slot: slot.GetSlot(), All: all}.Path()
 			}
-			key, err := readRecoveryKey(a, keyFile)
+			key, err := a.ReadRecoveryKey(keyFile)
 			if err != nil {
 				return err
 			}

@@ -41,7 +41,7 @@ the swarm.`,
   # On a node that is not part of a swarm
   skep backup restore -i backup.key swarm.backup`,
 	}
-	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a), backupDismiss(a), backupRm(a))
+	c.AddCommand(backupCreate(a), backupNow(a), backupRestore(a), backupKeygen(a), backupDismiss(a), backupRm(a), backupSkip(a))
 	return c
 }
 
@@ -104,11 +104,19 @@ An existing FILE is replaced only when the whole backup is written.`,
 func backupRestore(a *cmdutil.App) *cobra.Command {
 	var identity, unlockKey string
 	var o skepclient.RestoreOptions
+	var target recoverOptions
 	c := &cobra.Command{
-		Use:   "restore -i IDENTITY FILE",
-		Short: "Restore a swarm from a backup, with this node as its only manager",
-		Long: `Restore a swarm from a backup, with this node as its only manager. The node must not be part of a
-swarm; if it is, run skep nodes leave --force first.
+		Use:   "restore -i KEY {--from LOCATION | FILE}",
+		Short: "Recover a lost swarm from a backup target, or its state from a file",
+		Long: `Restore a swarm from a backup, with this node as its only manager.
+
+With --from, recover everything that a backup target has: the newest state, the images, and the newest backup
+of each volume and directory. Services wait until their data is back. The node must be in no swarm, or alone
+in one without services and secrets. Credentials come from --credentials, or from AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY, or RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD. Repeat the command to continue after
+an interruption, or after more nodes have joined. It fails unless all that has a backup is back and runs.
+
+With FILE, restore only the state. The node must be in no swarm; if it is in one, run skep nodes leave --force.
 
 The other managers in the backup are removed from the swarm, and their certificates are rejected. Any
 of them that still exist must leave and rejoin.
@@ -124,15 +132,29 @@ Users and certificates that you revoked after the backup are valid again, so rev
 
 Two swarms that were restored from one backup trust each other's certificates. Never run both, or
 replace the CA of one with skep ca --rotate.`,
-		Example: `  skep backup restore -i backup.key swarm.backup
+		Example: `  # Everything, on a new server
+  skep backup restore --from s3:https://s3.example/bucket -i recovery.key --alone
+
+  skep backup restore -i backup.key swarm.backup
 
   # The state before the last upgrade
   skep backup restore -i /var/lib/skep/backups/backup.key /var/lib/skep/backups/upgrade-20260102T030405Z-to-0.3.0.backup
 
   # A copy of the swarm on other machines
   skep backup restore -i backup.key --alone --advertise-addr 10.1.0.5 swarm.backup`,
-		Args: cmdutil.Args(1, 1),
+		Args: cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
+			if (target.from != "") == (len(given) == 1) {
+				return errors.New("name either a backup target with --from, or the file of a backup")
+			} else if target.from != "" {
+				req, err := target.request(a, identity, o)
+				if err != nil {
+					return err
+				}
+				return recoverSwarm(c.Context(), a, req, target)
+			} else if target.plan || target.swarm != "" || target.credentials != "" {
+				return errors.New("--plan, --swarm and --credentials need --from")
+			}
 			data, closeFile, err := openBackup(a, given[0], identity, unlockKey)
 			if err != nil {
 				return err
@@ -165,6 +187,11 @@ replace the CA of one with skep ca --rotate.`,
 	c.Flags().StringVar(&o.ListenAddr, "listen-addr", "", "address and port to listen on for other nodes")
 	c.Flags().StringVar(&o.DataPathAddr, "data-path-addr", "", "address or interface for the traffic between containers")
 	c.Flags().BoolVar(&o.Alone, "alone", false, "remove the workers from the swarm as well")
+	c.Flags().StringVar(&target.from, "from", "", "location of a backup target, as for skep volume target add")
+	c.Flags().StringVar(&target.credentials, "credentials", "", "file with the target's credentials, like its secret; - is standard input")
+	c.Flags().StringVar(&target.swarm, "swarm", "", "ID of the swarm, if the target has the states of several")
+	c.Flags().BoolVar(&target.plan, "plan", false, "only read the target, and show what would return")
+	c.Flags().BoolVarP(&target.yes, "yes", "y", false, "do not ask for confirmation")
 	_ = c.MarkFlagRequired("identity") // it exists
 	return c
 }

@@ -1,0 +1,75 @@
+package statebackup
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/recoveries"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// UseTarget makes a state use the location and the credentials from which it was read, because the target may be a copy or have
+// new ones. It returns the name of that target, and what it has changed.
+func UseTarget(state *api.Snapshot, index uint64, req *skepv1.RecoverRequest, random io.Reader, now time.Time) (string, []string, error) {
+	s := store.Decode(state.GetStore(), index)
+	var target *skepv1.BackupTarget
+	for _, t := range backups.Targets(s) {
+		isBetter := target == nil || t.GetLocation() == req.GetLocation() || t.GetAll() && target.GetLocation() != req.GetLocation()
+		if t.GetSwarm() && t.GetRecoveryKey() == req.GetRecoveryKey() && isBetter {
+			target = t
+		}
+	}
+	if target == nil {
+		return "", nil, model.Errorf(model.Precondition, "the state has no target with this key: restore it from a file instead")
+	}
+	var changes []string
+	if target.GetLocation() != req.GetLocation() {
+		changes = append(changes, fmt.Sprintf("target %s was at %s; the recovered swarm uses %s in its place, also for its backups",
+			target.GetName(), target.GetLocation(), req.GetLocation()))
+	}
+	tx := store.Begin(s, index, now)
+	target.Location = req.GetLocation()
+	stored := s.Secret(s.IDByName(model.Secrets, target.GetSecret())).GetSpec().GetData()
+	if req.GetCredentials() == "" {
+		target.Secret = ""
+	} else if !backups.SameCredentials(req.GetLocation(), req.GetCredentials(), string(stored)) {
+		id, err := model.NewID(random)
+		if err != nil {
+			return "", nil, err
+		}
+		target.Secret = "recovery-" + now.UTC().Format("20060102-150405")
+		spec := &api.SecretSpec{Annotations: &api.Annotations{Name: target.GetSecret()}, Data: []byte(req.GetCredentials())}
+		if err := tx.Create(&api.Secret{Id: id, Spec: spec}); err != nil {
+			return "", nil, fmt.Errorf("store the credentials: %w", err)
+		}
+		changes = append(changes, fmt.Sprintf("target %s had other credentials; the recovered swarm uses the ones that you have given, "+
+			"also for its backups", target.GetName()))
+	}
+	if err := backups.PutTarget(tx, random, target); err != nil {
+		return "", nil, err
+	}
+	state.Store = store.Encode(tx.Commit(index))
+	return target.GetName(), changes, nil
+}
+
+// RecordRecovery adds the record of a recovery to a restored state, so that no task starts before its data is back.
+func RecordRecovery(state *api.Snapshot, index uint64, r *skepv1.Recovery, random io.Reader, now time.Time) error {
+	tx := store.Begin(store.Decode(state.GetStore(), index), index, now)
+	if err := tx.RaiseLevel(random, feature.LevelRecovery, feature.SinceVersion(feature.LevelRecovery)); err != nil {
+		return fmt.Errorf("raise the level of the restored state: %w", err)
+	}
+	r.StartedAt = timestamppb.New(now)
+	if err := recoveries.Put(tx, random, r); err != nil {
+		return fmt.Errorf("record the recovery: %w", err)
+	}
+	state.Store = store.Encode(tx.Commit(index))
+	return nil
+}
