@@ -3,6 +3,7 @@ package volumebackup
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -92,6 +93,9 @@ func (b *backup) addDirectories() {
 	for _, p := range b.directories {
 		b.source.Dir, b.source.Paths = b.stagingDir(), append(b.source.Paths, p.staged())
 		for _, rel := range p.nested() {
+			if info, err := os.Lstat(filepath.Join(p.path, rel)); err == nil && info.Mode().Type() == fs.ModeSymlink {
+				continue // the link belongs to this directory, whatever becomes of its target
+			}
 			b.source.Exclude = append(b.source.Exclude, literal.Replace(filepath.Join(p.staged(), rel)))
 		}
 	}
