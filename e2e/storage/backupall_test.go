@@ -64,7 +64,7 @@ volumes: {db: }
 			t.Errorf("%s has %q, want %q", file, got, want)
 		}
 	}
-	if _, err := os.Stat(s.location + "/all/shop_linked.1"); err == nil {
+	if _, err := os.Stat(stored(photos + "/escape")); err == nil {
 		t.Error("a link has led a backup out of its directory")
 	}
 

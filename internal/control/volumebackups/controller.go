@@ -117,12 +117,24 @@ func (c *Controller) Run(ctx context.Context) error {
 			case <-alarm:
 				due = true
 			case key := <-t.ended:
-				delete(t.jobs, key)
+				t.forget(key)
 				due = true
 			case <-cursor.Changed():
 			}
 			events, reset := cursor.Drain()
 			due = due || reset || slices.ContainsFunc(events, backups.Concerns) || len(t.jobs) > 0 && slices.ContainsFunc(events, transfers.Concerns)
+		}
+	}
+}
+
+// forget removes a job that has ended, and all others that have by now.
+func (t *term) forget(key string) {
+	for {
+		delete(t.jobs, key)
+		select {
+		case key = <-t.ended:
+		default:
+			return
 		}
 	}
 }

@@ -127,10 +127,10 @@ func (c *Controller) ListBackupStatus(ctx context.Context, _ *skepv1.ListBackupS
 	}
 	list := backups.List(s)
 	if slices.ContainsFunc(list, busy) {
-		slots := bySeries(slotsOf(s))
+		slots, running := bySeries(slotsOf(s)), backups.InProgress(s)
 		for _, status := range list {
 			if slot, isBackedUp := slots[backups.SeriesOf(status)]; isBackedUp {
-				status.Waiting, _ = slot.Waiting(s, c.cfg.Clock())
+				status.Waiting, _ = slot.Waiting(s, running, c.cfg.Clock())
 			}
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -16,36 +15,6 @@ import (
 )
 
 // This file assigns each place of an inventory to the backups of one slot.
-
-// siteOf returns a record with the node on which a service's tasks are, or were last; nil if none has started.
-func (inv *Inventory) siteOf(service *api.Service) (record *skepv1.SlotVolumes, isSpread bool) {
-	started := slices.Collect(maps.Values(lastStarted(slices.Collect(inv.s.TasksByService(service.GetId())))))
-	nodes := map[string]bool{}
-	for t := range inv.s.TasksByService(service.GetId()) {
-		if t.GetDesiredState() == api.TaskState_RUNNING && t.GetStatus().GetState() == api.TaskState_RUNNING {
-			nodes[t.GetNodeId()] = true
-		}
-	}
-	if len(nodes) > 1 {
-		return nil, true
-	}
-	nodeID, hostname := hostdirs.LastNode(inv.s, model.NameOf(service))
-	if len(nodes) == 1 {
-		nodeID = slices.Collect(maps.Keys(nodes))[0]
-	} else if len(started) > 0 {
-		nodeID = slices.MaxFunc(started, created).GetNodeId()
-	}
-	if nodeID == "" {
-		return nil, false
-	}
-	for _, record := range volumes.Replicas(inv.s, model.NameOf(service)) {
-		if record.GetCurrent().GetNodeId() == nodeID {
-			return record, false
-		}
-	}
-	hostname = cmp.Or(inv.s.Node(nodeID).GetDescription().GetHostname(), hostname, nodeID)
-	return &skepv1.SlotVolumes{Service: model.NameOf(service), Slot: 1, Current: &skepv1.VolumeCopy{NodeId: nodeID, Hostname: hostname}}, false
-}
 
 // addOwnSlots adds the backups that the labels of a service configure. uses are its places.
 func (inv *Inventory) addOwnSlots(service *api.Service, uses []*use) {
@@ -68,8 +37,9 @@ func (inv *Inventory) addOwnSlots(service *api.Service, uses []*use) {
 		}
 	}
 	for _, u := range uses {
-		if !u.isStorable() || !c.ownStores(u.Place, u.mount) || u.GetKind() == skepv1.Place_VOLUME && u.mount.GetReadonly() && c.all != nil {
-			continue // a volume that it only reads is left to its writer
+		isLeftToWriter := c.all != nil && (u.GetKind() == skepv1.Place_VOLUME && u.mount.GetReadonly() || inv.writerOf(u) != nil)
+		if !u.isStorable() || !c.ownStores(u.Place, u.mount) || isLeftToWriter {
+			continue
 		}
 		i := slices.IndexFunc(own, func(slot *Slot) bool { return slot.NodeID() == u.GetNodeId() && !slot.Surplus })
 		if i < 0 && inv.stored[u.location()] == nil {
@@ -92,8 +62,8 @@ func (inv *Inventory) store(slot *Slot, u *use) {
 		slot.Volumes = append(slot.Volumes, u.volume)
 	}
 	// A place that has outgrown the limit must not drop out of its backups.
-	isLimited := !Contains(slot.Status.GetGood(), u.GetName()) && !slices.ContainsFunc(inv.uses, func(other *use) bool {
-		return other.location() == u.location() && slices.Contains(other.include, other.GetPath())
+	isLimited := !Contains(slot.Status.GetGood(), u.GetName()) && !slices.ContainsFunc(inv.usesAt[u.location()], func(other *use) bool {
+		return slices.Contains(other.include, other.GetPath())
 	})
 	slot.Places = append(slot.Places, &skepv1.PlaceOrder{Name: u.GetName(), Limited: isLimited})
 }
@@ -104,21 +74,25 @@ func (inv *Inventory) addGroups() {
 	if inv.all == nil {
 		return
 	}
-	var groups [][]*use
+	byOwner := map[repositoryOwner][][]*use{}
 	for _, u := range inv.uses {
 		if !u.isStorable() || inv.stored[u.location()] != nil {
 			continue
 		}
 		merged := []*use{u}
-		groups = slices.DeleteFunc(groups, func(group []*use) bool {
-			isLinked := sameOwner(group[0], u) && slices.ContainsFunc(group, u.isLinked)
+		others := slices.DeleteFunc(byOwner[u.ownerKey()], func(group []*use) bool {
+			isLinked := slices.ContainsFunc(group, u.isLinked)
 			if isLinked {
 				merged = slices.Concat(group, merged)
 			}
 			return isLinked
 		})
-		groups = append(groups, merged)
+		byOwner[u.ownerKey()] = append(others, merged)
 	}
+	groups := slices.Concat(slices.Collect(maps.Values(byOwner))...)
+	slices.SortFunc(groups, func(a, b []*use) int {
+		return cmp.Or(cmp.Compare(OwnSeries(a[0].record).Path(), OwnSeries(b[0].record).Path()), cmp.Compare(a[0].GetNodeId(), b[0].GetNodeId()))
+	})
 	slots := make([]*Slot, len(groups))
 	for i, group := range groups {
 		slots[i] = inv.groupSlot(group)
@@ -126,9 +100,14 @@ func (inv *Inventory) addGroups() {
 	for _, readOnly := range []bool{false, true} { // a place is stored with the other data of its writers
 		for i, group := range groups {
 			for _, u := range group {
-				if u.mount.GetReadonly() == readOnly {
-					inv.store(slots[i], u)
+				if u.mount.GetReadonly() != readOnly {
+					continue
 				}
+				slot := slots[i]
+				if writer := inv.writerOf(u); writer != nil {
+					slot = inv.stored[writer.location()]
+				}
+				inv.store(slot, u)
 			}
 		}
 	}
@@ -137,10 +116,14 @@ func (inv *Inventory) addGroups() {
 	inv.slots = append(inv.slots, slots...)
 }
 
-// sameOwner reports whether two uses may share a repository. Users can be limited to a stack, or to a service without one.
-func sameOwner(a, b *use) bool {
-	stack := stackname.FromLabel(a.spec.GetAnnotations())
-	return a.GetNodeId() == b.GetNodeId() && (a.owner == b.owner || stack != "" && stack == stackname.FromLabel(b.spec.GetAnnotations()))
+// repositoryOwner identifies the uses that may share a repository. Users can be limited to a stack, or to a service without one.
+type repositoryOwner struct{ nodeID, stack, service string }
+
+func (u *use) ownerKey() repositoryOwner {
+	if stack := stackname.FromLabel(u.spec.GetAnnotations()); stack != "" {
+		return repositoryOwner{nodeID: u.GetNodeId(), stack: stack}
+	}
+	return repositoryOwner{nodeID: u.GetNodeId(), service: u.GetService()}
 }
 
 // isLinked reports whether two uses on one node must be stored at the same moment.
@@ -173,42 +156,4 @@ func (inv *Inventory) groupSlot(group []*use) *Slot {
 		}
 	}
 	return slot
-}
-
-// orderDirectories completes the orders of the directories with how all services use the paths around them.
-func (inv *Inventory) orderDirectories() {
-	var binds []*use
-	for _, u := range inv.uses {
-		if u.GetKind() == skepv1.Place_DIRECTORY {
-			binds = append(binds, u)
-		}
-	}
-	for _, slot := range inv.slots {
-		for _, order := range slot.Places {
-			if IsDirectory(order.GetName()) {
-				inv.orderDirectory(order, slot.NodeID(), binds)
-			}
-		}
-	}
-}
-
-func (inv *Inventory) orderDirectory(order *skepv1.PlaceOrder, nodeID string, binds []*use) {
-	dir := order.GetName()
-	for _, u := range binds {
-		if u.GetNodeId() != "" && u.GetNodeId() != nodeID || !hostpath.Overlap(dir, u.GetName()) {
-			continue
-		}
-		writes, isBelow := !u.mount.GetReadonly(), u.GetName() != dir && hostpath.Within(dir, u.GetName())
-		isSeparate := inv.stored[location{nodeID, u.GetName()}] != nil || u.GetCoverage() == skepv1.Place_EXCLUDED
-		if isBelow && isSeparate {
-			if !slices.Contains(order.GetNested(), u.GetName()) {
-				order.Nested = append(order.Nested, u.GetName())
-			}
-			continue
-		}
-		order.Written = order.GetWritten() || writes
-		if isAbove := u.GetName() != dir && !isBelow; writes && isAbove && len(u.GetName()) > len(order.GetWithin()) {
-			order.Within = u.GetName()
-		}
-	}
 }

@@ -85,15 +85,18 @@ func gaps(s *store.Snapshot, spec *api.ServiceSpec) []Gap {
 func lastStarted(tasks []*api.Task) map[uint64]*api.Task {
 	last := map[uint64]*api.Task{}
 	for _, t := range tasks {
-		state := t.GetStatus().GetState()
-		// A task that was shut down may have waited for its volumes until then.
-		ran := state == api.TaskState_RUNNING || state == api.TaskState_COMPLETE ||
-			state == api.TaskState_FAILED && t.GetStatus().GetContainer().GetExitCode() > 0
-		if old := last[t.GetSlot()]; ran && (old == nil || created(t, old) > 0) {
+		if old := last[t.GetSlot()]; hasRun(t) && (old == nil || created(t, old) > 0) {
 			last[t.GetSlot()] = t
 		}
 	}
 	return last
+}
+
+// hasRun reports whether the container of a task has started. One that was shut down may have waited for its volumes until then.
+func hasRun(t *api.Task) bool {
+	state := t.GetStatus().GetState()
+	return state == api.TaskState_RUNNING || state == api.TaskState_COMPLETE ||
+		state == api.TaskState_FAILED && t.GetStatus().GetContainer().GetExitCode() > 0
 }
 
 func created(a, b *api.Task) int {

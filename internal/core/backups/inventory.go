@@ -30,6 +30,8 @@ type Inventory struct {
 
 	uses  []*use
 	slots []*Slot
+	// usesAt has the uses of each location.
+	usesAt map[location][]*use
 	// stored has the slot whose backups store each location.
 	stored map[location]*Slot
 	// homes has the home copies of the volumes, and hasHome their names.
@@ -76,10 +78,16 @@ func Take(s *store.Snapshot) *Inventory {
 		}
 	}
 	slices.SortFunc(services, func(a, b *api.Service) int { return cmp.Compare(model.NameOf(a), model.NameOf(b)) })
+	usesOf := map[*api.Service][]*use{}
 	for _, service := range services {
-		first := len(inv.uses)
 		inv.addUses(service)
-		inv.addOwnSlots(service, inv.uses[first:])
+	}
+	inv.usesAt = map[location][]*use{}
+	for _, u := range inv.uses {
+		usesOf[u.owner], inv.usesAt[u.location()] = append(usesOf[u.owner], u), append(inv.usesAt[u.location()], u)
+	}
+	for _, service := range services {
+		inv.addOwnSlots(service, usesOf[service])
 	}
 	inv.addGroups()
 	inv.orderDirectories()
@@ -131,9 +139,7 @@ func (inv *Inventory) addVolume(template use, records []*skepv1.SlotVolumes) {
 		u.Name, u.NodeId, u.Hostname = u.volume.GetName(), current.GetNodeId(), current.GetHostname()
 		added = append(added, u.location())
 		if isOwn := u.hasOwn && !u.dumps() && !u.mount.GetReadonly(); !isOwn {
-			if !inv.isHome(u.location()) && !inv.hasHome[u.GetName()] && u.mount.GetReadonly() { // no task has written to it
-				continue
-			} else if !inv.isHome(u.location()) {
+			if !inv.isHome(u.location()) && (inv.hasHome[u.GetName()] || !u.mount.GetReadonly()) { // without a writer, it has no home
 				u.uncover("it is a separate copy", "give the service a schedule with the label "+volumespec.BackupLabel+", or "+excludeAdvice(u.Place))
 			}
 			inv.checkNode(&u)

@@ -144,6 +144,11 @@ func TestInventory(t *testing.T) {
 		"stacks do not share a repository": {
 			all: true, services: []string{"a_app /srv/x:/x", "b_app /srv/x:/x own:/own"}, want: []string{"all/a_app.1: /srv/x", "all/b_app.1: own"},
 		},
+		"a reader's directory is stored with its writer": {
+			all: true, services: []string{"a_nginx /srv/app/up:/up:ro skep.backup=@daily", "b_app db:/db /srv/app:/app"},
+			want: []string{"all/b_app.1: db /srv/app /srv/app/up"},
+		},
+		"a volume that is only read": {all: true, services: []string{"a_x media:/media:ro"}, want: []string{"all/a_x.1: media"}},
 		"not data": {
 			all: true, services: []string{"a_x /var/run/docker.sock:/s /etc/localtime:/t:ro /proc:/p /mnt/nas:/nas /:/host:ro"},
 		},
@@ -198,14 +203,18 @@ func TestBackupCountsOnlyForItsPlaces(t *testing.T) {
 }
 
 func TestNestedDirectories(t *testing.T) {
-	inv := backups.Take(swarmWith(t, true, []string{"a_x /srv/app:/app /srv/app/cache:/cache skep.backup.exclude=/cache", "b_y /srv/app/db:/db:ro"}))
+	inv := backups.Take(swarmWith(t, true, []string{"a_x /srv/app:/app /srv/app/cache:/cache skep.backup.exclude=/cache", "b_y /srv/app/db/x:/x", "c_z /srv/app/db:/db",
+		"d_off /srv/app/uploads:/up:ro skep.backup=off"}))
 	var got []string
 	for _, slot := range inv.Slots() {
 		for _, o := range slot.Places {
 			got = append(got, fmt.Sprintf("%s written=%t within=%s nested=%s", o.GetName(), o.GetWritten(), o.GetWithin(), o.GetNested()))
 		}
 	}
-	want := []string{"/srv/app written=true within= nested=[/srv/app/cache /srv/app/db]", "/srv/app/db written=true within=/srv/app nested=[]"}
+	want := []string{
+		"/srv/app written=true within= nested=[/srv/app/cache /srv/app/db/x /srv/app/db]", "/srv/app/db/x written=true within=/srv/app nested=[]",
+		"/srv/app/db written=true within=/srv/app nested=[/srv/app/db/x]",
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}

@@ -45,9 +45,17 @@ func (w Work) Noun() string {
 	return "backup"
 }
 
+// InProgress returns the status of each series whose backup or test runs.
+func InProgress(s *store.Snapshot) []*skepv1.BackupStatus {
+	return slices.DeleteFunc(List(s), func(status *skepv1.BackupStatus) bool {
+		work, _ := Running(status)
+		return work == Nothing
+	})
+}
+
 // Waiting says what keeps the slot's next backup or test from starting, and since when if that is known. It returns "" if
-// nothing does. The text names nothing of another tenant.
-func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, since time.Time) {
+// nothing does. The text names nothing of another tenant. running is the result of InProgress.
+func (s Slot) Waiting(state *store.Snapshot, running []*skepv1.BackupStatus, clock time.Time) (text string, since time.Time) {
 	due := s.scheduled(clock)
 	own, _ := Running(s.Status)
 	if own == Test && (s.Status.GetBackupsRequested() > s.Status.GetLast().GetRequests() || !s.NextBackup(clock).After(clock)) {
@@ -60,12 +68,12 @@ func (s Slot) Waiting(state *store.Snapshot, clock time.Time) (text string, sinc
 		return fmt.Sprintf("the %s of %s waits, because %s", due.Noun(), volumes.SlotName(s.Record), s.Doubt), time.Time{}
 	}
 	owners := teams.Of(state)
-	for _, status := range List(state) {
+	for _, status := range running {
 		work, began := Running(status)
-		if work == Nothing {
-			continue
-		}
 		other := Slot{Record: volumes.Find(state, status.GetSlot().GetService(), status.GetSlot().GetSlot())}
+		if other.Record == nil { // it has only directories
+			other.Record, _ = (&Inventory{s: state}).siteOf(volumes.Service(state, status.GetSlot()))
+		}
 		name := volumes.SlotName(status.GetSlot())
 		if SeriesOf(status) == s.Series() || other.Queue(owners, work) == s.Queue(owners, due) {
 			return fmt.Sprintf("the %s of %s waits for the %s of %s on node %s, which `skep volume cancel %[4]s` ends",

@@ -58,7 +58,7 @@ func ApplyReport(p *skepv1.Place, report *skepv1.PlaceReport) {
 	case skepv1.PlaceReport_MISSING:
 		u.uncover("it is missing on node "+p.GetHostname(), "restore or create it")
 	case skepv1.PlaceReport_LINK:
-		u.uncover("a link that a task may have made leads out of the directory above it", "mount the link's target")
+		u.uncover("its path has a link that a task may have made", "mount the link's target")
 	case skepv1.PlaceReport_NO_DATA:
 		p.Service = ""
 	}

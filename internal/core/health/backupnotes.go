@@ -23,12 +23,17 @@ import (
 // inventory returns the inventory of the state.
 func (e *evaluation) inventory() *backups.Inventory {
 	if e.places == nil {
-		e.places = backups.Take(e.State)
+		e.places, e.runningBackups = backups.Take(e.State), backups.InProgress(e.State)
 	}
 	return e.places
 }
 
 func (e *evaluation) backupSlots() []backups.Slot { return e.inventory().Slots() }
+
+// backupWait is Waiting for one of backupSlots.
+func (e *evaluation) backupWait(slot backups.Slot) (text string, since time.Time) {
+	return slot.Waiting(e.State, e.runningBackups, e.now)
+}
 
 // withOwnBackups returns the services whose labels configure backups.
 func (e *evaluation) withOwnBackups() []*service {
@@ -146,7 +151,11 @@ func (e *evaluation) slotRemarks(slot backups.Slot) (list []*skepv1.Problem) {
 		add(problemcode.BackupOmitsVolume, "volume %s of %s is not backed up until a task has started on it on node %s",
 			strings.Join(sources, ", "), name, slot.Record.GetCurrent().GetHostname())
 	}
-	if paused > longPause && slot.Config.Mode == backups.Pause {
+	switch isLong := paused > longPause && slot.Config.Mode == backups.Pause; {
+	case isLong && slot.All:
+		add(problemcode.BackupLongPause, "the last backup paused %s for %s: for a database, set the label %s, and list its files in %s",
+			name, paused.Round(time.Second), volumespec.BackupDumpLabel, backups.ExcludeLabel)
+	case isLong:
 		add(problemcode.BackupLongPause, "the last backup paused %s for %s: the modes dump, for a database, "+
 			"and hooks, for files that are written once, need no pause", name, paused.Round(time.Second))
 	}
@@ -186,7 +195,7 @@ func (e *evaluation) describeBackups(slot backups.Slot) string {
 	next := "next " + slot.NextBackup(e.now).UTC().Format(time.RFC3339)
 	if slot.Status.GetRunningSince() != nil {
 		next = "one is in progress"
-	} else if text, _ := slot.Waiting(e.State, e.now); text != "" {
+	} else if text, _ := e.backupWait(slot); text != "" {
 		next = text
 	}
 	return fmt.Sprintf("backups of %s to target %s, mode %s: last %s, last restore test %s, %s", slot.Name(),

@@ -19,6 +19,8 @@ const (
 	longPause = 10 * time.Second
 	// failedChecks is how often in a row a repository must have been unreadable before that is a problem.
 	failedChecks = 3
+	// queuedFor is how long a backup of --all may wait for others. They are all due at the same time.
+	queuedFor = 24 * time.Hour
 )
 
 // backupProblems reports the backups of volumes that have failed, are late, incomplete, missing or untested, or have
@@ -47,7 +49,7 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 // backupWaitNotes names the backups and tests that wait for a user, or for one which has run for a while.
 func backupWaitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, slot := range e.backupSlots() {
-		if text, since := slot.Waiting(e.State, e.now); text != "" && e.lasted(since, Grace) {
+		if text, since := e.backupWait(slot); text != "" && e.lasted(since, Grace) {
 			notes = append(notes, slotProblem(slot, problemcode.BackupWaiting, since, "ls", text)...)
 		}
 	}
@@ -106,6 +108,8 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	case !late.IsZero() && slot.Doubt != "":
 		return slotProblem(slot, problemcode.BackupLate, late, "ls",
 			fmt.Sprintf("%s has had no backup since it was due at %s, because %s", name, late.UTC().Format(time.RFC3339), slot.Doubt))
+	case !late.IsZero() && slot.All && e.now.Sub(late) < queuedFor && e.isQueued(slot):
+		return nil
 	case !late.IsZero():
 		list := slotProblem(slot, problemcode.BackupLate, late, "backup", fmt.Sprintf("%s has had no backup since it was due at %s: "+
 			"node %s must be reachable, and no move or restore in progress",
@@ -120,6 +124,11 @@ func (e *evaluation) attemptProblem(slot backups.Slot, hasGap bool) []*skepv1.Pr
 	default:
 		return nil
 	}
+}
+
+func (e *evaluation) isQueued(slot backups.Slot) bool {
+	text, _ := e.backupWait(slot)
+	return text != ""
 }
 
 // repositoryProblem reports a repository that has lost a backup, or that cannot be read.

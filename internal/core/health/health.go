@@ -123,7 +123,9 @@ type evaluation struct {
 	sites    []routes.Site
 	volumes  volumes.Survey
 	binds    []hostdirs.Finding
-	places   *backups.Inventory // see inventory
+
+	places         *backups.Inventory // see inventory
+	runningBackups []*skepv1.BackupStatus
 
 	unreadyNodes []*api.Node // see unready
 

@@ -33,7 +33,9 @@ func must(tb testing.TB, err error) {
 type engine struct {
 	Engine
 
-	dir           string
+	dir string
+	// dirs are its bind mounts.
+	dirs          []string
 	before, after func(pause int)
 	pauses        int
 	paused        bool
@@ -46,9 +48,11 @@ func (e *engine) Scratch() (string, error) { return os.MkdirTemp(e.dir, ".scratc
 func (e *engine) VolumeDir(context.Context, string, string) (string, error) { return e.dir, nil }
 
 func (e *engine) List(context.Context) ([]*container.InspectResponse, error) {
-	return []*container.InspectResponse{{
-		ID: "c", State: &container.State{Running: true, Paused: e.paused}, Mounts: []container.MountPoint{{Name: "data", RW: true}},
-	}}, nil
+	mounts := []container.MountPoint{{Name: "data", RW: true}}
+	for _, dir := range e.dirs {
+		mounts = append(mounts, container.MountPoint{Type: "bind", Source: dir, RW: true})
+	}
+	return []*container.InspectResponse{{ID: "c", State: &container.State{Running: true, Paused: e.paused}, Mounts: mounts}}, nil
 }
 
 func (e *engine) Freeze(context.Context, []string, time.Duration) (time.Time, func() error, error) {

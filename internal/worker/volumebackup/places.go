@@ -56,7 +56,7 @@ func (c *Call) inspect(ctx context.Context, order *skepv1.PlaceOrder, measure bo
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, unix.ENOTDIR):
 		p.report.Omission = skepv1.PlaceReport_MISSING
 		return p, nil
-	case errors.Is(err, safepath.ErrOutside), errors.Is(err, unix.ELOOP):
+	case errors.Is(err, unix.ELOOP):
 		p.report.Omission = skepv1.PlaceReport_LINK
 		return p, nil
 	case err != nil:
@@ -90,8 +90,8 @@ func (c *Call) inspect(ctx context.Context, order *skepv1.PlaceOrder, measure bo
 	return p, err
 }
 
-// openPlace opens a place with O_PATH. The path of a directory may have the links of the host's admin, but no link that a
-// task can have made leads out of that task's directory.
+// openPlace opens a place with O_PATH. The path of a directory may have the links of the host's admin, but none
+// in a directory that tasks can write to.
 func (c *Call) openPlace(ctx context.Context, order *skepv1.PlaceOrder) (*os.File, error) {
 	name := order.GetName()
 	switch {
@@ -102,10 +102,30 @@ func (c *Call) openPlace(ctx context.Context, order *skepv1.PlaceOrder) (*os.Fil
 		}
 		return safepath.OpenWithin("/", filepath.Join(dir, name, "_data"))
 	case order.GetWithin() != "":
-		return safepath.OpenWithin(order.GetWithin(), name)
+		return openBeneath(order.GetWithin(), name)
 	default:
 		return safepath.OpenWithin("/", name)
 	}
+}
+
+// openBeneath opens a path with O_PATH, and fails with ELOOP if it has a link below one of its ancestors.
+func openBeneath(ancestor, path string) (*os.File, error) {
+	rel, err := filepath.Rel(ancestor, path)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := safepath.OpenWithin("/", ancestor)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = dir.Close() }() // a path only
+	fd, err := unix.Openat2(int(dir.Fd()), rel, &unix.OpenHow{
+		Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS,
+	})
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	return os.NewFile(uintptr(fd), path), nil
 }
 
 // isReserved reports whether a path without links belongs to the system, or overlaps Skep's own data or the target.

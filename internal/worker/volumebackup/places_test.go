@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/sim/slow"
+	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
 
 func TestMeasure(t *testing.T) {
@@ -82,5 +84,29 @@ func TestDirectoryWithAnotherFileSystem(t *testing.T) {
 	must(t, c.Close())
 	if _, err := os.Stat(filepath.Join(dir, "kept")); err != nil {
 		t.Errorf("the cleanup has reached the directory: %v", err)
+	}
+}
+
+// TestDirectoryWithManyFiles: the image of a short pause consists of mounts, without which its files are empty.
+func TestDirectoryWithManyFiles(t *testing.T) {
+	slow.Skip(t)
+	t.Parallel()
+	c, e := newCall(t, manyFiles)
+	dir := filepath.Join(t.TempDir(), "uploads")
+	must(t, os.Rename(filepath.Join(e.dir, "data", "_data"), dir))
+	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
+	write("old", "kept")
+	time.Sleep(treecopy.SettleTime)
+	e.dirs, e.before, e.after = []string{dir}, func(int) { write("new", "before") }, func(int) { write("new", "after") }
+	reply, err := c.Backup(t.Context(), &skepv1.BackupOrder{
+		Places: []*skepv1.PlaceOrder{{Name: dir, Written: true}}, Labels: map[string]string{volumespec.BackupLabel: "@daily"}, Swarm: "own",
+	}, nil)
+	must(t, err)
+	for name, want := range map[string]string{"old": "kept", "new": "before", "photos/0/0/0": ""} {
+		var got strings.Builder
+		err := c.repo.Dump(t.Context(), reply.GetBackups()[0].GetSnapshot(), "/"+backups.EntryOf(dir)+"/_data/"+name, &got)
+		if err != nil || got.String() != want {
+			t.Errorf("%s has %q, want %q: %v", name, &got, want, err)
+		}
 	}
 }

@@ -27,11 +27,12 @@ func (p *place) staged() string { return filepath.Join(backups.EntryOf(p.order.G
 
 // read calls f in a mount namespace in which the places are staged, and no link in them is followed.
 func (b *backup) read(f func() error) error {
-	return treecopy.Read(b.volumeDirs(), func() error { return b.staging(f) })
+	return treecopy.Read(b.volumeDirs(), func() error { return b.staging(false, f) })
 }
 
-// staging stages the places and calls f. The calling thread must have a private mount namespace.
-func (b *backup) staging(f func() error) error {
+// staging stages the places and calls f. The calling thread must have a private mount namespace. isImage is set if an image of
+// changes covers the written directories: it consists of mounts, which must be staged with them.
+func (b *backup) staging(isImage bool, f func() error) error {
 	if len(b.directories) == 0 {
 		return f()
 	}
@@ -52,15 +53,19 @@ func (b *backup) staging(f func() error) error {
 		}
 	}
 	for _, p := range b.directories {
-		if err := p.mount(filepath.Join(root, p.staged())); err != nil {
+		if err := p.mount(filepath.Join(root, p.staged()), isImage && p.order.GetWritten()); err != nil {
 			return fmt.Errorf("mount %s: %w", p.order.GetName(), err)
 		}
 	}
 	return f()
 }
 
-// mount mounts the place at a new path, without the file systems below it. It fails if a link has replaced a part of its path.
-func (p *place) mount(to string) error {
+// mount mounts the place at a new path. It fails if a link has replaced a part of its path.
+func (p *place) mount(to string, withSubmounts bool) error {
+	var flags uintptr = unix.MS_BIND
+	if withSubmounts {
+		flags |= unix.MS_REC
+	}
 	fd, err := unix.Openat2(unix.AT_FDCWD, p.path, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS})
 	if err != nil {
 		return err
@@ -79,7 +84,7 @@ func (p *place) mount(to string) error {
 		err = errors.New("it was replaced during the backup")
 	}
 	if err == nil {
-		err = unix.Mount(safepath.Proc(fd), to, "", unix.MS_BIND, "")
+		err = unix.Mount(safepath.Proc(fd), to, "", flags, "")
 	}
 	if err != nil {
 		return err
