@@ -3,8 +3,12 @@ package volumebackups
 import (
 	"cmp"
 	"context"
+	"path"
+	"slices"
 	"strings"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -19,51 +23,90 @@ import (
 
 // This file finds the backup that a user means.
 
-// listing is the content of one slot's repository.
-type listing struct {
-	*skepv1.ListVolumeBackupsResponse
-
-	state *store.Snapshot
-	user  *scope.Visibility // nil for one who sees everything
-	repo  *skepv1.BackupRepository
-	// reader is the node that could read it.
-	reader *api.Node
+// query is one request of a user about backups.
+type query struct {
+	state   *store.Snapshot
+	user    *scope.Visibility // nil for one who sees everything
+	subject restores.Subject
 	// named is the worker that the user has allowed to read, or "".
 	named string
-	// lost is true if the repository no longer holds the last good backup.
-	lost  bool
 	clock time.Time
 }
 
-// list reads the repository that a user means. named is a worker that may do that if no manager can, or "".
-func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (*listing, error) {
+// listing is the content of one repository. Its slot is the one whose data the user means.
+type listing struct {
+	*skepv1.ListVolumeBackupsResponse
+	*query
+
+	series backups.Series
+	repo   *skepv1.BackupRepository
+	// reader is the node that could read it.
+	reader *api.Node
+	// lost is true if the repository no longer holds the last good backup.
+	lost bool
+}
+
+// list reads the repositories that may have what a user means; there is at least one. named is a worker that may do that if no
+// manager can, or "". It normalizes the name in the selector.
+func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (list []*listing, _ error) {
 	s, err := c.cfg.Mover.Read(ctx)
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{ListVolumeBackupsResponse: new(skepv1.ListVolumeBackupsResponse), state: s, named: named, clock: c.cfg.Clock()}
-	l.ChecksOrigin, l.RestoredState = true, restores.RestoredState(s)
-	if l.user, err = scope.Of(ctx, s.Whole()); err != nil {
+	q := &query{state: s, named: named, clock: c.cfg.Clock()}
+	if q.user, err = scope.Of(ctx, s.Whole()); err != nil {
 		return nil, err
 	}
-	record, err := volumes.Resolve(s, selector.GetName())
-	if l.Slot = volumes.SlotOf(record); model.KindOf(err) == model.NotFound {
-		l.Slot, err = volumes.SlotNamed(selector.GetName())
+	if backups.IsDirectory(selector.GetName()) {
+		selector.Name = path.Clean(selector.GetName())
 	}
-	if err = cmp.Or(err, l.inScope("service", l.GetSlot().GetService())); err != nil {
+	if q.subject, err = restores.Find(s, selector.GetName()); err != nil {
 		return nil, err
 	}
-	status := backups.Status(s, l.GetSlot())
-	target, err := backups.TargetOf(s, volumes.Service(s, l.GetSlot()), status)
-	if selector.GetTarget() != "" {
-		target, err = backups.Target(s, selector.GetTarget())
+	for _, series := range q.subject.Series {
+		target := selector.GetTarget()
+		isGuess := len(list) > 0 && series.Status(s) == nil
+		if _, err := targetOf(s, series, target); isGuess && err != nil {
+			target = list[0].GetTarget()
+		}
+		l, err := c.open(ctx, q, q.subject.Slot, series, target)
+		if err == nil {
+			list = append(list, l)
+		} else if !isGuess || len(list[0].GetBackups()) == 0 {
+			return nil, err
+		}
 	}
+	return list, nil
+}
+
+// targetOf returns the target with a name, or for "" that of a series.
+func targetOf(s *store.Snapshot, series backups.Series, name string) (*skepv1.BackupTarget, error) {
+	if name != "" {
+		return backups.Target(s, name)
+	}
+	if series.All {
+		return backups.TargetOf(s, nil, series.Status(s))
+	}
+	return backups.TargetOf(s, volumes.Service(s, series), series.Status(s))
+}
+
+// open reads the repository of a series, for the data of a slot. targetName may be "".
+func (c *Controller) open(ctx context.Context, q *query, slot *skepv1.Slot, series backups.Series, targetName string) (*listing, error) {
+	s := q.state
+	l := &listing{query: q, series: series, ListVolumeBackupsResponse: &skepv1.ListVolumeBackupsResponse{
+		Slot: slot, ChecksOrigin: true, RestoredState: restores.RestoredState(s),
+	}}
+	if err := cmp.Or(q.inScope("service", slot.GetService()), q.inScope("service", series.Service)); err != nil {
+		return nil, err
+	}
+	status, holder := series.Status(s), cmp.Or(q.subject.Holders[series], transfers.Record(s, series).GetCurrent().GetNodeId())
+	target, err := targetOf(s, series, targetName)
 	if err == nil {
 		l.Target = target.GetName()
-		l.repo, err = repository(s, target, backups.OwnSeries(l.GetSlot()).Path())
+		l.repo, err = repository(s, target, series.Path())
 	}
 	if err == nil {
-		err = c.read(ctx, l, record.GetCurrent().GetNodeId(), named)
+		err = c.read(ctx, l, holder, q.named)
 	}
 	if err != nil {
 		return nil, err
@@ -76,17 +119,50 @@ func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, 
 	last := cmp.Or(status.GetGood(), status.GetMissing())
 	l.lost = last != nil && !backups.Holds(l.GetBackups(), last, l.clock)
 	// Only the node that makes the backups is known to see the right directory.
-	if l.lost && status.GetGood() != nil && l.reader.GetId() == record.GetCurrent().GetNodeId() {
+	if l.lost && status.GetGood() != nil && l.reader.GetId() == holder {
 		err = c.recordCheck(ctx, status, l.GetBackups(), nil)
 	}
 	return l, err
 }
 
-func (l *listing) inScope(kind, name string) error {
-	if l.user != nil && !l.user.Scope.Holds(name) {
-		return l.user.OutsideError(kind, name)
+func (q *query) inScope(kind, name string) error {
+	if q.user != nil && !q.user.Scope.Holds(name) {
+		return q.user.OutsideError(kind, name)
 	}
 	return nil
+}
+
+// only returns a copy of the listing with the backups that have a place.
+func (l *listing) only(place string) *listing {
+	part := *l
+	part.ListVolumeBackupsResponse = proto.CloneOf(l.ListVolumeBackupsResponse)
+	part.Backups = slices.DeleteFunc(part.Backups, func(b *skepv1.VolumeBackup) bool { return !backups.Contains(b, place) })
+	return &part
+}
+
+// pick returns the listing that has the backup that a user means. fits selects the backups that are of use.
+func pick(list []*listing, selector *skepv1.BackupSelector, fits func(*skepv1.VolumeBackup) bool) *listing {
+	anyBackup := func(*skepv1.VolumeBackup) bool { return true }
+	if list[0].lost && selector.GetSnapshot() == "" { // an older backup of another series must not pass for the last one
+		return list[0]
+	}
+	return cmp.Or(newest(list, selector, fits), newest(list, selector, anyBackup), newest(list, nil, anyBackup), list[0])
+}
+
+// newest returns the listing with the newest backup that fits and that a selector allows, or nil.
+func newest(list []*listing, selector *skepv1.BackupSelector, fits func(*skepv1.VolumeBackup) bool) (best *listing) {
+	var last time.Time
+	for _, l := range list {
+		for _, b := range l.GetBackups() {
+			at := b.GetTime().AsTime()
+			isAllowed := strings.HasPrefix(b.GetSnapshot(), strings.ToLower(selector.GetSnapshot())) &&
+				(selector.GetAt() == nil || !at.After(selector.GetAt().AsTime()))
+			if isAllowed && fits(b) && (best == nil || at.After(last)) {
+				best, last = l, at
+			}
+		}
+	}
+	return best
 }
 
 // hideSuccessors removes the names of the successors that are outside the user's scope.
@@ -117,12 +193,13 @@ func (c *Controller) read(ctx context.Context, l *listing, holder, named string)
 
 // choose returns the backup that a user means.
 func (l *listing) choose(selector *skepv1.BackupSelector) (*skepv1.VolumeBackup, error) {
-	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil {
+	if len(l.GetBackups()) == 0 && transfers.Record(l.state, l.GetSlot()) == nil && len(l.subject.Directories) == 0 {
 		return nil, model.Errorf(model.NotFound, "target %s has no backups of %s, and the swarm knows no volume named %s: "+
-			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each",
+			"name the service that was backed up, as SERVICE or SERVICE.SLOT. The target has a directory volumes/SERVICE.SLOT for each, "+
+			"or all/SERVICE.SLOT for one of the services that share data",
 			l.GetTarget(), volumes.SlotName(l.GetSlot()), selector.GetName())
 	}
-	if len(l.GetBackups()) == 0 && !l.lost {
+	if len(l.GetBackups()) == 0 && !l.lost && transfers.Record(l.state, l.GetSlot()) != nil {
 		name := volumes.SlotName(l.GetSlot())
 		other := backups.LastKnown(l.state, transfers.Record(l.state, l.GetSlot()))
 		if other != nil && volumes.SlotName(other.GetSlot()) != name {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -22,6 +23,9 @@ const maxGap = 4
 // has named the slot or the backup, it refuses if another slot had the service's data.
 func (c *Controller) choose(ctx context.Context, l *listing, sel *skepv1.BackupSelector) (_ *skepv1.VolumeBackup, primary bool, _ error) {
 	b, refusal := l.choose(sel)
+	if !strings.EqualFold(volumes.SlotName(l.series), volumes.SlotName(l.GetSlot())) { // its backups speak of another slot
+		return b, false, refusal
+	}
 	slot, known := l.GetSlot(), volumes.Primary(l.state, l.GetSlot().GetService())
 	implied := sel.GetSnapshot() == "" && !strings.EqualFold(sel.GetName(), volumes.SlotName(slot)) &&
 		(strings.EqualFold(sel.GetName(), slot.GetService()) || known == slot.GetSlot())
@@ -50,9 +54,9 @@ func (c *Controller) addAllSlots(
 	for number, last := uint64(1), uint64(1); number <= last+maxGap; number++ {
 		other := l
 		if number != l.GetSlot().GetSlot() {
-			name := volumes.SlotName(&skepv1.Slot{Service: l.GetSlot().GetService(), Slot: number})
+			series := backups.Series{Service: l.series.Service, Slot: number, All: l.series.All}
 			var err error
-			if other, err = c.list(ctx, &skepv1.BackupSelector{Name: name, Target: l.GetTarget()}, l.named); err != nil {
+			if other, err = c.open(ctx, l.query, volumes.SlotOf(series), series, l.GetTarget()); err != nil {
 				return err
 			}
 		}

@@ -25,7 +25,7 @@ func (c *Controller) RequestBackup(ctx context.Context, req *skepv1.RequestBacku
 	err := c.users.Update(ctx, func(tx *store.Tx) error {
 		slot, err := backups.Take(tx.Snapshot()).Find(req.GetName())
 		if err == nil {
-			err = checkReady(tx.Snapshot(), slot)
+			err = cmp.Or(checkRequester(ctx, tx.Snapshot(), slot), checkReady(tx.Snapshot(), slot))
 		}
 		if err != nil {
 			return err

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/logins"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -220,8 +221,29 @@ func (c *Controller) test(ctx context.Context, slot backups.Slot, result *skepv1
 			return fmt.Errorf("encode a task: %w", err)
 		}
 	}
-	if _, err = c.cfg.Dial.Call(ctx, slot.Record.GetCurrent().GetNodeId(), call); err == nil && skip != "" {
+	reply, err := c.callTest(ctx, s, slot.NodeID(), call)
+	result.OnlyVerified = reply.GetOnlyVerified() != ""
+	switch noRoom := fmt.Sprintf("%.200s: free some space, as with `skep disk prune`", reply.GetOnlyVerified()); {
+	case err != nil:
+	case result.GetOnlyVerified() && slot.Config.Test != nil:
+		result.Skipped, result.Error = true, "the backup was read and verified, but the test command did not run, because "+noRoom
+	case result.GetOnlyVerified():
+		result.Warning = "the test has only read and verified the backup, without unpacking it, because " + noRoom
+	case skip != "":
 		result.Skipped, result.Error = true, "the backup restores, but the test command did not run, because "+skip
 	}
 	return err
+}
+
+// callTest sends a test to a node. One that lacks room prunes if auto-prune is on, and may then only read the backup.
+func (c *Controller) callTest(ctx context.Context, s *store.Snapshot, nodeID string, call *skepv1.VolumeCall) (*skepv1.VolumeReply, error) {
+	prunes, _ := imagecopies.AutoPrune(s)
+	call.Verify = !prunes
+	reply, err := c.cfg.Dial.Call(ctx, nodeID, call)
+	if !prunes || model.KindOf(err) != model.Exhausted {
+		return reply, err
+	}
+	_, _ = c.cfg.Dial.Call(ctx, nodeID, &skepv1.VolumeCall{Action: skepv1.VolumeCall_PRUNE}) // the test reports a lack of room
+	call.Verify = true
+	return c.cfg.Dial.Call(ctx, nodeID, call)
 }

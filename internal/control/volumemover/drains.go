@@ -63,7 +63,7 @@ func (t *term) drain(ctx context.Context, s *store.Snapshot) bool {
 func (m *Mover) startDrain(ctx context.Context, s *store.Snapshot, slot volumes.Slot, avoid []string) error {
 	t, err := transfers.New(s, skepv1.VolumeTransfer_MOVE, slot)
 	if t.Drain = true; err == nil {
-		err = m.plan(ctx, s, t, avoid)
+		err = m.plan(ctx, s, t, avoid, false)
 	}
 	if err == nil {
 		return m.update(ctx, func(tx *store.Tx) error { return transfers.Begin(tx, m.cfg.Random, t) })

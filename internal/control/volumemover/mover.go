@@ -234,7 +234,8 @@ func (t *term) start(term context.Context, key string, action transfers.Action, 
 func (m *Mover) call(ctx context.Context, nodeID string, call *skepv1.VolumeCall) (*skepv1.VolumeReply, error) {
 	if a := call.GetAction(); !slices.Contains([]skepv1.VolumeCall_Action{
 		skepv1.VolumeCall_PULL, skepv1.VolumeCall_RESTORE, skepv1.VolumeCall_UNDO, skepv1.VolumeCall_PURGE, skepv1.VolumeCall_REMOVE,
-		skepv1.VolumeCall_TRIM_STANDBY,
+		skepv1.VolumeCall_TRIM_STANDBY, skepv1.VolumeCall_VERIFY_BACKUP, skepv1.VolumeCall_EMPTY, skepv1.VolumeCall_RESTORE_DIRECTORIES,
+		skepv1.VolumeCall_FINISH_DIRECTORIES,
 	}, a) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, callTimeout)

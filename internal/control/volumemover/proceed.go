@@ -126,17 +126,11 @@ func (m *Mover) pullFor(ctx context.Context, s *store.Snapshot, nodeID string, t
 }
 
 func (r *run) fill(ctx context.Context) error {
-	switch kind := r.t.GetKind(); {
-	case kind == skepv1.VolumeTransfer_MOVE:
+	switch {
+	case r.t.GetKind() == skepv1.VolumeTransfer_MOVE:
 		return r.copyLive(ctx)
-	case kind == skepv1.VolumeTransfer_RESTORE && !transfers.UsesStandby(r.t):
-		repo, err := r.cfg.Repository(r.cfg.State.View(), r.t.GetBackup())
-		if err != nil {
-			return err
-		}
-		r.say("restoring beside the volume")
-		_, err = r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_RESTORE, Transfer: r.t, Repository: repo})
-		return err
+	case fromBackups(r.t):
+		return r.restoreBeside(ctx)
 	default:
 		return nil
 	}
@@ -164,8 +158,8 @@ func (r *run) copyLive(ctx context.Context) error {
 
 // complete locks the old copy once its containers have stopped, and copies the rest.
 func (r *run) complete(ctx context.Context) error {
-	if !transfers.HasSource(r.t) {
-		return nil
+	if err := r.awaitDirectories(ctx); err != nil || !transfers.HasSource(r.t) {
+		return err
 	}
 	limit := time.Duration(0)
 	for _, slot := range r.t.GetSlots() {
@@ -196,8 +190,13 @@ func (r *run) complete(ctx context.Context) error {
 
 func (r *run) install(ctx context.Context) error {
 	r.disconnect()
-	_, err := r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_INSTALL, Transfer: r.t})
-	return err
+	if err := r.restoreInPlace(ctx); err != nil {
+		return err
+	}
+	if _, err := r.call(ctx, r.t.GetToNodeId(), &skepv1.VolumeCall{Action: skepv1.VolumeCall_INSTALL, Transfer: r.t}); err != nil {
+		return err
+	}
+	return r.finishDirectories(ctx)
 }
 
 // startError returns why a task cannot be prepared after a transfer has switched, such as a missing image, or "".

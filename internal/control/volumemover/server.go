@@ -114,9 +114,9 @@ func (m *Mover) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) 
 	return m.forUsers(t), nil
 }
 
-// named reports whether a name is that of a volume, a service or a slot of a transfer.
+// named reports whether a name is that of a volume, a directory, a service or a slot of a transfer.
 func named(t *skepv1.VolumeTransfer, name string) bool {
-	return slices.Contains(transfers.Names(t), name) || slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool {
+	return slices.Contains(append(transfers.Names(t), transfers.Paths(t)...), name) || slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool {
 		return strings.EqualFold(slot.GetService(), name) || strings.EqualFold(volumes.SlotName(slot), name)
 	})
 }
@@ -143,6 +143,11 @@ func (m *Mover) forUsers(t *skepv1.VolumeTransfer) *skepv1.VolumeTransfer {
 	t = proto.CloneOf(t)
 	for _, v := range t.GetVolumes() {
 		v.OldId, v.NewId, v.Labels = "", "", nil
+	}
+	for _, d := range t.GetDirectories() {
+		if d.Within, d.Inner = "", nil; d.GetState() != nil {
+			d.State.Containers, d.State.Busy = nil, false
+		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	units "github.com/docker/go-units"
-
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/constraint"
@@ -19,12 +17,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-const (
-	// defaultRate limits a copy while tasks run, in bytes per second. It shares links and disks with them.
-	defaultRate = 256 << 20
-	// spareBytes must stay free on the target node.
-	spareBytes = 256 << 20
-)
+// defaultRate limits a copy while tasks run, in bytes per second. It shares links and disks with them.
+const defaultRate = 256 << 20
 
 // Start completes a transfer from transfers.New, checks it with the nodes, and stores it unless dryRun is set. s is what
 // the calling user sees. node is the target that they have named, or "".
@@ -38,18 +32,24 @@ func (m *Mover) Start(
 		}
 		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
 	}
-	err := m.plan(ctx, s, t, nil)
-	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err == nil && !dryRun {
+	err := m.plan(ctx, s, t, nil, dryRun)
+	if err = cmp.Or(scope.CheckVolumes(ctx, s.Whole(), transfers.Names(t)), err); err != nil {
+		return nil, err
+	}
+	warnings, err := dropSkipped(t)
+	if err == nil && !dryRun {
 		err = m.users.Update(ctx, func(tx *store.Tx) error { return transfers.Begin(tx, m.cfg.Random, t) })
 	}
 	if err != nil {
 		return nil, err
 	}
-	return m.forUsers(t), nil
+	shown := m.forUsers(t)
+	shown.Warnings = warnings
+	return shown, nil
 }
 
 // plan gathers the slots of a transfer and chooses its target. A target that it chooses itself is not in avoid.
-func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, avoid []string) (err error) {
+func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTransfer, avoid []string, dryRun bool) (err error) {
 	if t.GetKind() == skepv1.VolumeTransfer_MOVE && t.GetToNodeId() == t.GetFromNodeId() {
 		return model.Errorf(model.Precondition, "the data of %s is on node %s already", volumes.SlotName(t.GetSlots()[0]), t.GetTo())
 	}
@@ -63,6 +63,9 @@ func (m *Mover) plan(ctx context.Context, s *store.Snapshot, t *skepv1.VolumeTra
 	return chooseTarget(ctx, s, t, avoid, func(ctx context.Context, t *skepv1.VolumeTransfer) error {
 		if err := transfers.CheckStart(s, t); err != nil {
 			return err
+		}
+		if fromBackups(t) {
+			return m.checkRestore(ctx, s, t, dryRun)
 		}
 		return m.checkNodes(ctx, t, true)
 	})
@@ -102,7 +105,7 @@ func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 		return nil
 	}
 	err := transfers.Gather(s, t)
-	if err == nil && len(t.GetVolumes()) == 0 {
+	if err == nil && len(t.GetVolumes())+len(t.GetDirectories()) == 0 {
 		err = model.Errorf(model.Precondition, "%s has no local volume", volumes.SlotName(t.GetSlots()[0]))
 	}
 	return cmp.Or(checkScope(s, t), err)
@@ -111,7 +114,7 @@ func gather(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 // checkScope returns an error if the user does not see all slots of a transfer.
 func checkScope(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	for _, slot := range t.GetSlots()[1:] {
-		if transfers.Record(s, slot) == nil {
+		if transfers.Record(s, slot) == nil && volumes.Service(s, slot) == nil {
 			return model.Errorf(model.Denied, "a service outside your scope shares the volumes of %s: ask an admin",
 				volumes.SlotName(t.GetSlots()[0]))
 		}
@@ -128,7 +131,22 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 		}
 		return m.fillInFromSeal(ctx, t)
 	}
+	target, err := m.describeNodes(ctx, t, first)
+	if err != nil || !first || t.GetKind() == skepv1.VolumeTransfer_REVERT {
+		return err
+	}
+	if transfers.UsesStandby(t) {
+		return m.fillInFromSeal(ctx, t)
+	}
+	return checkRoom(t, target)
+}
+
+// describeNodes checks the volumes on both nodes of a transfer, and describes those on the target. first is as for checkNodes.
+func (m *Mover) describeNodes(ctx context.Context, t *skepv1.VolumeTransfer, first bool) (*skepv1.VolumeReply, error) {
 	old := new(skepv1.VolumeReply)
+	if len(t.GetVolumes()) == 0 {
+		return old, nil
+	}
 	if transfers.HasSource(t) {
 		describe := &skepv1.VolumeCall{Action: skepv1.VolumeCall_DESCRIBE, Names: transfers.Names(t)}
 		if !first {
@@ -136,31 +154,18 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 		}
 		var err error
 		if old, err = m.call(ctx, t.GetFromNodeId(), describe); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if first {
 		if err := m.fillIn(t, old.GetVolumes()); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	if err := checkSource(t, old.GetVolumes()); err != nil {
-		return err
+	if err := checkSource(t, old.GetVolumes()); err != nil || t.GetToNodeId() == t.GetFromNodeId() {
+		return old, err
 	}
-	target := old
-	if t.GetToNodeId() != t.GetFromNodeId() {
-		var err error
-		if target, err = m.describeTarget(ctx, t); err != nil {
-			return err
-		}
-	}
-	if !first || t.GetKind() == skepv1.VolumeTransfer_REVERT {
-		return nil
-	}
-	if transfers.UsesStandby(t) {
-		return m.fillInFromSeal(ctx, t)
-	}
-	return checkRoom(t, target)
+	return m.describeTarget(ctx, t)
 }
 
 // checkSource returns why the old copies of a transfer cannot be replaced.
@@ -193,24 +198,6 @@ func (m *Mover) describeTarget(ctx context.Context, t *skepv1.VolumeTransfer) (*
 	return target, nil
 }
 
-// checkRoom fails if the disks that take the new copies are too small. Only the total size of the copies is known.
-func checkRoom(t *skepv1.VolumeTransfer, target *skepv1.VolumeReply) error {
-	free, need, elsewhere := uint64(0), t.GetBytes(), 0
-	for _, v := range target.GetVolumes() {
-		if v.GetOwnDisk() {
-			free, elsewhere = free+v.GetFreeBytes(), elsewhere+1
-		}
-	}
-	if elsewhere == 0 || elsewhere < len(t.GetVolumes()) {
-		free, need = free+target.GetFreeBytes(), need+spareBytes
-	}
-	if free >= need {
-		return nil
-	}
-	return model.Errorf(model.Exhausted, "node %s has %s free, and needs %s: free some space, or choose another node", t.GetTo(),
-		units.HumanSize(float64(free)), units.HumanSize(float64(need)))
-}
-
 // nameTaken returns the error for a volume that is in the way on the target node.
 func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
 	another := "choose another node"
@@ -227,7 +214,8 @@ func nameTaken(s *store.Snapshot, t *skepv1.VolumeTransfer, name string) error {
 		advice = "it holds the data of a service, so " + another + ". If `skep volume ls` shows a replica that was removed, " +
 			"give its data up with `skep volume release SERVICE.SLOT`"
 		if len(t.GetSlots()) == 0 {
-			advice = "it holds the data of a service, so choose another name or node, or leave out --as to restore in place"
+			advice = "it holds the data of a service, so choose another name. To replace that data with the copy, " +
+				"first remove the services that mount the volume, and delete it with `skep volume rm " + name + "`"
 		}
 	}
 	return model.Errorf(model.Exists, "node %s has another volume named %s, and Skep never merges or overwrites volumes: %s",

@@ -39,7 +39,9 @@ func LastKnown(s *store.Snapshot, record *skepv1.SlotVolumes) (last *skepv1.Back
 	}
 	for _, status := range List(s) {
 		has := func(v *skepv1.LocalVolume) bool { return Contains(status.GetGood(), v.GetName()) }
-		if status.GetAll() && slices.ContainsFunc(record.GetCurrent().GetVolumes(), has) {
+		other := volumes.Find(s, status.GetSlot().GetService(), status.GetSlot().GetSlot()).GetCurrent()
+		isElsewhere := other != nil && other.GetNodeId() != record.GetCurrent().GetNodeId() // replicas have volumes of the same name
+		if status.GetAll() && !isElsewhere && slices.ContainsFunc(record.GetCurrent().GetVolumes(), has) {
 			candidates = append(candidates, status)
 		}
 	}

@@ -158,6 +158,9 @@ func (a Advisor) restore(record *skepv1.SlotVolumes) dated {
 		return dated{}
 	}
 	at, source := known.GetGood().GetStartedAt().AsTime(), known.GetSlot()
+	if known.GetAll() { // it may be named after another slot of its group
+		source = volumes.SlotOf(record)
+	}
 	sequences := product(a.orAllowing(record, ""), a.unblocking(source), []steps{{onSlot(skepv1.RemedyStep_RESTORE, source)}})
 	return dated{a.first("restore the last backup"+a.ofFormerService(known, record), "It is from "+at.Format(time.RFC3339), sequences...), at}
 }

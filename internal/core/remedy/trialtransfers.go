@@ -2,6 +2,7 @@ package remedy
 
 import (
 	"cmp"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/placement"
+	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -79,6 +81,8 @@ func (t *trial) newTransfer(st *step) (*skepv1.VolumeTransfer, error) {
 		}
 		if transfers.HasSource(transfer) {
 			transfer.ToNodeId = transfer.GetFromNodeId()
+		} else if transfer.GetFromLost() {
+			t.addSharedVolumes(transfer, st.GetSlot())
 		}
 		return transfer, err
 	default:
@@ -88,6 +92,20 @@ func (t *trial) newTransfer(st *step) (*skepv1.VolumeTransfer, error) {
 		}
 		transfer.ToNodeId = st.GetNodeId()
 		return transfer, err
+	}
+}
+
+// addSharedVolumes adds what a restore after the loss of a node takes along: the volumes with backups of the slots that share
+// data with one.
+func (t *trial) addSharedVolumes(transfer *skepv1.VolumeTransfer, slot *skepv1.Slot) {
+	if transfers.Gather(t.state, proto.CloneOf(transfer)) == nil { // none would stay behind
+		return
+	}
+	for _, name := range restores.UnitOf(t.state, slot).Places {
+		isNew := !volumes.IsDirectory(name) && !slices.Contains(transfers.Names(transfer), name)
+		if isNew && len(restores.Holding(t.state, slot, []string{name})) > 0 {
+			transfer.Volumes = append(transfer.Volumes, &skepv1.TransferredVolume{Name: name})
+		}
 	}
 }
 

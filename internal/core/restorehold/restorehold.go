@@ -50,7 +50,7 @@ func Remove(tx *store.Tx, owner, id string) error {
 func Release(tx *store.Tx, random io.Reader, nodeID string, places []string) error {
 	isReleased := func(place string) bool { return slices.Contains(places, place) }
 	for _, h := range records().List(tx.Snapshot().Whole(), "") {
-		if h.GetNodeId() != nodeID || !slices.ContainsFunc(h.GetPlaces(), isReleased) {
+		if nodeID == "" || h.GetNodeId() != nodeID || !slices.ContainsFunc(h.GetPlaces(), isReleased) {
 			continue
 		}
 		var err error

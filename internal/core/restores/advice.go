@@ -33,7 +33,7 @@ func (a advice) superseded(b *skepv1.VolumeBackup) string {
 // selecting returns the command that selects a backup by its ID.
 func (a advice) selecting(b *skepv1.VolumeBackup) string {
 	name := volumes.SlotName(a.slot)
-	if a.req.GetAs() != "" { // the name may choose one of several volumes
+	if a.req.GetAs() != "" || backups.IsDirectory(a.req.GetBackup().GetName()) { // the name chooses one of several places
 		name = a.req.GetBackup().GetName()
 	}
 	return fmt.Sprintf("%s --backup %.8s", a.command(b, name), b.GetSnapshot())
@@ -45,7 +45,11 @@ func (a advice) command(b *skepv1.VolumeBackup, name string) string {
 	if backups.IsDump(b) {
 		return "skep volume dump " + name + from
 	}
-	return "skep volume restore " + name + from + option("--node", a.req.GetNode()) + option("--as", a.req.GetAs())
+	command := "skep volume restore " + name + from + option("--node", a.req.GetNode()) + option("--path", a.req.GetPath())
+	if a.req.GetReplace() {
+		command += " --replace"
+	}
+	return command + option("--as", a.req.GetAs())
 }
 
 func option(flag, value string) string {

@@ -121,6 +121,9 @@ func surround(s *store.Snapshot, t *skepv1.VolumeTransfer) {
 			if strings.HasPrefix(d.GetPath(), dir+"/") && (d.GetWithin() == "" || len(dir) < len(d.GetWithin())) {
 				d.Within = dir
 			}
+			if isBelow(dir) && !slices.Contains(d.GetInner(), dir) { // its service may have been removed
+				d.Inner = append(d.Inner, dir)
+			}
 		}
 		d.Nested = slices.DeleteFunc(slices.Clone(restored), func(path string) bool { return !isBelow(path) })
 		for _, p := range places {

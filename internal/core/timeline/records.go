@@ -106,16 +106,15 @@ func (d *deriver) backup(old, status *skepv1.BackupStatus) {
 }
 
 func (d *deriver) transfer(old, t *skepv1.VolumeTransfer) {
-	if !transfers.Ended(t) || transfers.Ended(old) || len(t.GetVolumes()) == 0 {
+	if !transfers.Ended(t) || transfers.Ended(old) || len(t.GetVolumes())+len(t.GetDirectories()) == 0 {
 		return
 	}
-	var names []string
-	for _, v := range t.GetVolumes() {
-		names = append(names, v.GetName())
-	}
+	names := append(transfers.Names(t), transfers.Paths(t)...)
 	about, what := d.aboutNamed(transfers.Owner(t)), "Volume "+names[0]
 	about.Volume, about.Node = names[0], t.GetTo()
-	if len(names) > 1 {
+	if len(t.GetDirectories()) > 0 {
+		what = "Data in " + strings.Join(names, ", ")
+	} else if len(names) > 1 {
 		what = "Volumes " + strings.Join(names, ", ")
 	}
 	verb, where := "moved", " from "+t.GetFrom()+" to "+t.GetTo()

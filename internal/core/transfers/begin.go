@@ -81,6 +81,7 @@ func NewRevert(s *store.Snapshot, slot volumes.Slot) (*skepv1.VolumeTransfer, er
 // Retains reports whether a node of the swarm still has the copy that a transfer replaced.
 func Retains(s *store.Snapshot, t *skepv1.VolumeTransfer) bool {
 	return t.GetStep() == skepv1.VolumeTransfer_DONE && HasSource(t) && s.Node(t.GetFromNodeId()) != nil &&
+		len(t.GetVolumes()) > 0 && !t.GetInPlace() &&
 		!slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return v.GetOldId() == "" })
 }
 
@@ -101,7 +102,7 @@ func CheckStart(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	if why := Check(s, t); why != "" {
 		return model.Errorf(model.Precondition, "%s", why)
 	}
-	return nil
+	return checkDirectoriesIdle(s, t)
 }
 
 // CheckIdle returns an error while a transfer or a backup holds a slot, or is going to.
@@ -136,6 +137,11 @@ func Begin(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	}
 	if !HasSource(t) {
 		if err := hold(tx, random, t); err != nil {
+			return err
+		}
+	}
+	if !t.GetReplace() && !t.GetInPlace() { // its directories are empty, and must stay so
+		if err := holdPlaces(tx, random, t); err != nil {
 			return err
 		}
 	}

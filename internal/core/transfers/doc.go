@@ -7,5 +7,7 @@
 // on the old copy. After it nothing returns by itself, because tasks may have written. The old copy is kept for a day,
 // or after a failover until a user deletes it.
 //
+// Restores of directories, and of volumes without room for a second copy, are the exception: see inplace.go.
+//
 // The package has no state. Its functions read a snapshot or write to a transaction; control/volumemover calls the nodes.
 package transfers

@@ -48,7 +48,9 @@ func (g *Gatherer) Gather(t *skepv1.VolumeTransfer) error {
 	}
 	s, there := g.s, g.slotsOn(t.GetFromNodeId())
 	var members []*skepv1.SlotVolumes
-	t.Slots = t.GetSlots()[:1]
+	if len(t.GetDirectories()) == 0 { // otherwise the caller has added the slots that share those
+		t.Slots = t.GetSlots()[:1]
+	}
 	for grown := true; grown; {
 		grown = false
 		for _, r := range there {

@@ -112,7 +112,12 @@ func Names(t *skepv1.VolumeTransfer) []string {
 // Title describes a transfer, as in "move of volume data to node w2".
 func Title(t *skepv1.VolumeTransfer) string {
 	what, where := "volume "+strings.Join(Names(t), ", "), " on node "
-	if len(t.GetVolumes()) == 0 && len(t.GetSlots()) > 0 {
+	switch paths := strings.Join(Paths(t), ", "); {
+	case len(t.GetVolumes()) > 0 && paths != "":
+		what += " and " + paths
+	case paths != "":
+		what = paths
+	case len(t.GetVolumes()) == 0 && len(t.GetSlots()) > 0:
 		what = "the data of " + volumes.SlotName(t.GetSlots()[0])
 	}
 	if Relocates(t) {

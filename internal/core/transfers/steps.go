@@ -69,6 +69,11 @@ func Obstacle(s *store.Snapshot, t *skepv1.VolumeTransfer) string {
 	if IsFailover(t) && stillRuns(s, t) {
 		return "waiting for the tasks on node " + t.GetFrom() + " to stop"
 	}
+	for _, task := range DirectoryUsers(s, t) {
+		if model.IsJob(s.Service(task.GetServiceId()).GetSpec()) {
+			return "waiting for the job " + task.GetServiceAnnotations().GetName() + " to end"
+		}
+	}
 	if !HasSource(t) {
 		return ""
 	}
@@ -120,7 +125,9 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 		if HasSource(t) { // services that have started on the volumes meanwhile take part
 			err = Gather(s, t)
 		}
-		err = cmp.Or(err, hold(tx, random, t))
+		err = cmp.Or(err, hold(tx, random, t), holdPlaces(tx, random, t))
+	case skepv1.VolumeTransfer_INSTALLING:
+		err = holdPlaces(tx, random, t)
 	case skepv1.VolumeTransfer_DONE:
 		err = commit(tx, random, t)
 	}
@@ -131,7 +138,10 @@ func Advance(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error 
 }
 
 func hold(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
-	for _, slot := range t.GetSlots() {
+	for i, slot := range t.GetSlots() {
+		if Record(tx.Snapshot().Whole(), slot) == nil && (i > 0 || len(t.GetVolumes()) == 0) { // it has only directories
+			continue
+		}
 		if err := volumes.Hold(tx, random, slot, &skepv1.VolumeHold{Text: volumespec.TransferHold + Title(t)}, Names(t)...); err != nil {
 			return err
 		}
@@ -148,6 +158,9 @@ func commit(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 		if err := adopted.ReplaceLost(tx, volumes.Service(tx.Snapshot().Whole(), slot), t.GetToNodeId()); err != nil {
 			return err
 		}
+	}
+	if err := releasePlaces(tx, random, t); err != nil {
+		return err
 	}
 	if err := cmp.Or(updateStandbys(tx, random, t), recoveries.MarkRestored(tx, random, t, slices.Concat(Names(t), Paths(t)))); err != nil {
 		return err
@@ -180,6 +193,7 @@ func Fail(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer, why strin
 	locked := t.GetStep() > skepv1.VolumeTransfer_COPYING && HasSource(t)
 	// A verified copy is deleted only if Undone finds its source still in the swarm.
 	t.Cleanup = t.GetStep() != skepv1.VolumeTransfer_INSTALLING || !HasSource(t)
+	t.Partial = t.GetStep() == skepv1.VolumeTransfer_INSTALLING && len(Overwritten(t)) > 0
 	t.Step, t.Error, t.Canceled = skepv1.VolumeTransfer_UNDOING, shortError(why), why == Canceled
 	if err := Put(tx, random, t); err != nil || locked {
 		return err
@@ -212,6 +226,9 @@ func Undone(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 			return err
 		}
 	}
+	if err := abandonPlaces(tx, random, t); err != nil {
+		return err
+	}
 	t.Step, t.EndedAt = skepv1.VolumeTransfer_FAILED, timestamppb.New(tx.Now())
 	t.Cleanup = t.GetCleanup() || tx.Snapshot().Node(t.GetFromNodeId()) != nil
 	return Put(tx, random, t)
@@ -221,7 +238,7 @@ func Undone(tx *store.Tx, random io.Reader, seen *skepv1.VolumeTransfer) error {
 // it, so their locks stay until a user chooses a copy.
 func Forget(tx *store.Tx, random io.Reader) error {
 	for _, t := range List(tx.Snapshot()) {
-		if err := Remove(tx, t); err != nil {
+		if err := cmp.Or(abandonPlaces(tx, random, t), Remove(tx, t)); err != nil {
 			return err
 		}
 	}

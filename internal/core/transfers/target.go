@@ -118,7 +118,8 @@ func checkChoice(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 // least loaded one that is not in avoid. scheduler is changed.
 func Place(s *store.Snapshot, scheduler *sched.State, t *skepv1.VolumeTransfer, avoid []string) (*api.Node, error) {
 	visible, s := s, s.Whole()
-	if to := s.Node(t.GetToNodeId()); to != nil && (len(t.GetSlots()) == 0 || t.GetToNodeId() == t.GetFromNodeId()) {
+	noTaskFollows := len(t.GetSlots()) == 0 || t.GetFromNodeId() == "" && len(t.GetVolumes()) == 0 && len(t.GetDirectories()) > 0
+	if to := s.Node(t.GetToNodeId()); to != nil && (noTaskFollows || t.GetToNodeId() == t.GetFromNodeId()) {
 		return to, nil
 	}
 	var tasks []*api.Task

@@ -3,7 +3,9 @@ package ui
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -52,11 +55,11 @@ func (p *plan) showTransfer(t *skepv1.VolumeTransfer, more ...string) {
 	for _, slot := range t.GetSlots() {
 		slots = append(slots, volumes.SlotName(slot))
 	}
-	if len(slots) > 0 && transfers.HasSource(t) {
+	if more = append(more, planfmt.RestoredPlaces(t)...); len(slots) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
 		more = append(more, "tasks that stop for the switch: "+strings.Join(planfmt.FirstFew(slots), ", "), "the old copy is kept for a day")
 	}
 	p.Lines = []planfmt.Line{{Text: "start the " + transfers.Title(t), More: more}}
-	p.Seen = fmt.Sprint(transfers.Title(t), slots, t.GetFromNodeId(), t.GetBackup().GetSnapshot())
+	p.Seen = fmt.Sprint(transfers.Title(t), slots, t.GetFromNodeId(), t.GetBackup().GetSnapshot(), t.GetInPlace())
 }
 
 func planMove(ctx context.Context, c *caller, form url.Values) (*plan, error) {
@@ -87,6 +90,13 @@ func planRestore(ctx context.Context, c *caller, form url.Values) (*plan, error)
 	}
 	backup := &skepv1.BackupSelector{Name: slot, Snapshot: form.Get("backup")}
 	t, err := c.skep.RestoreVolume(ctx, &skepv1.RestoreVolumeRequest{Backup: backup, Node: node, DryRun: true})
+	// The page is that of volumes, and only the command overwrites directories.
+	if e, ok := errors.AsType[*skepclient.Error](err); ok && e.StatusCode == http.StatusConflict {
+		if name := c.volumeOf(ctx, slot); name != "" {
+			slot, backup.Name = name, name
+			t, err = c.skep.RestoreVolume(ctx, &skepv1.RestoreVolumeRequest{Backup: backup, Node: node, DryRun: true})
+		}
+	}
 	if err != nil {
 		return p, err
 	}
@@ -104,6 +114,24 @@ func planRestore(ctx context.Context, c *caller, form url.Values) (*plan, error)
 		return "", err
 	}
 	return p, nil
+}
+
+// volumeOf returns the name of a volume that only the node of a slot has, or "" if there is none or that cannot be told.
+func (c *caller) volumeOf(ctx context.Context, slot string) string {
+	records, _ := c.skep.ListVolumes(ctx, "") // the caller has an error to show
+	i := slices.IndexFunc(records.GetSlots(), func(r *skepv1.SlotVolumes) bool { return volumes.SlotName(r) == slot })
+	if i < 0 {
+		return ""
+	}
+	own := records.GetSlots()[i].GetCurrent()
+	for _, v := range own.GetVolumes() {
+		if !slices.ContainsFunc(records.GetSlots(), func(r *skepv1.SlotVolumes) bool {
+			return volumes.Has(r.GetCurrent(), v.GetName()) && r.GetCurrent().GetNodeId() != own.GetNodeId()
+		}) {
+			return v.GetName()
+		}
+	}
+	return ""
 }
 
 // latestTransfer returns the transfer that a form names, unless a newer one has taken its place.
@@ -152,10 +180,11 @@ func planCancel(ctx context.Context, c *caller, form url.Values) (*plan, error) 
 	if err != nil {
 		return p, err
 	}
-	p.Lines = []planfmt.Line{{
-		Text: "cancel the " + transfers.Title(t),
-		More: []string{"the new copy is deleted, and the current one is kept"},
-	}}
+	effect := "the new copy is deleted, and the current one is kept"
+	if len(transfers.Overwritten(t)) > 0 {
+		effect = "if it has begun to write in place, no task starts on that data until you repeat the restore"
+	}
+	p.Lines = []planfmt.Line{{Text: "cancel the " + transfers.Title(t), More: []string{effect}}}
 	p.Command, p.Seen = "skep volume cancel "+quoted(slot), t.GetId()
 	p.Apply = func(ctx context.Context) (string, error) {
 		_, err := c.skep.CancelTransfer(ctx, &skepv1.VolumeSelector{Name: slot})

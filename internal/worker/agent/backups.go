@@ -50,6 +50,14 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 		reply.Places, err = c.Measure(ctx, call.GetBackup())
 		return reply, err
 	}
+	switch call.GetAction() { //nolint:exhaustive // the others need a repository
+	case skepv1.VolumeCall_DESCRIBE_DIRECTORIES:
+		isTask := func(labels map[string]string) bool { return labels[labelTaskID] != "" }
+		reply.Directories, err = c.DescribeDirectories(ctx, call.GetTransfer(), call.GetNames(), isTask)
+		return reply, err
+	case skepv1.VolumeCall_EMPTY, skepv1.VolumeCall_FINISH_DIRECTORIES:
+		return reply, a.serveRestore(ctx, c, call)
+	}
 	defer func() {
 		if err := c.Close(); err != nil {
 			a.cfg.Log.Warn("temporary files of a backup not removed", slog.Any("error", err))
@@ -72,10 +80,16 @@ func (a *Agent) serveBackup(ctx context.Context, conn *volumecall.Conn, call *sk
 		if err == nil {
 			reply, err = c.Backup(ctx, call.GetBackup(), leaderHold{conn})
 		}
-	case skepv1.VolumeCall_RESTORE:
-		err = c.Restore(ctx, call.GetTransfer())
+	case skepv1.VolumeCall_RESTORE, skepv1.VolumeCall_RESTORE_DIRECTORIES:
+		err = a.serveRestore(ctx, c, call)
+	case skepv1.VolumeCall_MEASURE_BACKUP:
+		reply, err = c.MeasureBackup(ctx, call.GetTransfer())
+	case skepv1.VolumeCall_VERIFY_BACKUP:
+		err = c.VerifyBackup(ctx, call.GetTransfer())
 	case skepv1.VolumeCall_TEST:
-		err = a.testBackup(ctx, c, call)
+		if err = a.testBackup(ctx, c, call); errors.Is(err, volumebackup.ErrNoRoom) && call.GetVerify() {
+			reply.OnlyVerified, err = err.Error(), c.Verify(ctx, call.GetSnapshot())
+		}
 	case skepv1.VolumeCall_DUMP:
 		err = c.Dump(ctx, call.GetSnapshot(), replyWriter{conn})
 	default:

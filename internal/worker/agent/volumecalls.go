@@ -70,6 +70,8 @@ func (a *Agent) serveVolumes(ctx context.Context, stream *tunnel.Conn) error {
 		err = engine.UndoTransfer(ctx, t)
 	case skepv1.VolumeCall_PURGE:
 		err = engine.PurgeTransfer(ctx, t)
+	case skepv1.VolumeCall_PRUNE:
+		reply.FreedBytes, err = a.prune(ctx, call.GetDryRun())
 	case skepv1.VolumeCall_REMOVE:
 		err = a.removeVolumes(ctx, call.GetNames())
 	case skepv1.VolumeCall_DESCRIBE_STANDBY, skepv1.VolumeCall_CAPTURE, skepv1.VolumeCall_SEAL, skepv1.VolumeCall_TRIM_STANDBY:

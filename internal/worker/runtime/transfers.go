@@ -93,6 +93,9 @@ type VolumeFiles interface {
 	// FillVolumes makes the new copies of a transfer. It calls fill once for each file system, with a part of the
 	// transfer. fill must create NAME/_data in dir for each volume of that part.
 	FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill func(part *skepv1.VolumeTransfer, dir string) error) error
+	// EmptyVolumes deletes the files of the volumes that a transfer has locked, unless their new copies are complete.
+	// They lose their IDs.
+	EmptyVolumes(ctx context.Context, t *skepv1.VolumeTransfer) error
 	// Scratch returns a new, empty directory on the file system of the volumes. The caller removes it, or else the next
 	// daemon does.
 	Scratch() (string, error)

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/platform/restic"
 	"github.com/skep-dev/skep/internal/worker/safepath"
 	"github.com/skep-dev/skep/internal/worker/treecopy"
 )
@@ -94,14 +94,13 @@ func (p *place) mount(to string, withSubmounts bool) error {
 
 // addDirectories makes the staging directory the source, if there are directories.
 func (b *backup) addDirectories() {
-	literal := strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 	for _, p := range b.directories {
 		b.source.Dir, b.source.Paths = b.stagingDir(), append(b.source.Paths, p.staged())
 		for _, rel := range p.nested() {
 			if info, err := os.Lstat(filepath.Join(p.path, rel)); err == nil && info.Mode().Type() == fs.ModeSymlink {
 				continue // the link belongs to this directory, whatever becomes of its target
 			}
-			b.source.Exclude = append(b.source.Exclude, literal.Replace(filepath.Join(p.staged(), rel)))
+			b.source.Exclude = append(b.source.Exclude, restic.Literal(filepath.Join(p.staged(), rel)))
 		}
 	}
 }

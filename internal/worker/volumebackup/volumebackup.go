@@ -8,6 +8,7 @@ package volumebackup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -156,25 +157,8 @@ func markSuperseded(list []*skepv1.VolumeBackup, id, successor string) {
 	}
 }
 
-// Restore makes the new copies of a transfer from its backup.
-func (c *Call) Restore(ctx context.Context, t *skepv1.VolumeTransfer) error {
-	return c.Engine.FillVolumes(ctx, t, func(t *skepv1.VolumeTransfer, dir string) error {
-		var only []string
-		for _, v := range t.GetVolumes() {
-			only = append(only, "/"+v.GetBackupName())
-		}
-		restored := filepath.Join(dir, ".restored") // no volume has such a name
-		if err := c.repo.Restore(ctx, t.GetBackup().GetSnapshot(), restored, only...); err != nil {
-			return err
-		}
-		for _, v := range t.GetVolumes() {
-			if err := os.Rename(filepath.Join(restored, v.GetBackupName()), filepath.Join(dir, v.GetName())); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
+// ErrNoRoom is wrapped by the error of Unpack for a backup that is too large.
+var ErrNoRoom = errors.New("does not fit")
 
 // Unpack restores a backup into a directory that Close removes, and returns that. It holds the file dump, or NAME/_data
 // for each volume. size is that of the backup.
@@ -184,8 +168,8 @@ func (c *Call) Unpack(ctx context.Context, snapshot string, size uint64) (string
 		return "", fmt.Errorf("measure the free space: %w", err)
 	}
 	if free := fs.Bavail * uint64(fs.Bsize); size > free/10*9 { // the volumes that are in use must not run out of space
-		return "", model.Errorf(model.Exhausted, "the backup of %s does not fit into the %s that are free beside the volumes",
-			units.HumanSize(float64(size)), units.HumanSize(float64(free)))
+		return "", model.Errorf(model.Exhausted, "the backup of %s %w into the %s that are free beside the volumes",
+			units.HumanSize(float64(size)), ErrNoRoom, units.HumanSize(float64(free)))
 	}
 	dir := filepath.Join(c.work, "backup")
 	if err := os.Mkdir(dir, 0o755); err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/standby"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumeops"
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/platform/wire"
@@ -80,7 +81,14 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 
 // ReleaseVolumes implements skepv1.VolumesServer.
 func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
-	return respond(o.change(ctx, func(c volumeops.Command) (volumeops.Result, error) { return c.Release(req) }))
+	return respond(o.change(ctx, func(c volumeops.Command) (volumeops.Result, error) {
+		partial, err := transfers.GiveUpPartial(c.Tx, req.GetService())
+		onlyDirectories := len(partial) > 0 && !slices.ContainsFunc(partial, func(place string) bool { return !volumes.IsDirectory(place) })
+		if err != nil || onlyDirectories { // its volumes are intact, and stay its own
+			return volumeops.Result{Before: []*skepv1.SlotVolumes{{Service: req.GetService(), Slot: max(1, req.GetSlot())}}}, err
+		}
+		return c.Release(req)
+	}))
 }
 
 // DismissVolumes implements skepv1.VolumesServer.

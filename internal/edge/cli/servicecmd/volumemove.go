@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/edge/planfmt"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 )
 
@@ -95,7 +96,8 @@ func volumeCancelCommand(a *cmdutil.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "cancel VOLUME",
 		Short: "Cancel a move, restore, revert, backup or restore test",
-		Long: `Cancel a move, restore or revert that has not completed. The tasks keep their current data.
+		Long: `Cancel a move, restore or revert that has not completed. The tasks keep their current data. If a restore
+has begun to write in place, they wait until you repeat it.
 
 If there is none, cancel the backup or restore test that is in progress or was requested. It counts as
 failed, so it is tried again after five minutes or more.`,
@@ -127,7 +129,9 @@ func notFound(err error) bool {
 func cancelTransfer(ctx context.Context, a *cmdutil.App, name string) error {
 	return cmdutil.Show(ctx, a, cmdutil.With((*skepclient.Client).CancelTransfer, &skepv1.VolumeSelector{Name: name}),
 		func(t *skepv1.VolumeTransfer) error {
-			a.Infof("canceled the %s", transfers.Title(t))
+			if a.Infof("canceled the %s", transfers.Title(t)); t.GetPartial() {
+				a.Infof("it had begun to write, so no task starts on that data: %s", transfers.PartialAdvice(t))
+			}
 			return nil
 		})
 }
@@ -188,11 +192,14 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 		}
 	}
 	a.Infof("%s, %s", transfers.Title(t), from)
+	for _, line := range planfmt.RestoredPlaces(t) {
+		a.Infof("%s", line)
+	}
 	var slots []string
 	for _, slot := range t.GetSlots() {
 		slots = append(slots, volumes.SlotName(slot))
 	}
-	if len(slots) > 0 && transfers.HasSource(t) {
+	if len(slots) > 0 && transfers.HasSource(t) && len(t.GetVolumes()) > 0 {
 		a.Infof("tasks that stop for the switch: %s", cmdutil.ListSome(slots))
 	} else if transfers.IsFailover(t) {
 		a.Infof("replicas that fail over: %s", cmdutil.ListSome(slots))
@@ -205,6 +212,9 @@ func printTransfer(a *cmdutil.App, t *skepv1.VolumeTransfer) {
 // transferOutcome reports how a transfer has ended.
 func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
 	switch {
+	case t.GetPartial():
+		return fmt.Errorf("the %s is incomplete (%s), so no task starts on that data: %s", transfers.Title(t), t.GetError(),
+			transfers.PartialAdvice(t))
 	case t.GetCanceled():
 		return fmt.Errorf("the %s was canceled", transfers.Title(t))
 	case t.GetStep() == skepv1.VolumeTransfer_FAILED:
@@ -214,6 +224,9 @@ func transferOutcome(a *cmdutil.App, t *skepv1.VolumeTransfer) error {
 			transfers.Title(t), startTimeout, transfers.Owner(t))
 	case transfers.IsFailover(t):
 		a.Infof("done; what node %s has of the old data is kept, and no task starts on it", t.GetFrom())
+	case t.GetRetained() && len(t.GetDirectories()) > 0:
+		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy of the volumes, but not of the directories",
+			volumes.SlotName(t.GetSlots()[0]))
 	case t.GetRetained():
 		a.Infof("done; for a day, `skep volume revert %s` returns to the old copy on node %s", volumes.SlotName(t.GetSlots()[0]), t.GetFrom())
 	default:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -24,23 +25,32 @@ import (
 
 func volumeRestoreCommand(a *cmdutil.App) *cobra.Command {
 	req := new(skepv1.RestoreVolumeRequest)
-	var detach bool
+	var detach, yes bool
 	c := &cobra.Command{
-		Use:   "restore VOLUME",
-		Short: "Restore a volume from a backup",
+		Use:   "restore VOLUME|PATH|SERVICE",
+		Short: "Restore a volume, a directory or all data of a service from a backup",
 		Long: `Restore a volume from its newest backup, with the other volumes of its replica. The backup is restored
 beside the volume and verified. Only then do the tasks stop, and start on the restored data. The data
 that it replaces is kept for a day, for skep volume revert.
 
-If the node with the volume is down and may still run the task, remove it first with skep nodes rm.
-On a new swarm, restore before you deploy, and name the service instead of the volume. If a lost volume has
-a newer standby copy, use skep volume failover; a restore then needs --backup.
+A path names a directory or a file of the node, and a service all its volumes and directories. A directory
+is written only if it is missing or empty, and the services that mount it wait until it is complete.
+
+--replace also overwrites directories, and volumes that have no room for a second copy. It first verifies
+that the backup is readable. There is no revert. If it is interrupted, repeat the command.
+
+If the node with the volume is down and may still run the task, remove it first with skep nodes rm. The
+services that share data with the replica are then restored with it. On a new swarm, restore before you
+deploy, and name the service instead of the volume. If a lost volume has a newer standby copy, use
+skep volume failover; a restore then needs --backup.
 
 The command lists the secrets that have changed and the jobs that have run in the stack since the backup.
 It warns if the backup is newer than the one from which the swarm's state was restored.`,
 		Example: `  skep volume restore shop_data
   skep volume restore shop_data --at 2026-12-20 --node w2
-  skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect`,
+  skep volume restore /srv/shop/uploads --replace
+  skep volume restore shop_data --backup 4f2a91c7 --as shop_inspect
+  skep volume restore shop_data --path photos/2026 --as shop_photos`,
 		Args: cmdutil.Args(1, 1),
 	}
 	selector := addBackupFlags(c)
@@ -48,13 +58,47 @@ It warns if the backup is newer than the one from which the swarm's state was re
 		if req.Backup, err = selector(given[0]); err != nil {
 			return err
 		}
+		if req.GetReplace() && !req.GetDryRun() && !yes {
+			if err := confirmReplace(c.Context(), a, req); err != nil {
+				return err
+			}
+		}
 		return runTransfer(c.Context(), a, cmdutil.With((*skepclient.Client).RestoreVolume, req), req.GetDryRun(), detach)
 	}
 	c.Flags().StringVar(&req.Node, "node", "", "the node to restore on (default: that of the volume, or the scheduler's choice)")
 	c.Flags().StringVar(&req.As, "as", "", "restore into a new volume of this name, and leave the service alone")
+	c.Flags().StringVar(&req.Path, "path", "", "with --as: restore only this file or directory, relative to the root of the volume")
+	c.Flags().BoolVar(&req.Replace, "replace", false, "overwrite directories, and volumes without room for a second copy")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "with --replace: do not ask")
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would be restored, and change nothing")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the restore")
 	return c
+}
+
+// confirmReplace shows the plan of a restore and asks. The request then selects no backup that is made meanwhile.
+func confirmReplace(ctx context.Context, a *cmdutil.App, req *skepv1.RestoreVolumeRequest) error {
+	plan := proto.CloneOf(req)
+	plan.DryRun = true
+	t, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).RestoreVolume, plan))
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return errors.New("--replace deletes data, and --json cannot ask: give --yes")
+	}
+	printTransfer(a, t)
+	warnOfRestore(ctx, a, t)
+	if len(t.GetVolumes()) > 0 && transfers.HasSource(t) && !t.GetInPlace() {
+		a.Infof("if the room for a second copy is gone when the restore begins, the volumes are overwritten, and there is no revert")
+	}
+	if selector := req.GetBackup(); selector.GetSnapshot() == "" && selector.GetAt() == nil {
+		for _, part := range transfers.ByBackup(t) {
+			if at := part.GetBackup().GetTime(); at.AsTime().After(selector.GetAt().AsTime()) {
+				selector.At = at
+			}
+		}
+	}
+	return a.Confirm(false)
 }
 
 // warnOfRestore prints what a user may not expect of a restore. It is silent about what it cannot find out.

@@ -161,6 +161,9 @@ func (s *Store) FillVolumes(ctx context.Context, t *skepv1.VolumeTransfer, fill 
 	rest := proto.CloneOf(t)
 	rest.Volumes = nil
 	for _, v := range t.GetVolumes() {
+		if t.GetInPlace() && s.isFilled(t, v) { // the call was repeated, and there is no room for another copy
+			continue
+		}
 		if !s.ownDisk(v.GetName()) {
 			rest.Volumes = append(rest.Volumes, v)
 			continue
