@@ -99,7 +99,7 @@ func testBackupsOfTeams(t *testing.T, s *backupSwarm) {
 	}{
 		{"volume backups shop_db_data", "pause", false},
 		{"volume restore shop_db --as shop_copy", "", false},
-		{"volume restore shop_db --as shop_db_data", "leave out --as", true},
+		{"volume restore shop_db --as shop_db_data", "choose another name", true},
 		{"volume target ls", "nas", false},
 		{"volume ls", "shop_db_data", false},
 		{"volume restore shop_db --as blog_copy", "blog_copy", true},

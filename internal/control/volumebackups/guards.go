@@ -31,7 +31,10 @@ func checkDirectory(ctx context.Context, s *store.Snapshot, slots []*skepv1.Slot
 		return err
 	}
 	needed := policy.MountGrant("", &api.Mount{Source: dir, Readonly: !write})
-	if !slices.ContainsFunc(slots, func(slot *skepv1.Slot) bool { return teams.Of(s).GrantsFor(access.Scope, slot.GetService()).Covers(needed) }) {
+	isGranted := func(slot *skepv1.Slot) bool {
+		return teams.Of(s).GrantsFor(access.Scope, slot.GetService()).Covers(needed)
+	}
+	if !slices.ContainsFunc(slots, isGranted) {
 		advice := "ask an admin"
 		if needed.Stack = stackname.FromLabel(volumes.Service(s, slots[0]).GetSpec().GetAnnotations()); needed.GetStack() != "" {
 			advice += ", who can also run `" + grants.Command(needed) + "`"

@@ -260,7 +260,9 @@ func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place st
 		return nil, nil //nolint:nilnil // the place has no backup
 	}
 	if asked.GetSnapshot() != "" {
-		distance := func(b *skepv1.VolumeBackup) int64 { return int64(b.GetTime().AsTime().Sub(r.backup.GetTime().AsTime()).Abs()) }
+		distance := func(b *skepv1.VolumeBackup) int64 {
+			return int64(b.GetTime().AsTime().Sub(r.backup.GetTime().AsTime()).Abs())
+		}
 		selector.Snapshot = slices.MinFunc(l.GetBackups(), func(a, b *skepv1.VolumeBackup) int { return cmp.Compare(distance(a), distance(b)) }).
 			GetSnapshot()
 	}
@@ -268,7 +270,8 @@ func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place st
 	if err != nil {
 		return nil, err
 	}
-	warnings, err := restores.Check(r.state, l.ListVolumeBackupsResponse, b, &skepv1.RestoreVolumeRequest{Backup: selector, Node: r.req.GetNode()})
+	req := &skepv1.RestoreVolumeRequest{Backup: selector, Node: r.req.GetNode()}
+	warnings, err := restores.Check(r.state, l.ListVolumeBackupsResponse, b, req)
 	r.warnings = append(r.warnings, warnings...)
 	return l.locate(b), err
 }

@@ -45,8 +45,8 @@ func (c *Controller) restoreVolume(ctx context.Context, req *skepv1.RestoreVolum
 		return nil, err
 	}
 	l := pick(list, req.GetBackup(), func(b *skepv1.VolumeBackup) bool {
-		wanted := list[0].subject.Wanted()
-		return !backups.IsDump(b) && (len(wanted) == 0 || slices.ContainsFunc(wanted, func(place string) bool { return backups.Contains(b, place) }))
+		wanted, isStored := list[0].subject.Wanted(), func(place string) bool { return backups.Contains(b, place) }
+		return !backups.IsDump(b) && (len(wanted) == 0 || slices.ContainsFunc(wanted, isStored))
 	})
 	b, primary, err := c.choose(ctx, l, req.GetBackup())
 	if err != nil {

@@ -49,7 +49,9 @@ func isCurrent(s *store.Snapshot, nodeID string) bool {
 // checkVersions returns an error if a manager or the target node would ignore a part of a restore.
 func checkVersions(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	hasEmpty := slices.ContainsFunc(t.GetVolumes(), (*skepv1.TransferredVolume).GetEmpty)
-	isOfDirectory := slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool { return strings.HasPrefix(v.GetBackupName(), "/") })
+	isOfDirectory := slices.ContainsFunc(t.GetVolumes(), func(v *skepv1.TransferredVolume) bool {
+		return strings.HasPrefix(v.GetBackupName(), "/")
+	})
 	needsNode := len(transfers.Overwritten(t)) > 0 || t.GetPath() != "" || hasEmpty || isOfDirectory
 	if needsNode && !isCurrent(s, t.GetToNodeId()) {
 		return model.Errorf(model.Precondition, "node %s cannot do this restore: upgrade it to Skep %s", t.GetTo(),

@@ -116,7 +116,8 @@ func (m *Mover) CancelTransfer(ctx context.Context, req *skepv1.VolumeSelector) 
 
 // named reports whether a name is that of a volume, a directory, a service or a slot of a transfer.
 func named(t *skepv1.VolumeTransfer, name string) bool {
-	return slices.Contains(append(transfers.Names(t), transfers.Paths(t)...), name) || slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool {
+	places := slices.Concat(transfers.Names(t), transfers.Paths(t))
+	return slices.Contains(places, name) || slices.ContainsFunc(t.GetSlots(), func(slot *skepv1.Slot) bool {
 		return strings.EqualFold(slot.GetService(), name) || strings.EqualFold(volumes.SlotName(slot), name)
 	})
 }

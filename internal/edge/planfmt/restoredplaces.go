@@ -16,7 +16,8 @@ func RestoredPlaces(t *skepv1.VolumeTransfer) (lines []string) {
 	size := func(bytes uint64) string { return units.HumanSizeWithPrecision(float64(bytes), 3) }
 	for _, part := range transfers.ByBackup(t) {
 		if b := part.GetBackup(); b.GetSnapshot() != t.GetBackup().GetSnapshot() {
-			lines = append(lines, fmt.Sprintf("%s: from backup %.8s of %s", strings.Join(append(transfers.Names(part), transfers.Paths(part)...), ", "),
+			places := slices.Concat(transfers.Names(part), transfers.Paths(part))
+			lines = append(lines, fmt.Sprintf("%s: from backup %.8s of %s", strings.Join(places, ", "),
 				b.GetSnapshot(), b.GetTime().AsTime().Format("2006-01-02 15:04:05 UTC")))
 		}
 	}

@@ -150,6 +150,7 @@ func (s *swarm) ordinaryOnRecords(r *mathrand.Rand) command {
 		command{kind: "report a commit", run: func() error { return s.reportCommit(s.asGitJob("shop"), "shop", value) }},
 		command{kind: "have an admin replace the token", run: func() error { return s.connect(admin, "shop", value) }},
 		command{kind: "use a grant", run: func() error { return s.deployWithGrant(shop, "shop_files", g) }},
+		command{kind: "plan a restore", run: func() error { return s.planRestore(name == "A") }},
 		command{kind: "have an admin add a grant", run: func() error { return s.changeGrants(admin, false, g) }},
 		command{kind: "have an admin revoke a grant", run: func() error { return s.changeGrants(admin, true, g) }},
 	)
@@ -184,6 +185,7 @@ func (s *swarm) hostileOnRecords(r *mathrand.Rand) command {
 		command{kind: "remove a git job", run: func() error { return s.remove(blog, job) }},
 		command{kind: "have olga change a git job", run: func() error { return s.update(fixture.As(s.Context(), "olga"), job, jobEdit) }},
 		command{kind: "use a grant of shop", run: func() error { return s.deployWithGrant(blog, "blog_files", g) }},
+		command{kind: "restore data of shop", run: func() error { return s.restoreAsBlog(operator, r) }},
 		command{kind: "add a grant", run: func() error { return s.changeGrants(operator, false, own) }},
 		command{kind: "revoke a grant", run: func() error { return s.changeGrants(operator, true, g) }},
 	)

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/manager"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/volumebackups"
 	"github.com/skep-dev/skep/internal/core/apigrant"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -42,6 +43,7 @@ type swarm struct {
 	git       *gitstacks.Server
 	variables *stackvariables.Server
 	consents  *policies.Consents
+	backups   *volumebackups.Controller
 	endTerm   func()
 	// log has the commands so far.
 	log []string
@@ -86,6 +88,7 @@ func startSwarm(t *testing.T) *swarm {
 		s.must(s.create(admin, fixture.Spec(service, s.withSecret(secret), withMount(api.Mount_BIND, "/"))))
 	}
 	s.addRecords()
+	s.addBackups()
 	s.pass(10 * time.Second)
 	return s
 }

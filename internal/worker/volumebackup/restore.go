@@ -88,7 +88,9 @@ func (c *Call) VerifyBackup(ctx context.Context, t *skepv1.VolumeTransfer) error
 }
 
 // Verify reads a whole backup.
-func (c *Call) Verify(ctx context.Context, snapshot string) error { return c.repo.Read(ctx, snapshot, "/") }
+func (c *Call) Verify(ctx context.Context, snapshot string) error {
+	return c.repo.Read(ctx, snapshot, "/")
+}
 
 // Restore makes the new copies of a transfer's volumes from its backup.
 func (c *Call) Restore(ctx context.Context, t *skepv1.VolumeTransfer) error {
