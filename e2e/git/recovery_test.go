@@ -80,8 +80,7 @@ func TestRecoveryOfGitStack(t *testing.T) {
 	const read = "echo $(skep exec shop_db cat /data/file /run/secrets/password) $(skep exec shop_web cat /data/file)"
 	f, location := emptyForge(t, 1), t.TempDir()
 	url := f.serveSSH(t)
-	f.Replacer = strings.NewReplacer("/mnt/backups", location, "images.tar", harness.Images(t), "git@github.com:acme/shop.git", url+" --yes",
-		"restic dump", "restic --no-cache dump")
+	f.Replacer = strings.NewReplacer("/mnt/backups", location, "images.tar", harness.Images(t), "git@github.com:acme/shop.git", url+" --yes")
 	f.Push(t, "First", "compose.yaml", backedUpShop, "Dockerfile", "FROM IMAGE\n")
 	f.WantFailure(t, "skep backup now", "no backup was made")
 	f.Sh(t, "skep volume target add offsite "+location+" --swarm -o recovery.key; skep allow builds --stack shop; "+
@@ -96,8 +95,9 @@ func TestRecoveryOfGitStack(t *testing.T) {
 	f.Sh(t, "skep env set shop PASSWORD=third; skep git sync shop; skep volume backup shop_db; skep volume backup shop_web")
 
 	f.loseSwarm(t)
-	f.Want(t, f.Commands(t, page, "Recovering from the swarm's backup"),
-		"volumes and their backups may be newer than this state", "newer than the swarm's restored state")
+	restore := f.Commands(t, page, "Recovering from the swarm's backup") + " --yes"
+	f.WantFailure(t, "skep load images.tar; "+restore, "there is no backup of its image")
+	f.Want(t, "skep git sync --force shop; "+restore, "some data is newer than the state")
 	f.Want(t, read+"; "+ci+"skep whoami", "rows second files", "ci")
 	f.Want(t, "printf third | skep secret rotate shop_password; skep env set shop PASSWORD=third; skep git sync shop; "+read, "rows third files")
 	f.WantProblem(t, "m1", time.Minute)

@@ -85,7 +85,7 @@ func TestGuide(t *testing.T) {
 		"removed secret token", "| author", "Buy honey",
 		"already in a swarm", "server3 is a manager", "give --from", "uploading skep_", "server1 is a worker",
 		"does not work yet", "4789", "server1 is a manager", "`skep up` failed on the server",
-		"route https://notes.test", "Nothing is wrong.",
+		"route https://notes.test", "Nothing is wrong.", "on target offsite",
 	} {
 		_, after, found := strings.Cut(rest, want)
 		if !found {

@@ -14,7 +14,9 @@ func TestFromV11(t *testing.T) {
 	harness.SkipUnlessFull(t)
 	u := newUpgrade(t, harness.ProgramAt(t, v11Commit), 3, 1)
 	u.LoadImages(t)
+	backups := newOldBackups(t, u)
 	scenarios := []v1Scenario{
+		backups,
 		newOldProject(t, u), // last, because it removes m3
 	}
 
@@ -23,9 +25,11 @@ func TestFromV11(t *testing.T) {
 	for _, s := range scenarios {
 		s.mixed(t)
 	}
-	for _, node := range []string{"m2", "m3", "w1"} {
+	for _, node := range []string{"m2", "m3"} {
 		u.upgradeNode(node)
 	}
+	backups.withOldWorker(t)
+	u.upgradeNode("w1")
 	u.lead("m1")
 	for _, s := range scenarios {
 		s.upgraded(t)
