@@ -191,7 +191,7 @@ END
 	join := func(node string) string {
 		return fmt.Sprintf("docker -H unix://%s swarm join --token $(docker swarm join-token -q worker) %s:2377; ", s.Node(t, node).Socket, s.Node(t, "m1").Addr)
 	}
-	s.wantFailure(t, "skep backup keygen -o other; "+restore+" -i other", "another recovery key")
+	s.wantFailure(t, "skep backup keygen | grep ^AGE >other; "+restore+" -i other", "another recovery key")
 	s.wantFailure(t, restore+" --swarm nothing", "no state of swarm")
 	s.wantFailure(t, restore, `^app_web +running`, `^app_db +waiting .*constraint`, `^app_queue +waiting`, "`skep nodes set w2 --label-add disk=ssd`",
 		"^app_cache +waiting .*`skep backup skip app_cache`", "^app_dumped +waiting .*`skep volume dump app_dumped.1 --from nas --backup")
@@ -200,10 +200,12 @@ END
 	s.Sh(t, "skep backup skip app_queue --yes; skep backup skip app_dumped --yes")
 	s.want(t, join("w2")+"skep nodes set w2 --label-add disk=ssd; "+restore+" | tee out", `^app_db +running`, `^app_queue +running`,
 		`^app_dumped +running`, `^app_cache +waiting`)
-	s.want(t, "$(grep -o 'skep volume dump [^`]*' out)", "^dumped$")
+	s.want(t, "$(grep -o 'skep volume dump [^`]*' out) | skep exec -i app_dumped tee /data/name", "^dumped$")
 	s.want(t, "for service in db queue web; do skep exec app_$service cat /data/name; done", `\Adb\nqueue\nweb\nlater\s*\z`)
 	s.want(t, "skep backup skip app_cache --yes; "+restore, `^app_cache +running`)
-	s.want(t, "skep user add admin --role admin -o admin.dockercontext; skep backup now --all", "stored backup")
+	s.want(t, "skep backup now --all", "stored backup")
+	s.Sh(t, "skep user add admin --role admin -o admin.dockercontext")
+	s.eventually(t, "nsenter --net="+s.NewExternalHost(t).NetNS+" env NO_PROXY='*' "+restore+" -H admin.dockercontext")
 	s.WantProblem(t, "m1", time.Minute)
 }
 
