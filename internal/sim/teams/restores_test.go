@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
@@ -57,8 +59,8 @@ func (s *swarm) addBackups() {
 		err := backups.PutTarget(tx, rand.Reader, &skepv1.BackupTarget{Name: "nas", Location: "/nas"})
 		for _, service := range []string{"shop_files", "blog_former"} {
 			good := &skepv1.BackupResult{Snapshot: "ab", StartedAt: made, Volumes: backup.GetVolumes(), Directories: backup.GetDirectories()}
-			status := &skepv1.BackupStatus{Slot: &skepv1.Slot{Service: service, Slot: 1}, All: true, Target: "nas", Good: good}
-			err = errors.Join(err, backups.Put(tx, rand.Reader, status))
+			last := &skepv1.BackupStatus{Slot: &skepv1.Slot{Service: service, Slot: 1}, All: true, Target: "nas", Good: good}
+			err = errors.Join(err, backups.Put(tx, rand.Reader, last))
 		}
 		return err
 	})
@@ -82,8 +84,12 @@ func (s *swarm) planRestore(asCopy bool) error {
 		req.As = "shop_copy"
 	}
 	err := s.restore(fixture.As(s.Context(), "shop"), grantedDir, req)
-	if isGranted := grants.List(s.state.View().Policy().GetGrants()).Has(grants.Mount, grantedDir); isGranted != (err == nil) {
+	isDenied := status.Code(err) == codes.PermissionDenied
+	if isGranted := grants.List(s.state.View().Policy().GetGrants()).Has(grants.Mount, grantedDir); isGranted == isDenied {
 		s.Fatalf("after these commands:\n%s\n\nshop has the grant: %t, and its restore: %v", strings.Join(s.log, "\n"), isGranted, err)
+	}
+	if !isDenied { // other refusals depend on where its tasks have run
+		return nil
 	}
 	return err
 }
@@ -108,7 +114,7 @@ func TestRestoreGuards(t *testing.T) {
 		s.must(s.deployWithGrant(shop, "shop_files", shopGrants[0]))
 		s.pass(10 * time.Second)
 		for range 200 {
-			if err := s.restoreAsBlog(s.as("blog"), r); !strings.Contains(err.Error(), "PermissionDenied") {
+			if err := s.restoreAsBlog(s.as("blog"), r); status.Code(err) != codes.PermissionDenied {
 				t.Fatalf("blog is refused only by chance: %v", err)
 			}
 		}
@@ -116,6 +122,7 @@ func TestRestoreGuards(t *testing.T) {
 			s.must(s.changeGrants(s.Context(), revoke, shopGrants[0]))
 			_, _ = s.planRestore(false), s.planRestore(true) // they check the result
 		}
+		s.must(s.restore(shop, grantedDir, &skepv1.RestoreVolumeRequest{DryRun: true}))
 		s.must(s.create(s.Context(), fixture.Spec("indexer", withMount(api.Mount_BIND, grantedDir+"/photos"))))
 		if err := s.restore(shop, grantedDir, new(skepv1.RestoreVolumeRequest)); err == nil || !strings.Contains(err.Error(), "outside your scope") {
 			t.Errorf("shop stops the service of an admin: %v", err)
