@@ -22,7 +22,7 @@ services:
     environment: {MARIADB_ROOT_PASSWORD: secret, MARIADB_DATABASE: wiki}
     volumes: ["./data:/var/lib/mysql", "./wiki.cnf:/etc/mysql/my.cnf:ro"]
     healthcheck: {test: [CMD, mariadb, -psecret, wiki, -e, "SELECT 1"], interval: 2s, retries: 60}
-  proxy: {image: "` + testimage.V1 + `", command: [serve], restart: unless-stopped, network_mode: host}
+  proxy: {image: "` + testimage.V1 + `", command: [pause], restart: unless-stopped, network_mode: host}
 `
 
 // TestLostServerWithSite recovers examples/webapp and an imported project with MariaDB from S3, with one command on a laptop.
@@ -145,8 +145,7 @@ END
 		t.Helper()
 		s.Sh(t, fmt.Sprintf(`%s >out 2>&1 & command=$!
 			until %s; do kill -0 $command || { cat out; exit 1; }; sleep 0.02; done
-			kill -KILL $command %d; cat out`, restore, condition, s.Node(t, "m1").PID))
-		s.Dev(t, "kill", "m1")
+			kill -KILL $command %d; sleep 1; cat out`, restore, condition, s.Node(t, "m1").PID))
 		s.Dev(t, "start", "m1")
 		s.Refresh(t)
 	}

@@ -31,13 +31,15 @@ func newOldBackups(t *testing.T, u *upgrade) *oldBackups {
 	old("volume target add vault " + s.location + " --swarm -o " + s.key)
 	u.CreateService(t, "m1", "ledger", []string{
 		"--mount", "source=ledger,target=/data", "--constraint", "node.hostname==m1",
-		"--label", "skep.backup=0 3 * * *", "--label", "skep.backup.target=vault",
+		"--label", "skep.backup=0 3 * * *",
 	})
 	u.CreateService(t, "m1", "spool", []string{"--mount", "source=spool,target=/data", "--constraint", "node.hostname==w1"})
 	u.wantSkep("m1", "exec ledger touch /data/entry")
 	old("volume backup ledger")
 	old("backup now")
 	harness.Run(t, "cp", "-a", s.location, s.lost)
+	u.Docker(t, "m1", "service", "rm", "ledger")
+	old("volume target rm vault") // the other scenarios expect only their own
 	return s
 }
 
@@ -51,12 +53,11 @@ func (s *oldBackups) mixed(*testing.T) { s.u.wantSkepRefused("m1", s.addAll(), "
 func (s *oldBackups) withOldWorker(t *testing.T) {
 	t.Helper()
 	s.u.wantSkep("m1", s.addAll(), "spool", "node w1 runs Docker Engine or a version of Skep before 1.2.0")
-	s.u.wantSkep("m1", "volume target add vault "+s.location+" --swarm --key "+s.key) // the other scenarios expect no --all
+	s.u.wantSkep("m1", "volume target rm vault")
 }
 
 func (s *oldBackups) upgraded(t *testing.T) {
-	s.u.Docker(t, "m1", "service", "rm", "ledger", "spool")
-	s.u.wantSkep("m1", "volume target rm vault")
+	s.u.Docker(t, "m1", "service", "rm", "spool")
 
 	fresh := harness.NewSwarm(t, 1, 0)
 	fresh.LoadImages(t)
