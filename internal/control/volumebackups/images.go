@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
@@ -75,6 +76,11 @@ func (c *Controller) ownImages(ctx context.Context, s *store.Snapshot) (list []b
 				i.Digest = found
 			}
 		}
+		for _, recovered := range recoveries.Get(s).GetImages() { // no task may have started on it yet
+			if i.Digest == "" && len(i.NodeIDs) == 0 && recovered.GetName() == i.Name {
+				i.Digest = recovered.GetDigest()
+			}
+		}
 		if i.Digest != "" {
 			list = append(list, i)
 		}
@@ -82,7 +88,9 @@ func (c *Controller) ownImages(ctx context.Context, s *store.Snapshot) (list []b
 	return list
 }
 
-func (c *Controller) storeImage(ctx context.Context, repo *restic.Repository, all []restic.Snapshot, s *store.Snapshot, i backups.Image) error {
+func (c *Controller) storeImage(
+	ctx context.Context, repo *restic.Repository, all []restic.Snapshot, s *store.Snapshot, i backups.Image,
+) error {
 	var first error
 	for _, id := range i.NodeIDs {
 		from := func(ctx context.Context, blob digest.Digest, to io.Writer) (string, error) {

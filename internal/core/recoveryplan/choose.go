@@ -144,7 +144,8 @@ func choose(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, cloc
 		return
 	}
 	p.BackupBytes, p.Backup = best.backup.GetBytes(), &skepv1.BackupLocator{
-		Target: best.Target, Slot: volumes.SlotOf(best.Series), All: best.Series.All, Snapshot: best.backup.GetSnapshot(), Time: best.backup.GetTime(),
+		Target: best.Target, Slot: volumes.SlotOf(best.Series), All: best.Series.All,
+		Snapshot: best.backup.GetSnapshot(), Time: best.backup.GetTime(),
 	}
 }
 

@@ -107,7 +107,9 @@ func groups(s *store.Snapshot, r *skepv1.Recovery) (list [][]*skepv1.RecoveryPla
 			imported[p] = stackOf(s, first)
 		}
 		isLinked := func(o *skepv1.RecoveryPlace) bool {
-			sharesSlot := slices.ContainsFunc(p.GetSlots(), func(slot *skepv1.Slot) bool { return recoveries.Lists(o, slot.GetService(), slot.GetSlot()) })
+			sharesSlot := slices.ContainsFunc(p.GetSlots(), func(slot *skepv1.Slot) bool {
+				return recoveries.Lists(o, slot.GetService(), slot.GetSlot())
+			})
 			overlaps := recoveries.IsDirectory(p) && recoveries.IsDirectory(o) && hostpath.Overlap(p.GetName(), o.GetName())
 			wereTogether := p.GetNodeId() == o.GetNodeId() || p.GetNodeId() == "" || o.GetNodeId() == ""
 			return sharesSlot || wereTogether && (overlaps || imported[p] != "" && imported[p] == imported[o])
@@ -142,8 +144,9 @@ func (n Restore) Node(s *store.Snapshot, r *skepv1.Recovery) (*api.Node, error) 
 		t := &skepv1.VolumeTransfer{Id: "recovery", Kind: skepv1.VolumeTransfer_RESTORE, Slots: liveSlots(s, n.group), ToNodeId: nodeID}
 		return transfers.Place(s, placement.Scheduler(s, s.Tasks()), t, avoid)
 	}
-	candidates := []string{readyNodeNamed(s, n.Places[0].GetHostname()).GetId(), ""} // "" is the scheduler's choice
-	for node := range s.Nodes() {                                                    // transfers.Place chooses none for the directories of an imported service
+	// "" is the scheduler's choice. transfers.Place makes none for the directories of an imported service.
+	candidates := []string{readyNodeNamed(s, n.Places[0].GetHostname()).GetId(), ""}
+	for node := range s.Nodes() {
 		candidates = append(candidates, node.GetId())
 	}
 	var refusal error

@@ -167,7 +167,8 @@ func free(s *store.Snapshot, r *skepv1.Recovery, service *api.Service) (skepv1.R
 	case running > 0 && running >= max(wanted, int(model.Replicas(spec))):
 		return skepv1.RecoveredService_RUNNING, ""
 	case image.GetError() != "":
-		return skepv1.RecoveredService_WAITING, fmt.Sprintf("its image %s is not restored: %s. Then %s", image.GetName(), image.GetError(), repeat)
+		return skepv1.RecoveredService_WAITING, fmt.Sprintf("its image %s is not restored: %s. Then %s",
+			image.GetName(), image.GetError(), repeat)
 	case image != nil && (failed != nil || waiting != nil):
 		return skepv1.RecoveredService_WAITING, fmt.Sprintf("there is no backup of its image %s: load it with `skep load`, or build it "+
 			"with `skep deploy` or `skep git sync --force`", image.GetName())
@@ -209,7 +210,8 @@ func dumpSteps(r *skepv1.Recovery) (steps []string) {
 		if !p.GetDump() || p.GetOutcome() != skepv1.RecoveryPlace_SKIPPED {
 			continue
 		}
-		step := fmt.Sprintf("%s has started empty: unless you have done so, load what `%s` prints", p.GetBackup().GetSlot().GetService(), dumpCommand(p))
+		step := fmt.Sprintf("%s has started empty: unless you have done so, load what `%s` prints",
+			p.GetBackup().GetSlot().GetService(), dumpCommand(p))
 		if !slices.Contains(steps, step) {
 			steps = append(steps, step)
 		}

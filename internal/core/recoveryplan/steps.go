@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -42,6 +43,9 @@ func Steps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 			add("some data is newer than the state, which is from %s: set the secrets and variables that changed after that with "+
 				"`skep secret rotate` and `skep env set`", r.GetSavedAt().AsTime().Format(time.RFC3339))
 		}
+	}
+	if pki.ManagersKEK(s.Cluster()) != nil {
+		add("the swarm locks its managers with the unlock key that it had: `skep lock key` shows it")
 	}
 	var names []string
 	for _, u := range users.Users(s) {

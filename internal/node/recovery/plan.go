@@ -55,7 +55,8 @@ func (t *Target) Plan(
 	}
 	slices.Sort(plan.GetServices())
 	for _, p := range others {
-		plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s of service %s has no backup, because %s", backups.Title(p), p.GetService(), p.GetReason()))
+		plan.Warnings = append(plan.Warnings,
+			fmt.Sprintf("%s of service %s has no backup, because %s", backups.Title(p), p.GetService(), p.GetReason()))
 	}
 	return plan, nil
 }
@@ -67,7 +68,9 @@ func (t *Target) images(ctx context.Context, s *store.Snapshot, saved *Saved) (l
 		list = append(list, &skepv1.RecoveryImage{Name: name, Digest: digest})
 	}
 	for _, image := range backups.Images(s) {
-		isListed := slices.ContainsFunc(list, func(i *skepv1.RecoveryImage) bool { return i.GetName() == image.Name && i.GetDigest() == image.Digest })
+		isListed := slices.ContainsFunc(list, func(i *skepv1.RecoveryImage) bool {
+			return i.GetName() == image.Name && i.GetDigest() == image.Digest
+		})
 		if image.Digest != "" && !isListed {
 			list = append(list, &skepv1.RecoveryImage{Name: image.Name, Digest: image.Digest})
 		}

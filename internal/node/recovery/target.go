@@ -136,11 +136,13 @@ func (t *Target) statesOfSwarm(ctx context.Context, repo *restic.Repository, all
 	}
 	switch len(matching) {
 	case 0:
-		return nil, model.Errorf(model.NotFound, "the target has no state of swarm %.64q, but of these:%s", t.req.GetSwarm(), strings.Join(lines, ""))
+		return nil, model.Errorf(model.NotFound, "the target has no state of swarm %.64q, but of these:%s",
+			t.req.GetSwarm(), strings.Join(lines, ""))
 	case 1:
 		return bySwarm[matching[0]], nil
 	default:
-		return nil, model.Errorf(model.Invalid, "the target has the states of several swarms: choose one with --swarm ID:%s", strings.Join(lines, ""))
+		return nil, model.Errorf(model.Invalid, "the target has the states of several swarms: choose one with --swarm ID:%s",
+			strings.Join(lines, ""))
 	}
 }
 

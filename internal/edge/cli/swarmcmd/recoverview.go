@@ -36,8 +36,9 @@ func printPlan(a *cmdutil.App, plan *skepv1.RecoveryPlan) error {
 		a.Infof("")
 	}
 	if at := plan.GetWrittenAt(); at != nil && time.Since(at.AsTime()) < aliveWithin {
-		warnings = append(warnings, fmt.Sprintf("the swarm has written to the target %s, so it may be alive: make sure that its servers are off, "+
-			"because two swarms would run the same jobs and mix their backups", cmdutil.Ago(at.AsTime())))
+		warnings = append(warnings, fmt.Sprintf("the swarm has written to the target %s, so it may be alive: "+
+			"make sure that its servers are off, because two swarms would run the same jobs and mix their backups",
+			cmdutil.Ago(at.AsTime())))
 	}
 	if plan.GetLeavesSwarm() {
 		warnings = append(warnings, "the recovered swarm replaces the empty one that this node is in")
