@@ -177,6 +177,7 @@ services:
   db: {<<: *s, volumes: ["db:/data"], deploy: {placement: {constraints: [node.labels.disk==ssd]}}}
   queue: {<<: *s, volumes: ["queue:/data", "tmp:/tmp"], deploy: {placement: {constraints: [node.hostname==w1]}, labels: {skep.backup.exclude: /tmp}}}
   web: {<<: *s, volumes: ["web:/data"], deploy: {placement: {constraints: [node.labels.edge==yes]}, labels: {skep.backup: "0 3 * * *"}}}
+  init: {<<: *s, entrypoint: [sh, -c, "true"], restart: on-failure, volumes: ["web:/data"]}
   cache: {<<: *s, volumes: ["cache:/data"], deploy: {labels: {skep.backup: "off"}}}
   dumped: {<<: *s, volumes: ["dumped:/data"], deploy: {labels: {skep.backup.dump: cat /data/name, skep.backup.exclude: /data}}}
 volumes: {db: , queue: , tmp: , web: , cache: , dumped: }
@@ -192,7 +193,7 @@ END
 	}
 	s.wantFailure(t, "skep backup keygen | grep ^AGE >other; "+restore+" -i other", "another recovery key")
 	s.wantFailure(t, restore+" --swarm nothing", "no state of swarm")
-	s.wantFailure(t, restore, `^app_web +running`, `^app_db +waiting .*constraint`, `^app_queue +waiting`, "`skep nodes set w2 --label-add disk=ssd`",
+	s.wantFailure(t, restore, `^app_web +running`, `^app_init +idle`, `^app_db +waiting .*constraint`, `^app_queue +waiting`, "`skep nodes set w2 --label-add disk=ssd`",
 		"^app_cache +waiting .*`skep backup skip app_cache`", "^app_dumped +waiting .*`skep volume dump app_dumped.1 --from nas --backup")
 	s.Sh(t, "skep exec app_web sh -c 'echo later >>/data/name'")
 	s.wantFailure(t, join("w1")+restore, "^app_queue +waiting .*no backup of volume app_tmp")

@@ -254,9 +254,9 @@ func (c *Controller) RemoveBackupTarget(ctx context.Context, req *skepv1.RemoveB
 		}
 		for service := range s.Services() {
 			own, _ := backups.TargetOf(s, service, nil) // nil if it has none
-			if backups.Labeled(service) && (proto.Equal(own, target) || slices.ContainsFunc(backups.Slots(s, service), func(slot backups.Slot) bool {
-				return proto.Equal(slot.Target, target)
-			})) {
+			slots := backups.Slots(s, service)
+			isUsed := slices.ContainsFunc(slots, func(slot backups.Slot) bool { return proto.Equal(slot.Target, target) })
+			if backups.Labeled(service) && (isUsed || len(slots) == 0 && proto.Equal(own, target)) {
 				return model.Errorf(model.Precondition, "backup target %s is in use by service %s: change its label %s, or remove %s",
 					target.GetName(), model.NameOf(service), backups.TargetLabel, volumespec.BackupLabel)
 			}

@@ -144,10 +144,12 @@ func free(s *store.Snapshot, r *skepv1.Recovery, service *api.Service) (skepv1.R
 	if recoveries.ImageOf(r, spec, recoveries.IsDue) != nil {
 		return skepv1.RecoveredService_RESTORING, ""
 	}
-	var running, wanted int
+	var running, wanted, finished int
 	var waiting, failed *api.Task
 	for t := range s.TasksByService(service.GetId()) {
 		switch state := t.GetStatus().GetState(); {
+		case state == api.TaskState_COMPLETE && model.Finished(t):
+			finished++
 		case s.Node(t.GetNodeId()) == nil && t.GetNodeId() != "":
 		case state == api.TaskState_FAILED || state == api.TaskState_REJECTED:
 			if at := model.StatusTime(t); at.After(r.GetStartedAt().AsTime()) && (failed == nil || at.After(model.StatusTime(failed))) {
@@ -164,7 +166,9 @@ func free(s *store.Snapshot, r *skepv1.Recovery, service *api.Service) (skepv1.R
 	}
 	image := recoveries.ImageOf(r, spec, func(i *skepv1.RecoveryImage) bool { return !i.GetRestored() })
 	switch explain := ": see `skep explain " + model.NameOf(service) + "`"; {
-	case running > 0 && running >= max(wanted, int(model.Replicas(spec))):
+	case finished > 0 && wanted == 0 && failed == nil: // as an init container
+		return skepv1.RecoveredService_IDLE, ""
+	case running > 0 && running == wanted && running+finished >= int(model.Replicas(spec)):
 		return skepv1.RecoveredService_RUNNING, ""
 	case image.GetError() != "":
 		return skepv1.RecoveredService_WAITING, fmt.Sprintf("its image %s is not restored: %s. Then %s",
