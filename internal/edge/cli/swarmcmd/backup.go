@@ -116,7 +116,7 @@ in one without services and secrets. Credentials come from --credentials, or fro
 AWS_SECRET_ACCESS_KEY, or RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD. Repeat the command to continue after
 an interruption, or after more nodes have joined. It fails unless all that has a backup is back and runs.
 
-With FILE, restore only the state. The node must be in no swarm; if it is in one, run skep nodes leave --force.
+With FILE, restore only the state. The node must be in no swarm, as after skep nodes leave --force.
 
 The other managers in the backup are removed from the swarm, and their certificates are rejected. Any
 of them that still exist must leave and rejoin.

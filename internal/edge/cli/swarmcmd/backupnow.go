@@ -44,8 +44,8 @@ added with --swarm, and in the backup directory of this manager, if it has a bac
 With --all, first back up every volume and directory that a target or a label covers, and list them. The
 command fails if one of these backups does.
 
-The swarm also backs up its state by itself, about five minutes after a secret or a stored variable has changed,
-and on a target with --all, after a deployment. That target also gets the images that no registry has.
+The swarm also backs up its state by itself, about five minutes after a secret or a stored variable has
+changed, and with --all after a deployment. Such a target also gets the images that no registry has.
 Extra backups are kept apart from the daily ones, and never displace those.`,
 		Example: `  skep backup now --all`,
 		Args:    cmdutil.Args(0, 0),
