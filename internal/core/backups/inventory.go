@@ -294,7 +294,10 @@ func (inv *Inventory) Find(name string) (Slot, error) {
 		if p.GetName() != name && !strings.EqualFold(p.GetService(), cmp.Or(record.GetService(), name)) || model.KindOf(err) == model.Invalid {
 			continue
 		}
-		if p.GetCoverage() == skepv1.Place_EXCLUDED {
+		if p.GetCoverage() == skepv1.Place_COVERED && p.GetTarget() != "" {
+			return Slot{}, model.Errorf(model.Precondition, "%s of service %s is backed up with another service: name that service, or %s",
+				Title(p), p.GetService(), p.GetName())
+		} else if p.GetCoverage() == skepv1.Place_EXCLUDED {
 			return Slot{}, model.Errorf(model.Precondition, "%s of service %s is not backed up, because %s", Title(p), p.GetService(), p.GetReason())
 		} else if p.GetCoverage() == skepv1.Place_NOT_COVERED {
 			return Slot{}, model.Errorf(model.Precondition, "%s", Describe(p))
