@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -280,7 +281,9 @@ func (o *oracle) status() string {
 	overview := health.Evaluate(health.Input{State: o.state.View()}, time.Now())
 	texts := overview.GetProblems()
 	for _, note := range overview.GetNotes() {
-		texts = append(texts, note.GetText())
+		if note.GetCode() != problemcode.NotBackedUp { // it names most volumes, and would hide a missing report about one
+			texts = append(texts, note.GetText())
+		}
 	}
 	return strings.Join(texts, "\n")
 }
