@@ -200,7 +200,7 @@ END
 	s.Sh(t, "skep backup skip app_queue --yes; skep backup skip app_dumped --yes")
 	s.want(t, join("w2")+"skep nodes set w2 --label-add disk=ssd; "+restore+" | tee out", `^app_db +running`, `^app_queue +running`,
 		`^app_dumped +running`, `^app_cache +waiting`)
-	s.want(t, "$(grep -o 'skep volume dump [^`]*' out) | skep exec -i app_dumped tee /data/name", "^dumped$")
+	s.want(t, "$(grep -o 'skep volume dump [^`]*' out) | skep exec -i app_dumped sh -c 'cat >/data/name; cat /data/name'", "^dumped$")
 	s.want(t, "for service in db queue web; do skep exec app_$service cat /data/name; done", `\Adb\nqueue\nweb\nlater\s*\z`)
 	s.want(t, "skep backup skip app_cache --yes; "+restore, `^app_cache +running`)
 	s.want(t, "skep backup now --all", "stored backup")
