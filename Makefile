@@ -217,7 +217,7 @@ full-storage: deps-full-storage e2e-programs ## the slow tests of volumes, backu
 	SKEP_FULL=1 $(E2ETEST) -skip '^Test(WebApp|WordPress|LostServer.*)$$' ./e2e/storage
 
 full-recovery: deps-full-recovery e2e-programs ## lost servers that one command brings back, and its benchmark (root)
-	SKEP_FULL=1 $(E2ETEST) -run '^TestLostServer' ./e2e/storage
+	SKEP_FULL=1 $(E2ETEST) -run '$(or $(filter-out .,$(RUN)),^TestLostServer)' ./e2e/storage
 
 full-examples: deps-full-storage e2e-programs ## examples/webapp and examples/wordpress, as their READMEs describe them (root)
 	SKEP_FULL=1 $(E2ETEST) -run '^Test(WebApp|WordPress)$$' ./e2e/storage
