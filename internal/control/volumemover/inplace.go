@@ -29,7 +29,7 @@ func (r *run) restoreBeside(ctx context.Context) error {
 			part.Volumes = nil
 		}
 		part.Directories = slices.DeleteFunc(part.Directories, func(d *skepv1.RestoredDirectory) bool {
-			return !d.GetState().GetOccupied() || d.GetState().GetBegun()
+			return !r.t.GetReplace() || d.GetState().GetBegun() // an empty one may have files by the time that its tasks stop
 		})
 		if len(part.GetVolumes())+len(part.GetDirectories()) > 0 {
 			r.say("verifying that the backup is readable")
@@ -46,6 +46,9 @@ func (r *run) awaitDirectories(ctx context.Context) error {
 	isBusy := func(d *skepv1.RestoredDirectory) bool { return d.GetState().GetBusy() }
 	for began, grace := time.Now(), time.Duration(0); len(r.t.GetDirectories()) > 0; {
 		users := transfers.DirectoryUsers(r.cfg.State.View(), r.t)
+		if err := restores.CheckNesting(r.cfg.State.View(), r.t); err != nil {
+			return err
+		}
 		if len(users) == 0 {
 			if err := r.checkDirectories(ctx, r.t, false); err != nil || !slices.ContainsFunc(r.t.GetDirectories(), isBusy) {
 				return err

@@ -10,6 +10,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/restores"
@@ -71,6 +72,11 @@ func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.V
 	t.InPlace = isOnSource && slices.ContainsFunc(transfers.Names(t), func(name string) bool { return holds.Partial(t.GetToNodeId(), name) })
 	if err := checkVersions(s, t); err != nil {
 		return err
+	}
+	for _, dir := range transfers.Paths(t) {
+		if own := grants.DaemonPath(s.Node(t.GetToNodeId()).GetDescription(), dir); own != "" {
+			return model.Errorf(model.Denied, "%s overlaps %s, which the daemon of node %s uses: restore it into a volume with --as", dir, own, t.GetTo())
+		}
 	}
 	target, err := m.describeNodes(ctx, t, true)
 	if err == nil {

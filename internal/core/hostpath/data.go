@@ -33,6 +33,8 @@ func Restorable(p string) bool {
 	trees := []string{
 		"/bin", "/sbin", "/boot", "/lib", "/lib64", "/usr/sbin", "/usr/lib", "/usr/lib64", "/usr/libexec", "/usr/local/bin", "/usr/local/sbin",
 		"/etc/ssh", "/etc/sudoers.d", "/etc/pam.d", "/etc/systemd", "/etc/cron.d", "/etc/skep", "/root/.ssh",
+		"/usr/local/lib", "/usr/local/libexec", "/var/spool/cron", "/var/lib/containerd", "/etc/cron.hourly", "/etc/cron.daily",
+		"/etc/cron.weekly", "/etc/cron.monthly", "/etc/crontab",
 	}
 	isSystem := slices.Contains(exact, p) || slices.ContainsFunc(trees, func(dir string) bool { return Within(dir, p) })
 	return p == path.Clean(p) && MayHoldData(p) && !isSystem

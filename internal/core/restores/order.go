@@ -9,10 +9,12 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/grants"
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/hostpath"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -66,11 +68,17 @@ func (o Order) Transfer(s *store.Snapshot) (*skepv1.VolumeTransfer, error) {
 			}
 		}
 		slices.SortFunc(t.Directories, func(a, b *skepv1.RestoredDirectory) int { return cmp.Compare(a.GetPath(), b.GetPath()) })
-		surround(s.Whole(), t)
-		holder = cmp.Or(holder, UnitOf(s, first).NodeID)
+		last, _ := hostdirs.LastNode(s.Whole(), first.GetService())
+		holder = cmp.Or(holder, UnitOf(s, first).NodeID, last)
+		surround(s.Whole(), t, holder)
 	}
 	if n := s.Node(holder); n != nil && transfers.CheckNode(n) == nil {
 		t.ToNodeId, t.To = n.GetId(), model.NodeName(n)
+	}
+	isAnyNode := t.GetToNodeId() == "" && o.Node == "" && len(slices.Collect(s.Whole().Nodes())) > 1
+	if isAnyNode && o.Replace && len(t.GetDirectories()) > 0 {
+		return nil, model.Errorf(model.Precondition, "the node that had %s is unknown or unavailable, and --replace deletes files: "+
+			"name the node with --node", t.GetDirectories()[0].GetPath())
 	}
 	return t, nil
 }
@@ -111,10 +119,35 @@ func TargetDirs(s *store.Snapshot) (dirs []string) {
 	return dirs
 }
 
-// surround completes the directories of a transfer with how services use the paths around them.
-func surround(s *store.Snapshot, t *skepv1.VolumeTransfer) {
+// CheckNesting returns an error if a service has begun to mount a path below a directory of a transfer, whose files that would delete.
+func CheckNesting(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
+	now := proto.CloneOf(t)
+	surround(s.Whole(), now, t.GetToNodeId())
+	for i, d := range t.GetDirectories() {
+		for _, path := range now.GetDirectories()[i].GetNested() {
+			if t.GetReplace() && !slices.Contains(d.GetNested(), path) && !slices.Contains(d.GetInner(), path) {
+				return model.Errorf(model.Precondition, "a service has begun to mount a path below %s: repeat the restore", d.GetPath())
+			}
+		}
+	}
+	return nil
+}
+
+// grantedPaths returns the directories in which the users of some stack can have made links.
+func grantedPaths(s *store.Snapshot) (paths []string) {
+	for _, g := range teams.Of(s).Policy().GetGrants() {
+		if g.GetKind() == grants.Mount && !g.GetReadOnly() {
+			paths = append(paths, g.GetName())
+		}
+	}
+	return paths
+}
+
+// surround completes the directories of a transfer with how services use the paths around them. nodeID is that of the node
+// whose data it is, or "".
+func surround(s *store.Snapshot, t *skepv1.VolumeTransfer, nodeID string) {
 	places, restored := backups.Take(s).Places(), transfers.Paths(t)
-	written := slices.Concat(hostdirs.Written(s), restored) // a backup can have links too
+	written := slices.Concat(hostdirs.Written(s), grantedPaths(s), restored) // a backup can have links too
 	for _, d := range t.GetDirectories() {
 		isBelow := func(path string) bool { return strings.HasPrefix(path, d.GetPath()+"/") }
 		for _, dir := range written {
@@ -127,9 +160,9 @@ func surround(s *store.Snapshot, t *skepv1.VolumeTransfer) {
 		}
 		d.Nested = slices.DeleteFunc(slices.Clone(restored), func(path string) bool { return !isBelow(path) })
 		for _, p := range places {
-			switch {
+			switch isElsewhere := nodeID != "" && p.GetNodeId() != "" && p.GetNodeId() != nodeID; {
 			case !isBelow(p.GetName()):
-			case p.GetCoverage() == skepv1.Place_NOT_COVERED: // backups of the directory have it as a part of that
+			case p.GetCoverage() != skepv1.Place_COVERED, isElsewhere: // backups of the directory may have it as a part of that
 				d.Inner = append(d.Inner, p.GetName())
 			case !slices.Contains(d.GetNested(), p.GetName()):
 				d.Nested = append(d.Nested, p.GetName())

@@ -54,6 +54,10 @@ func (c *Call) locate(d *skepv1.RestoredDirectory, targets []string) (*destinati
 		return nil, model.Errorf(model.Precondition, "%s belongs to the system, or overlaps the data root or a backup target, "+
 			"so no restore writes there: restore it into a volume with --as", to.path)
 	}
+	if to.path != d.GetPath() && hostpath.Within("/etc", to.path) {
+		return nil, model.Errorf(model.Precondition, "%s is a link to %s, which a restore does not follow: restore it into a volume with --as",
+			d.GetPath(), to.path)
+	}
 	var err error
 	if to.mounts, err = mountsBelow(to.path); err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -44,6 +45,9 @@ func (c *Call) RestoreDirectories(ctx context.Context, t *skepv1.VolumeTransfer,
 		if kind != "dir" && kind != "file" {
 			return notInBackup(t, d.GetPath())
 		}
+		if err := to.checkUnchanged(ctx, t, c.DataRoot); err != nil {
+			return err
+		}
 		err = to.replace(t.GetId(), kind == "file", func(dir string) error {
 			return c.repo.Restore(ctx, t.GetBackup().GetSnapshot(), dir, "/"+backups.EntryOf(d.GetPath()))
 		})
@@ -52,6 +56,25 @@ func (c *Call) RestoreDirectories(ctx context.Context, t *skepv1.VolumeTransfer,
 		}
 	}
 	return nil
+}
+
+// checkUnchanged refuses to delete files that were not there when the restore was accepted, as after a reboot that has mounted
+// a disk.
+func (d *destination) checkUnchanged(ctx context.Context, t *skepv1.VolumeTransfer, dataRoot string) error {
+	if t.GetReplace() && d.GetState().GetOccupied() {
+		return nil
+	}
+	for dir := filepath.Dir(d.path); dir != "/"; dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(filepath.Join(dir, workPrefix, "done-"+t.GetId())); err == nil { // its files came with an outer directory
+			return nil
+		}
+	}
+	state, err := d.describe(ctx, dataRoot, time.Time{})
+	if err == nil && state.GetOccupied() && !state.GetBegun() {
+		return model.Errorf(model.Precondition, "%s has files now, which it did not have when the restore began: check them, and the disk "+
+			"that is mounted there. A restore with --replace deletes them", d.path)
+	}
+	return err
 }
 
 // typesIn returns the types of a transfer's directories and of their inner paths, by their paths in its backup.

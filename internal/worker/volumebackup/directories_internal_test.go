@@ -103,3 +103,20 @@ func TestReplaceDirectory(t *testing.T) {
 		t.Errorf("the directory has %q, want %q", got, want)
 	}
 }
+
+// TestFilesThatAppear: a reboot mounted a disk at an empty directory, and the restore that resumed deleted its files.
+func TestFilesThatAppear(t *testing.T) {
+	dir := t.TempDir()
+	to, err := new(Call).locate(&skepv1.RestoredDirectory{Path: dir, State: new(skepv1.DirectoryState)}, nil)
+	must(t, err)
+	must(t, to.checkUnchanged(t.Context(), new(skepv1.VolumeTransfer), ""))
+	plant(t, dir, "", "photo")
+	for _, replace := range []bool{false, true} {
+		err := to.checkUnchanged(t.Context(), &skepv1.VolumeTransfer{Replace: replace}, "")
+		if err == nil || !strings.Contains(err.Error(), "has files now") {
+			t.Errorf("with replace=%t: %v", replace, err)
+		}
+	}
+	must(t, os.Mkdir(filepath.Join(dir, workPrefix), 0o700))
+	must(t, to.checkUnchanged(t.Context(), new(skepv1.VolumeTransfer), ""))
+}

@@ -82,6 +82,9 @@ func (o *Server) AssignVolumes(ctx context.Context, req *skepv1.AssignVolumesReq
 // ReleaseVolumes implements skepv1.VolumesServer.
 func (o *Server) ReleaseVolumes(ctx context.Context, req *skepv1.SlotSelector) (*skepv1.SlotVolumesResponse, error) {
 	return respond(o.change(ctx, func(c volumeops.Command) (volumeops.Result, error) {
+		if req.Slot != nil && len(volumes.Replicas(c.Tx.Snapshot(), req.GetService())) > 1 { // the partial data may be another slot's
+			return c.Release(req)
+		}
 		partial, err := transfers.GiveUpPartial(c.Tx, req.GetService())
 		onlyDirectories := len(partial) > 0 && !slices.ContainsFunc(partial, func(place string) bool { return !volumes.IsDirectory(place) })
 		if err != nil || onlyDirectories { // its volumes are intact, and stay its own

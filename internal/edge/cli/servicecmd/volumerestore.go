@@ -58,6 +58,9 @@ It warns if the backup is newer than the one from which the swarm's state was re
 		if req.Backup, err = selector(given[0]); err != nil {
 			return err
 		}
+		if err := checkPathKnown(c.Context(), a, req); err != nil {
+			return err
+		}
 		if req.GetReplace() && !req.GetDryRun() && !yes {
 			if err := confirmReplace(c.Context(), a, req); err != nil {
 				return err
@@ -73,6 +76,15 @@ It warns if the backup is newer than the one from which the swarm's state was re
 	c.Flags().BoolVar(&req.DryRun, "plan", false, "show what would be restored, and change nothing")
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the restore")
 	return c
+}
+
+// checkPathKnown refuses --path if the leader would ignore it, and copy the whole volume.
+func checkPathKnown(ctx context.Context, a *cmdutil.App, req *skepv1.RestoreVolumeRequest) error {
+	if req.GetPath() == "" {
+		return nil
+	}
+	_, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListPlaces, false)) // it is as new as --path
+	return err
 }
 
 // confirmReplace shows the plan of a restore and asks. The request then selects no backup that is made meanwhile.
@@ -97,6 +109,9 @@ func confirmReplace(ctx context.Context, a *cmdutil.App, req *skepv1.RestoreVolu
 				selector.At = at
 			}
 		}
+	}
+	if len(t.GetDirectories()) > 0 && req.GetNode() == "" {
+		req.Node = t.GetToNodeId()
 	}
 	return a.Confirm(false)
 }
