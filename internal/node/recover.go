@@ -38,7 +38,7 @@ func (s *membership) Recover(ctx context.Context, req *skepv1.RecoverRequest, is
 	}
 	defer end()
 	if plan := begunRecovery(s.State(), req); plan != nil {
-		return plan, nil
+		return plan, s.renewCredentials(ctx, req, target, plan)
 	}
 	leaves, refusal := s.mayRecover(isUser)
 	if refusal != "" && !req.GetDryRun() {
@@ -77,6 +77,34 @@ func begunRecovery(s *store.Snapshot, req *skepv1.RecoverRequest) *skepv1.Recove
 		return nil
 	}
 	return &skepv1.RecoveryPlan{SwarmId: s.Cluster().GetId(), Recovery: r, Begun: true}
+}
+
+// renewCredentials gives the target of a begun recovery the credentials of a request, if they are others and open it.
+func (s *membership) renewCredentials(ctx context.Context, req *skepv1.RecoverRequest, given *recovery.Target, plan *skepv1.RecoveryPlan) error {
+	state := s.State()
+	target, err := backups.Target(state, plan.GetRecovery().GetTarget())
+	stored := state.Secret(state.IDByName(model.Secrets, target.GetSecret())).GetSpec().GetData()
+	if err != nil || req.GetDryRun() || req.GetCredentials() == "" || backups.SameCredentials(req.GetLocation(), req.GetCredentials(), string(stored)) {
+		return err
+	}
+	req.Swarm = plan.GetSwarmId()
+	if _, err := given.NewestState(ctx); err != nil {
+		return err
+	}
+	role, err := s.role()
+	if err != nil {
+		return err
+	}
+	_, err = role.replica.Update(ctx, func(tx *store.Tx) error {
+		target, err := backups.Target(tx.Snapshot(), target.GetName())
+		if err != nil {
+			return err
+		}
+		change, err := statebackup.UseCredentials(tx, rand.Reader, target, req.GetCredentials())
+		plan.Warnings = []string{change}
+		return err
+	})
+	return err
 }
 
 // mayRecover reports whether the node is in an empty swarm that it would leave, or else why it cannot recover one.

@@ -37,27 +37,37 @@ func UseTarget(state *api.Snapshot, index uint64, req *skepv1.RecoverRequest, ra
 	}
 	tx := store.Begin(s, index, now)
 	target.Location = req.GetLocation()
-	stored := s.Secret(s.IDByName(model.Secrets, target.GetSecret())).GetSpec().GetData()
 	if req.GetCredentials() == "" {
 		target.Secret = ""
-	} else if !backups.SameCredentials(req.GetLocation(), req.GetCredentials(), string(stored)) {
-		id, err := model.NewID(random)
-		if err != nil {
-			return "", nil, err
-		}
-		target.Secret = "recovery-" + now.UTC().Format("20060102-150405")
-		spec := &api.SecretSpec{Annotations: &api.Annotations{Name: target.GetSecret()}, Data: []byte(req.GetCredentials())}
-		if err := tx.Create(&api.Secret{Id: id, Spec: spec}); err != nil {
-			return "", nil, fmt.Errorf("store the credentials: %w", err)
-		}
-		changes = append(changes, fmt.Sprintf("target %s had other credentials; the recovered swarm uses the ones that you have given, "+
-			"also for its backups", target.GetName()))
 	}
-	if err := backups.PutTarget(tx, random, target); err != nil {
+	change, err := UseCredentials(tx, random, target, req.GetCredentials())
+	if err != nil {
 		return "", nil, err
+	} else if change != "" {
+		changes = append(changes, change)
 	}
 	state.Store = store.Encode(tx.Commit(index))
 	return target.GetName(), changes, nil
+}
+
+// UseCredentials stores a target with some credentials, unless they are "". It describes the change, if it had others.
+func UseCredentials(tx *store.Tx, random io.Reader, target *skepv1.BackupTarget, credentials string) (change string, _ error) {
+	s := tx.Snapshot()
+	stored := s.Secret(s.IDByName(model.Secrets, target.GetSecret())).GetSpec().GetData()
+	if credentials != "" && !backups.SameCredentials(target.GetLocation(), credentials, string(stored)) {
+		id, err := model.NewID(random)
+		if err != nil {
+			return "", err
+		}
+		target.Secret = "recovery-" + tx.Now().UTC().Format("20060102-150405")
+		spec := &api.SecretSpec{Annotations: &api.Annotations{Name: target.GetSecret()}, Data: []byte(credentials)}
+		if err := tx.Create(&api.Secret{Id: id, Spec: spec}); err != nil {
+			return "", fmt.Errorf("store the credentials: %w", err)
+		}
+		change = fmt.Sprintf("target %s had other credentials; the recovered swarm uses the ones that you have given, also for its backups. "+
+			"If they expire, replace them with `skep secret rotate %s`", target.GetName(), target.GetSecret())
+	}
+	return change, backups.PutTarget(tx, random, target)
 }
 
 // RecordRecovery adds the record of a recovery to a restored state, so that no task starts before its data is back.

@@ -8,15 +8,16 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/imagebackup"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
@@ -39,9 +40,9 @@ type ImageLoader interface {
 
 // storeImages stores the images of a state. It returns those that the target has, as NAME@DIGEST, and why it lacks the others.
 func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot) (refs, missing []string) {
-	images := c.ownImages(ctx, s)
+	images, missing := c.ownImages(ctx, target, s)
 	if len(images) == 0 {
-		return nil, nil
+		return nil, missing
 	}
 	swarmID := s.Cluster().GetId()
 	err := c.withRepository(ctx, target, backups.ImagesPath, func(repo *restic.Repository) error {
@@ -65,27 +66,65 @@ func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarge
 	return refs, missing
 }
 
-// ownImages returns the images of a state that no registry has, each with its digest.
-func (c *Controller) ownImages(ctx context.Context, s *store.Snapshot) (list []backups.Image) {
+// ownImages returns the images of a state that no registry has, each with its digest, and why that is unknown for others.
+func (c *Controller) ownImages(ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot) (list []backups.Image, unknown []string) {
+	earlier := sync.OnceValue(func() []string { return c.lastImages(ctx, target, s.Cluster().GetId()) })
 	for _, i := range backups.Images(s) {
-		for n := 0; i.Digest == "" && n < len(i.NodeIDs); n++ {
-			found, err := c.cfg.Images.OwnDigest(ctx, i.NodeIDs[n], i.Name)
-			if model.KindOf(err) == model.NotFound {
-				break
-			} else if err == nil && digest.Digest(found).Validate() == nil {
-				i.Digest = found
+		if i.Digest == "" {
+			isKnown, err := c.findOrigin(ctx, s, &i)
+			for n := 0; !isKnown && n < len(earlier()); n++ { // its node is down, or no task has started on it since a recovery
+				if name, found, _ := strings.Cut(earlier()[n], "@"); name == i.Name {
+					i.Digest = found
+				}
 			}
-		}
-		for _, recovered := range recoveries.Get(s).GetImages() { // no task may have started on it yet
-			if i.Digest == "" && len(i.NodeIDs) == 0 && recovered.GetName() == i.Name {
-				i.Digest = recovered.GetDigest()
+			if i.Digest == "" && err != nil {
+				unknown = append(unknown, fmt.Sprintf("image %s may be missing: %v", i.Name, err))
 			}
 		}
 		if i.Digest != "" {
 			list = append(list, i)
 		}
 	}
-	return list
+	return list, unknown
+}
+
+// findOrigin sets the digest of an image that was built or loaded on a node. It reports whether a node has settled where the
+// image is from. If no task has used it, any node may have it.
+func (c *Controller) findOrigin(ctx context.Context, s *store.Snapshot, i *backups.Image) (isKnown bool, failure error) {
+	asked, isUsed := i.NodeIDs, len(i.NodeIDs) > 0
+	for _, n := range c.preferredNodes(s, "") {
+		if !isUsed && len(asked) < checkNodes && imagecopies.Up(n) && feature.LevelOf(n.GetDescription()) >= feature.LevelRecovery {
+			asked = append(asked, n.GetId())
+		}
+	}
+	for _, id := range asked {
+		switch found, err := c.cfg.Images.OwnDigest(ctx, id, i.Name); {
+		case err == nil && digest.Digest(found).Validate() == nil:
+			if i.Digest = found; !isUsed {
+				i.NodeIDs = []string{id}
+			}
+			return true, nil
+		case model.KindOf(err) != model.NotFound:
+			failure = cmp.Or(failure, err)
+		case isUsed:
+			return true, nil
+		}
+	}
+	return false, failure
+}
+
+// lastImages returns the images that the newest state of a swarm on a target names, as NAME@DIGEST.
+func (c *Controller) lastImages(ctx context.Context, target *skepv1.BackupTarget, swarmID string) (refs []string) {
+	_ = c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error { // storing the state reports an error
+		all, err := repo.Snapshots(ctx)
+		for _, state := range all {
+			if slices.Contains(slices.Concat(state.Values(backups.SwarmTag), state.Values(backups.ExtraSwarmTag)), swarmID) {
+				refs = state.Values(imagebackup.ImageTag)
+			}
+		}
+		return err
+	})
+	return refs
 }
 
 func (c *Controller) storeImage(

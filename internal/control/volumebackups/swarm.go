@@ -143,7 +143,7 @@ func (c *Controller) storeSwarm(
 	return c.withRepository(ctx, target, backups.SwarmPath, func(repo *restic.Repository) error {
 		kept, expired, err := c.addSwarm(ctx, repo, sealed, tags, kind, result)
 		// Until a recovery is complete, the earlier states and their images may be needed for another attempt.
-		if err != nil || len(expired) == 0 || recoveryplan.AwaitsRestores(recoveries.Get(c.cfg.State.View())) {
+		if s := c.cfg.State.View(); err != nil || len(expired) == 0 || recoveryplan.AwaitsRestores(s, recoveries.Get(s)) {
 			return err
 		}
 		if err := repo.Delete(ctx, expired); err != nil || !target.GetAll() {

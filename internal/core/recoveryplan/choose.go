@@ -114,6 +114,32 @@ type choice struct {
 	doubt error
 }
 
+// filesLead is by how much files may be older than a dump, and still be preferred. They are restored without a user, but their
+// backups may have ended long ago.
+const filesLead = 36 * time.Hour
+
+func (c choice) rank() time.Time {
+	if backups.IsDump(c.backup) {
+		return c.backup.GetTime().AsTime().Add(-filesLead)
+	}
+	return c.backup.GetTime().AsTime()
+}
+
+// lacksRecorded describes a backup of a place that the state knows, that its target lacks, and that is newer than all choices.
+func lacksRecorded(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, choices []choice, clock time.Time) string {
+	for _, repo := range found {
+		status := repo.Series.Status(s)
+		good := status.GetGood()
+		isAsNew := func(c choice) bool { return !c.backup.GetTime().AsTime().Before(good.GetStartedAt().AsTime()) }
+		isRecorded := status.GetTarget() == repo.Target && backups.Contains(good, p.GetName())
+		if isRecorded && !backups.Holds(repo.Backups, good, clock) && !slices.ContainsFunc(choices, isAsNew) {
+			return fmt.Sprintf("target %s lacks its backup %.8s in %s: if the target is a copy, complete that and repeat the command. "+
+				"`skep volume backups %s` lists any others", repo.Target, good.GetSnapshot(), repo.Series.Path(), p.GetName())
+		}
+	}
+	return ""
+}
+
 func choose(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, clock time.Time) {
 	p.Backup, p.BackupBytes, p.Dump, p.Error = nil, 0, false, ""
 	var choices []choice
@@ -132,13 +158,10 @@ func choose(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, cloc
 		_, doubt := backups.Select(list, &skepv1.BackupSelector{Name: p.GetName()}, clock)
 		choices = append(choices, choice{repo, list[len(list)-1], doubt})
 	}
-	if len(choices) == 0 {
+	if p.Error = lacksRecorded(s, p, found, choices, clock); len(choices) == 0 || p.GetError() != "" {
 		return
 	}
-	hasFiles := func(c choice) int { return map[bool]int{false: 1}[backups.IsDump(c.backup)] }
-	best := slices.MaxFunc(choices, func(a, b choice) int {
-		return cmp.Or(cmp.Compare(hasFiles(a), hasFiles(b)), a.backup.GetTime().AsTime().Compare(b.backup.GetTime().AsTime()))
-	})
+	best := slices.MaxFunc(choices, func(a, b choice) int { return a.rank().Compare(b.rank()) })
 	if p.Dump = backups.IsDump(best.backup); best.doubt != nil && !p.GetDump() {
 		p.Error = fmt.Sprintf("%s. `skep volume restore %s --backup ID` restores it", strings.TrimSuffix(best.doubt.Error(), "."), p.GetName())
 		return

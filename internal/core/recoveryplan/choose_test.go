@@ -1,6 +1,7 @@
 package recoveryplan_test
 
 import (
+	"crypto/rand"
 	"errors"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/recoveryplan"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -50,6 +52,7 @@ func TestChoose(t *testing.T) {
 		"another replica":  {found: found{in(2, false, made("a", 1))}},
 		"another swarm":    {found: found{in(1, true, made("a", 5), made("b", 2, func(b *skepv1.VolumeBackup) { b.Swarm = "x" }))}, want: "a"},
 		"files and a dump": {found: found{in(1, false, made("a", 1, dump)), in(1, true, made("b", 2))}, want: "b"},
+		"files that ended": {found: found{in(1, false, made("a", 1, dump)), in(1, true, made("b", 900))}, want: "a", isDump: true},
 		"outdated files":   {found: found{in(1, false, made("a", 900), made("b", 1, dump))}, want: "b", isDump: true},
 		"far smaller":      {found: found{in(1, true, made("a", 5), made("b", 2, func(b *skepv1.VolumeBackup) { b.Bytes = 1 }))}, fault: "a tenth"},
 		"an unreadable series": {
@@ -80,5 +83,21 @@ func TestReplicasWaitForTheirOwnData(t *testing.T) {
 		if got := recoveries.Awaited(s, r, spec, c.slot); len(got) > 0 != c.waits {
 			t.Errorf("%s.%d waits for %v", c.service, c.slot, got)
 		}
+	}
+}
+
+// TestIncompleteCopyOfTarget: a repository that is missing passed for data without a backup.
+func TestIncompleteCopyOfTarget(t *testing.T) {
+	s, r := replicas()
+	now, slot := time.Now(), &skepv1.Slot{Service: "db", Slot: 1}
+	tx := store.Begin(s, 2, now)
+	good := &skepv1.BackupResult{Snapshot: "a", Volumes: []string{"data"}, StartedAt: timestamppb.New(now), EndedAt: timestamppb.New(now)}
+	if err := errors.Join(tx.RaiseLevel(rand.Reader, feature.LevelRecovery, ""),
+		backups.Put(tx, rand.Reader, &skepv1.BackupStatus{Slot: slot, Target: "nas", Good: good})); err != nil {
+		t.Fatal(err)
+	}
+	recoveryplan.Choose(tx.Commit(2), r, r.GetPlaces(), []recoveryplan.Repository{{Target: "nas", Series: backups.OwnSeries(slot)}}, now)
+	if p := r.GetPlaces()[0]; !strings.Contains(p.GetError(), "lacks its backup") || r.GetPlaces()[1].GetError() != "" {
+		t.Errorf("the places are %v", r.GetPlaces())
 	}
 }

@@ -37,8 +37,29 @@ func Places(s *store.Snapshot) (list []*skepv1.RecoveryPlace, others []*skepv1.P
 			list = add(list, p, nameFor(service, slot, p), slot, isReadOnly(service, p))
 		}
 	}
+	list = keepPending(list, recoveries.Get(s))
 	slices.SortStableFunc(list, func(a, b *skepv1.RecoveryPlace) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return list, others
+}
+
+// keepPending adds to a list the places that an earlier attempt, which may be nil, still waited for. Its state may have
+// forgotten where they were.
+func keepPending(list []*skepv1.RecoveryPlace, earlier *skepv1.Recovery) []*skepv1.RecoveryPlace {
+	for _, p := range earlier.GetPlaces() {
+		isSame := func(o *skepv1.RecoveryPlace) bool {
+			return o.GetName() == p.GetName() && (o.GetNodeId() == "" || o.GetNodeId() == p.GetNodeId())
+		}
+		switch i := slices.IndexFunc(list, isSame); {
+		case !recoveries.IsPending(p):
+		case i >= 0:
+			list[i].NodeId, list[i].Hostname = p.GetNodeId(), p.GetHostname()
+		default:
+			list = append(list, &skepv1.RecoveryPlace{
+				Name: p.GetName(), NodeId: p.GetNodeId(), Hostname: p.GetHostname(), Slots: p.GetSlots(), ReadOnly: p.GetReadOnly(),
+			})
+		}
+	}
+	return list
 }
 
 // rank orders the uses of places: those with a known node first, and of each the writers before the readers and the jobs.

@@ -33,9 +33,11 @@ func IsComplete(r *skepv1.Recovery) bool {
 }
 
 // AwaitsRestores reports whether a recovery, which may be nil, has yet to restore something that the target has.
-func AwaitsRestores(r *skepv1.Recovery) bool {
-	return slices.ContainsFunc(r.GetPlaces(), func(p *skepv1.RecoveryPlace) bool { return recoveries.IsPending(p) && HasFiles(p) }) ||
-		slices.ContainsFunc(r.GetImages(), recoveries.IsDue)
+func AwaitsRestores(s *store.Snapshot, r *skepv1.Recovery) bool {
+	isAwaited := func(p *skepv1.RecoveryPlace) bool {
+		return recoveries.IsPending(p) && HasFiles(p) && len(liveSlots(s, []*skepv1.RecoveryPlace{p})) > 0
+	}
+	return slices.ContainsFunc(r.GetPlaces(), isAwaited) || slices.ContainsFunc(r.GetImages(), recoveries.IsDue)
 }
 
 // Settle records the restores that have failed and the places that nodes still have. It gives a node to each service that is
@@ -116,11 +118,27 @@ func rehome(tx *store.Tx, random io.Reader, r *skepv1.Recovery, service *api.Ser
 	return nil
 }
 
+// lostHost returns the name of a node that the recovery has removed, or that a user has removed before it returned with its data.
+func lostHost(s *store.Snapshot, r *skepv1.Recovery, nodeID string) (hostname string, isLost bool) {
+	if i := slices.IndexFunc(r.GetLostNodes(), func(n *skepv1.LostNode) bool { return n.GetId() == nodeID }); i >= 0 {
+		return r.GetLostNodes()[i].GetHostname(), true
+	}
+	for _, p := range r.GetPlaces() {
+		if nodeID != "" && p.GetNodeId() == nodeID && s.Node(nodeID) == nil {
+			if p.GetOutcome() == skepv1.RecoveryPlace_KEPT {
+				return "", false
+			}
+			hostname, isLost = p.GetHostname(), true
+		}
+	}
+	return hostname, isLost
+}
+
 // successor returns the node that replaces a lost one for a service: that which has its data, or else that of its stack. It is
 // nil if the node is not lost, or the stack's data has no node yet.
 func successor(s *store.Snapshot, r *skepv1.Recovery, service *api.Service, nodeID, self string) *api.Node {
-	i := slices.IndexFunc(r.GetLostNodes(), func(n *skepv1.LostNode) bool { return n.GetId() == nodeID })
-	if i < 0 {
+	hostname, isLost := lostHost(s, r, nodeID)
+	if !isLost {
 		return nil
 	}
 	var ofStack *api.Node
@@ -137,7 +155,7 @@ func successor(s *store.Snapshot, r *skepv1.Recovery, service *api.Service, node
 	if ofStack != nil || isUndecided {
 		return ofStack
 	}
-	return cmp.Or(readyNodeNamed(s, r.GetLostNodes()[i].GetHostname()), s.Node(self))
+	return cmp.Or(readyNodeNamed(s, hostname), s.Node(self))
 }
 
 // Skip gives up the restore of a volume or a directory, or of those places of a service that have no backup of their files.

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/restores"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
 // Steps returns what a user has to check after a state was recovered with the backups of a record.
@@ -26,6 +27,13 @@ func Steps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 	for _, p := range r.GetPlaces() {
 		if p.GetBackup() == nil || p.GetReadOnly() {
 			continue
+		}
+		for _, slot := range p.GetSlots() {
+			dump := backups.Status(s, slot).GetGood()
+			if HasFiles(p) && dump.GetDump() && dump.GetStartedAt().AsTime().Sub(p.GetBackup().GetTime().AsTime()) > time.Hour {
+				add("%s has a dump from %s, which is newer than its restored files: `skep volume dump %[1]s --at %[2]s` prints it",
+					volumes.SlotName(slot), dump.GetEndedAt().AsTime().Add(time.Second).Format(time.RFC3339))
+			}
 		}
 		since := restores.Since(s, &skepv1.VolumeTransfer{Slots: p.GetSlots(), Backup: p.GetBackup()})
 		for _, job := range since.GetJobs() {

@@ -150,11 +150,21 @@ var errDamaged = errors.New("is damaged")
 
 func (t *Target) read(ctx context.Context, repo *restic.Repository, s restic.Snapshot) (*Saved, error) {
 	var sealed bytes.Buffer
-	if err := repo.Dump(ctx, s.ID, "/"+backups.SwarmFile, &sealed); err != nil {
-		return nil, model.Errorf(model.Precondition, "read the state in snapshot %.8s: %v", s.ID, err)
+	err := repo.Dump(ctx, s.ID, "/"+backups.SwarmFile, &sealed)
+	if err != nil { // it counts as damaged only if it fails again while the target can be read
+		if _, err := repo.Snapshots(ctx); err != nil {
+			return nil, model.Errorf(model.Precondition, "read the state in snapshot %.8s: %v", s.ID, err)
+		}
+		sealed.Reset()
+		err = repo.Dump(ctx, s.ID, "/"+backups.SwarmFile, &sealed)
 	}
-	var data []byte
-	plain, err := age.Decrypt(&sealed, t.identity)
+	var (
+		data  []byte
+		plain io.Reader
+	)
+	if err == nil {
+		plain, err = age.Decrypt(&sealed, t.identity)
+	}
 	if err == nil {
 		data, err = io.ReadAll(plain)
 	}
