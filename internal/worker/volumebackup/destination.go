@@ -161,7 +161,8 @@ func (d *destination) describe(ctx context.Context, dataRoot string, deadline ti
 		return nil, fmt.Errorf("examine %s: %w", f.Name(), err)
 	}
 	state := &skepv1.DirectoryState{
-		FreeBytes: disk.Bavail * uint64(disk.Bsize), WithVolumes: unix.Stat(dataRoot, &root) == nil && root.Dev == here.Dev, Mounts: d.mounts,
+		FreeBytes: disk.Bavail * uint64(disk.Bsize), Mounts: d.mounts,
+		WithVolumes: unix.Stat(filepath.Join(dataRoot, "volumes"), &root) == nil && root.Dev == here.Dev,
 	}
 	for _, m := range points {
 		if len(m.Mountpoint) >= len(state.GetFileSystem()) {

@@ -85,7 +85,7 @@ func (a *Adoption) planBind(p *project, s compose.Service, have container.MountP
 	case path.Clean(have.Source) != path.Clean(want.Source):
 		a.differs(p, s, "source of the mount at "+have.Destination)
 	case have.RW && hostpath.MayHoldData(have.Source):
-		a.add(keep, "path", have.Source, "it stays a bind mount: both engines use these same files, and Skep does not move or back them up")
+		a.add(keep, "path", have.Source, "it stays a bind mount: both engines use these same files, and only a target with --all backs them up")
 	}
 }
 
