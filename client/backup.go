@@ -38,7 +38,8 @@ func (c *Client) RequestSwarmBackup(ctx context.Context) (*skepv1.ListBackupTarg
 	return call[skepv1.ListBackupTargetsResponse](ctx, c, post("/backup/targets", nil, new(skepv1.RequestSwarmBackupRequest)))
 }
 
-// RequestAllBackups asks for a backup of every volume and directory that is covered. ListBackupStatus later has the results.
+// RequestAllBackups asks for a backup of every volume and directory that is covered. ListBackupStatus later has the
+// results.
 func (c *Client) RequestAllBackups(ctx context.Context) (*skepv1.RequestAllBackupsResponse, error) {
 	return call[skepv1.RequestAllBackupsResponse](ctx, c, post("/backup/all", nil, new(skepv1.RequestAllBackupsRequest)))
 }
@@ -86,8 +87,8 @@ func (c *Client) Restore(ctx context.Context, backup io.Reader, o RestoreOptions
 	return call[Restored](ctx, c, post("/restore", query, backup))
 }
 
-// Recover reads a backup target and, unless that is a dry run, makes the daemon the only manager of the swarm that it has. Call
-// ContinueRecovery then.
+// Recover reads a backup target and, unless that is a dry run, makes the daemon the only manager of the swarm that it
+// has. Call ContinueRecovery then.
 func (c *Client) Recover(ctx context.Context, req *skepv1.RecoverRequest) (*skepv1.RecoveryPlan, error) {
 	return call[skepv1.RecoveryPlan](ctx, c, post("/recovery", nil, req))
 }

@@ -73,7 +73,7 @@ func composePrograms(t *testing.T) map[string]string {
 	return map[string]string{"compose-5": "docker-compose", "compose-1.29": old}
 }
 
-// TestAdoptRealisticHost checks that neither the import, nor the commands that it prints, nor the way back change what runs.
+// TestAdoptRealisticHost checks that neither the import, nor the commands that it prints, nor the rollback change what runs.
 // With SKEP_RECORD=1, it stores Docker's inspections for the unit tests.
 func TestAdoptRealisticHost(t *testing.T) {
 	for version, compose := range composePrograms(t) {

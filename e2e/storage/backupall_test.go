@@ -51,8 +51,10 @@ volumes: {db: }
 
 	restored, password := t.TempDir(), strings.TrimSpace(s.must(t, "volume key shop_app --all --key "+s.key, ""))
 	restic := func(args ...string) string {
-		return harness.Run(t, "env", append([]string{"RESTIC_PASSWORD=" + password, "restic", "--no-cache", "--no-lock", "-r",
-			s.location + "/all/shop_app.1"}, args...)...)
+		return harness.Run(t, "env", append([]string{
+			"RESTIC_PASSWORD=" + password, "restic", "--no-cache", "--no-lock", "-r",
+			s.location + "/all/shop_app.1",
+		}, args...)...)
 	}
 	restic("restore", "latest", "--tag", "skep", "--target", restored)
 	stored := func(place string) string { return filepath.Join(restored, backups.EntryOf(place), "_data") }

@@ -109,6 +109,9 @@ volumes: {db: }
 	if got := harness.Run(t, "find", s.mountpoint(t, "m1", "shop_some"), "-mindepth", "1", "-printf", "%P "); got != "a a/b a/b/file " {
 		t.Errorf("--path has restored %q", got)
 	}
+	local := t.TempDir()
+	s.must(t, "cp shop_some:/a/b "+local, "")
+	wantFile(t, local+"/b/file", "one\n")
 	s.refused(t, "volume restore "+photos+" --path photos/a --as shop_none", "has no \"photos/a\"")
 	s.must(t, "volume restore "+conf+" --as shop_conf", "done")
 	wantFile(t, s.mountpoint(t, "m1", "shop_conf")+"/app.conf", "setting\n")

@@ -41,12 +41,12 @@ func (s *membership) Recover(ctx context.Context, req *skepv1.RecoverRequest, is
 		return plan, s.renewCredentials(ctx, req, target, plan)
 	}
 	leaves, refusal := s.mayRecover(isUser)
-	if refusal != "" && !req.GetDryRun() {
-		return nil, model.Errorf(model.Precondition, "%s", refusal)
-	}
-	saved, err := target.NewestState(ctx)
+	saved, err := target.NewestState(ctx) // first, so that a wrong key or location is not answered with the advice to leave a swarm
 	if err != nil {
 		return nil, err
+	}
+	if refusal != "" && !req.GetDryRun() {
+		return nil, model.Errorf(model.Precondition, "%s", refusal)
 	}
 	if err := s.prepareState(saved.Info, saved.State); err != nil {
 		return nil, err
@@ -80,11 +80,14 @@ func begunRecovery(s *store.Snapshot, req *skepv1.RecoverRequest) *skepv1.Recove
 }
 
 // renewCredentials gives the target of a begun recovery the credentials of a request, if they are others and open it.
-func (s *membership) renewCredentials(ctx context.Context, req *skepv1.RecoverRequest, given *recovery.Target, plan *skepv1.RecoveryPlan) error {
+func (s *membership) renewCredentials(
+	ctx context.Context, req *skepv1.RecoverRequest, given *recovery.Target, plan *skepv1.RecoveryPlan,
+) error {
 	state := s.State()
 	target, err := backups.Target(state, plan.GetRecovery().GetTarget())
 	stored := state.Secret(state.IDByName(model.Secrets, target.GetSecret())).GetSpec().GetData()
-	if err != nil || req.GetDryRun() || req.GetCredentials() == "" || backups.SameCredentials(req.GetLocation(), req.GetCredentials(), string(stored)) {
+	isNew := req.GetCredentials() != "" && !backups.SameCredentials(req.GetLocation(), req.GetCredentials(), string(stored))
+	if err != nil || req.GetDryRun() || !isNew {
 		return err
 	}
 	req.Swarm = plan.GetSwarmId()

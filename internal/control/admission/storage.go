@@ -69,7 +69,8 @@ func backupFault(s *store.Snapshot, service *api.Service) string {
 	labels, hasAll := backups.Labels(spec.GetAnnotations().GetLabels()), backups.AllTarget(s) != nil
 	switch {
 	case labels[volumespec.BackupLabel] == volumespec.BackupOff && !s.Allows(feature.LevelRecovery):
-		return "label " + volumespec.BackupLabel + "=off needs Skep " + feature.SinceVersion(feature.LevelRecovery) + " on every manager: upgrade them"
+		return "label " + volumespec.BackupLabel + "=off needs Skep " + feature.SinceVersion(feature.LevelRecovery) +
+			" on every manager: upgrade them"
 	case labels[volumespec.BackupLabel] == volumespec.BackupOff, !backups.Labeled(service) && !backups.HasSettings(labels):
 		return ""
 	case hasAll:

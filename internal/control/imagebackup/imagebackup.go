@@ -1,9 +1,9 @@
-// Package imagebackup stores images in a restic repository, and reads them back as archives. It keeps no state between calls,
-// and needs no disk space.
+// Package imagebackup stores images in a restic repository, and reads them back as archives. It keeps no state between
+// calls, and needs no disk space.
 //
-// Each large layer is a snapshot of its own, which all images with that layer share. An image is a snapshot of an OCI layout
-// with its other blobs. That is stored last, and its tags name the snapshots of its layers, so a layer that no image names may be
-// incomplete, and is never used.
+// Each large layer is a snapshot of its own, which all images with that layer share. An image is a snapshot of an OCI
+// layout with its other blobs. That is stored last, and its tags name the snapshots of its layers, so a layer that no
+// image names may be incomplete, and is never used.
 package imagebackup
 
 import (
@@ -28,7 +28,8 @@ import (
 const (
 	// ImageTag has the digest of an image. In the snapshots of the swarm's state, it has NAME@DIGEST.
 	ImageTag = "image"
-	// layerTag has DIGEST/SIZE/SNAPSHOT for each layer of an image that is a snapshot of its own, and blobTag the digest of that.
+	// layerTag has DIGEST/SIZE/SNAPSHOT for each layer of an image that is a snapshot of its own, and blobTag the digest of
+	// that.
 	layerTag = "layer"
 	blobTag  = "blob"
 	bytesTag = "bytes"
@@ -62,8 +63,8 @@ func layersOf(image restic.Snapshot) (list []layer) {
 	return list
 }
 
-// Find returns the newest snapshot of an image that a swarm has stored, and whose layers are all there, and the image's size.
-// The ID is "" if there is none.
+// Find returns the newest snapshot of an image that a swarm has stored, and whose layers are all there, and the image's
+// size. The ID is "" if there is none.
 func Find(all []restic.Snapshot, swarmID, imageDigest string) (_ restic.Snapshot, size uint64) {
 	for _, s := range slices.Backward(all) {
 		isMissing := func(l layer) bool { return !slices.ContainsFunc(all, l.is) }

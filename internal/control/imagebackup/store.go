@@ -24,7 +24,8 @@ import (
 const (
 	// smallLayer is the size up to which a layer is stored with the metadata. Each run of restic takes half a second.
 	smallLayer = 128 << 10
-	// maxLayout bounds the blobs of an image that are held in memory, and maxBlobs the number of all. A node may send anything.
+	// maxLayout bounds the blobs of an image that are held in memory, and maxBlobs the number of all. A node may send
+	// anything.
 	maxLayout = 64 << 20
 	maxBlobs  = 1000
 )

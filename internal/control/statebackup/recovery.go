@@ -16,8 +16,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// UseTarget makes a state use the location and the credentials from which it was read, because the target may be a copy or have
-// new ones. It returns the name of that target, and what it has changed.
+// UseTarget makes a state use the location and the credentials from which it was read, because the target may be a copy
+// or have new ones. It returns the name of that target, and what it has changed.
 func UseTarget(state *api.Snapshot, index uint64, req *skepv1.RecoverRequest, random io.Reader, now time.Time) (string, []string, error) {
 	s := store.Decode(state.GetStore(), index)
 	var target *skepv1.BackupTarget

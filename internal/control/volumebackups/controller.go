@@ -78,8 +78,8 @@ type job struct {
 	cancel context.CancelFunc
 }
 
-// obsolete reports whether a user has canceled the job, changed the command that it may hang in, or ended its backups. now is
-// what the inventory has in place of its slot, or the zero value.
+// obsolete reports whether a user has canceled the job, changed the command that it may hang in, or ended its backups.
+// now is what the inventory has in place of its slot, or the zero value.
 func (j job) obsolete(now backups.Slot) bool {
 	label := map[bool]string{false: volumespec.BackupDumpLabel, true: volumespec.BackupTestLabel}[j.queue.Tests]
 	return now.Record == nil || attempts(now.Status) != attempts(j.slot.Status) || now.Labels[label] != j.slot.Labels[label]

@@ -38,7 +38,8 @@ type ImageLoader interface {
 	PinImage(ctx context.Context, ref string) error
 }
 
-// storeImages stores the images of a state. It returns those that the target has, as NAME@DIGEST, and why it lacks the others.
+// storeImages stores the images of a state. It returns those that the target has, as NAME@DIGEST, and why it lacks the
+// others.
 func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot) (refs, missing []string) {
 	images, missing := c.ownImages(ctx, target, s)
 	if len(images) == 0 {
@@ -67,7 +68,9 @@ func (c *Controller) storeImages(ctx context.Context, target *skepv1.BackupTarge
 }
 
 // ownImages returns the images of a state that no registry has, each with its digest, and why that is unknown for others.
-func (c *Controller) ownImages(ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot) (list []backups.Image, unknown []string) {
+func (c *Controller) ownImages(
+	ctx context.Context, target *skepv1.BackupTarget, s *store.Snapshot,
+) (list []backups.Image, unknown []string) {
 	earlier := sync.OnceValue(func() []string { return c.lastImages(ctx, target, s.Cluster().GetId()) })
 	for _, i := range backups.Images(s) {
 		if i.Digest == "" {
@@ -88,8 +91,8 @@ func (c *Controller) ownImages(ctx context.Context, target *skepv1.BackupTarget,
 	return list, unknown
 }
 
-// findOrigin sets the digest of an image that was built or loaded on a node. It reports whether a node has settled where the
-// image is from. If no task has used it, any node may have it.
+// findOrigin sets the digest of an image that was built or loaded on a node. It reports whether a node has settled
+// where the image is from. If no task has used it, any node may have it.
 func (c *Controller) findOrigin(ctx context.Context, s *store.Snapshot, i *backups.Image) (isKnown bool, failure error) {
 	asked, isUsed := i.NodeIDs, len(i.NodeIDs) > 0
 	for _, n := range c.preferredNodes(s, "") {

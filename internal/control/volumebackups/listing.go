@@ -46,8 +46,8 @@ type listing struct {
 	lost bool
 }
 
-// list reads the repositories that may have what a user means; there is at least one. named is a worker that may do that if no
-// manager can, or "". It normalizes the name in the selector.
+// list reads the repositories that may have what a user means; there is at least one. named is a worker that may do
+// that if no manager can, or "". It normalizes the name in the selector.
 func (c *Controller) list(ctx context.Context, selector *skepv1.BackupSelector, named string) (list []*listing, _ error) {
 	s, err := c.cfg.Mover.Read(ctx)
 	if err != nil {

@@ -19,11 +19,12 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// This file continues the recovery of a swarm from a target. A user's command drives it, so that nothing is restored while
-// nobody is watching.
+// This file continues the recovery of a swarm from a target. A user's command drives it, so that nothing is restored
+// unattended.
 
 const (
-	// maxRestores bounds the restores of a recovery that are in progress, and maxListings the repositories that are read at once.
+	// maxRestores bounds the restores of a recovery that are in progress, and maxListings the repositories that are read at
+	// once.
 	maxRestores = 4
 	maxListings = 4
 )
@@ -31,8 +32,8 @@ const (
 // Lister returns the backups in a repository, oldest first; none if it does not exist.
 type Lister func(context.Context, *skepv1.BackupRepository) ([]*skepv1.VolumeBackup, error)
 
-// FindBackups reads the targets of a state, and chooses the backups of some places of a record. It returns when the swarm has last
-// stored one.
+// FindBackups reads the targets of a state, and chooses the backups of some places of a record. It returns when the
+// swarm has last stored one.
 func FindBackups(
 	ctx context.Context, s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace, list Lister, clock time.Time,
 ) (last time.Time, _ error) {
@@ -150,10 +151,10 @@ func (c *Controller) recoverImage(ctx context.Context, target string, image *ske
 				i.Error = backups.Shorten(failure.Error())
 			}
 		}
-		if failure != nil {
-			return nil
+		if failure == nil {
+			return imagecopies.Keep(tx, c.cfg.Random, image.GetDigest(), image.GetName(), c.cfg.NodeID)
 		}
-		return imagecopies.Keep(tx, c.cfg.Random, image.GetDigest(), image.GetName(), c.cfg.NodeID)
+		return nil //nolint:nilerr // the record has the failure
 	})
 }
 

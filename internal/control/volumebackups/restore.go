@@ -233,8 +233,8 @@ func (r *restoration) isExcluded(name string) bool {
 	return len(uses) > 0 && !slices.ContainsFunc(uses, func(p *skepv1.Place) bool { return p.GetCoverage() != skepv1.Place_EXCLUDED })
 }
 
-// search returns the backup of a place of some slots that the selected one lacks, or nil. It is the newest, or the nearest in
-// time to a backup that the user has named.
+// search returns the backup of a place of some slots that the selected one lacks, or nil. It is the newest, or the
+// nearest in time to a backup that the user has named.
 func (r *restoration) search(ctx context.Context, slots []*skepv1.Slot, place string) (*skepv1.BackupLocator, error) {
 	var series []backups.Series
 	for _, status := range restores.Holding(r.state, r.GetSlot(), []string{place}) {

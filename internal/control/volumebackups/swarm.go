@@ -176,8 +176,8 @@ func (c *Controller) withRepository(
 	return f(repo)
 }
 
-// addSwarm stores a sealed backup of the swarm. It returns the earlier snapshots that stay, and the IDs of the expired ones of its
-// kind.
+// addSwarm stores a sealed backup of the swarm. It returns the earlier snapshots that stay, and the IDs of the expired
+// ones of its kind.
 func (c *Controller) addSwarm(
 	ctx context.Context, repo *restic.Repository, sealed *bytes.Buffer, tags []string, kind backups.StateBackup, result *skepv1.BackupResult,
 ) (kept []restic.Snapshot, expired []string, _ error) {

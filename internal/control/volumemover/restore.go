@@ -75,7 +75,8 @@ func (m *Mover) checkRestore(ctx context.Context, s *store.Snapshot, t *skepv1.V
 	}
 	for _, dir := range transfers.Paths(t) {
 		if own := grants.DaemonPath(s.Node(t.GetToNodeId()).GetDescription(), dir); own != "" {
-			return model.Errorf(model.Denied, "%s overlaps %s, which the daemon of node %s uses: restore it into a volume with --as", dir, own, t.GetTo())
+			return model.Errorf(model.Denied, "%s overlaps %s, which the daemon of node %s uses: restore it into a volume with --as",
+				dir, own, t.GetTo())
 		}
 	}
 	target, err := m.describeNodes(ctx, t, true)

@@ -141,7 +141,8 @@ func (m *Mover) checkNodes(ctx context.Context, t *skepv1.VolumeTransfer, first 
 	return checkRoom(t, target)
 }
 
-// describeNodes checks the volumes on both nodes of a transfer, and describes those on the target. first is as for checkNodes.
+// describeNodes checks the volumes on both nodes of a transfer, and describes those on the target. first is as for
+// checkNodes.
 func (m *Mover) describeNodes(ctx context.Context, t *skepv1.VolumeTransfer, first bool) (*skepv1.VolumeReply, error) {
 	old := new(skepv1.VolumeReply)
 	if len(t.GetVolumes()) == 0 {

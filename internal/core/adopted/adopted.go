@@ -11,8 +11,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// Lost reports whether a service is kept on a node that has been removed, so that a restore may choose another. A node that
-// is only down may return with newer files. The scheduler never ignores the constraint: no other node is known to have them.
+// Lost reports whether a service is kept on a node that has been removed, so that a restore may choose another. A node
+// that is only down may return with newer files. The scheduler never ignores the constraint: no other node is known to
+// have them.
 func Lost(s *store.Snapshot, spec *api.ServiceSpec) bool {
 	id := adoptedspec.Node(spec)
 	return id != "" && s.Whole().Node(id) == nil

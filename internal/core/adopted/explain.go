@@ -83,7 +83,8 @@ func nameOf(s *store.Snapshot, n *api.Node) string {
 	return model.NodeName(n)
 }
 
-// files returns the paths of some services that a user must bring to another node. Sockets and system paths are there already.
+// files returns the paths of some services that a user must bring to another node. Sockets and system paths are there
+// already.
 func files(services ...*api.Service) string {
 	var list []string
 	for _, service := range services {
@@ -163,8 +164,8 @@ func moveSteps(s *store.Snapshot, service *api.Service, to *api.Node) []string {
 	return slices.Concat(stops, copies, pins, moves, starts)
 }
 
-// MustStop reports whether a service must have no task while it gets another node, because the next one could start without
-// the newest data.
+// MustStop reports whether a service must have no task while it gets another node, because the next one could start
+// without the newest data.
 func MustStop(spec *api.ServiceSpec) bool {
 	_, written := Paths(spec.GetTask())
 	return spec.GetReplicated() != nil && (len(written) > 0 || volumespec.HasNodeVolume(spec.GetTask()))

@@ -116,7 +116,8 @@ func (inv *Inventory) addGroups() {
 	inv.slots = append(inv.slots, slots...)
 }
 
-// repositoryOwner identifies the uses that may share a repository. Users can be limited to a stack, or to a service without one.
+// repositoryOwner identifies the uses that may share a repository. Users can be limited to a stack, or to a service
+// without one.
 type repositoryOwner struct{ nodeID, stack, service string }
 
 func (u *use) ownerKey() repositoryOwner {

@@ -38,7 +38,8 @@ func (g Gap) explain() (reason, remedy string) {
 // String describes the gap, and how to close it.
 func (g Gap) String() string {
 	reason, remedy := g.explain()
-	return fmt.Sprintf("volume %s of %s is not backed up, because %s: %s", strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), reason, remedy)
+	return fmt.Sprintf("volume %s of %s is not backed up, because %s: %s",
+		strings.Join(g.Sources, ", "), volumes.SlotName(g.Slot), reason, remedy)
 }
 
 // Gaps returns the gaps in the backups that the labels of a spec configure, by slot.
@@ -92,7 +93,8 @@ func lastStarted(tasks []*api.Task) map[uint64]*api.Task {
 	return last
 }
 
-// hasRun reports whether the container of a task has started. One that was shut down may have waited for its volumes until then.
+// hasRun reports whether the container of a task has started. One that was shut down may have waited for its volumes
+// until then.
 func hasRun(t *api.Task) bool {
 	state := t.GetStatus().GetState()
 	return state == api.TaskState_RUNNING || state == api.TaskState_COMPLETE ||
@@ -123,7 +125,10 @@ func (s Slot) Awaiting() []string {
 		return nil
 	}
 	return slices.DeleteFunc(s.Names(), func(name string) bool {
-		return Contains(good, name) || slices.ContainsFunc(s.Status.GetLast().GetPlaces(), func(r *skepv1.PlaceReport) bool { return r.GetName() == name })
+		isLeftOut := func(r *skepv1.PlaceReport) bool {
+			return r.GetName() == name && r.GetOmission() != skepv1.PlaceReport_NONE
+		}
+		return Contains(good, name) || slices.ContainsFunc(s.Status.GetLast().GetPlaces(), isLeftOut)
 	})
 }
 
@@ -132,7 +137,8 @@ func (s Slot) Awaiting() []string {
 func (s Slot) Unrecorded() []string {
 	c := selectionOf(s.Service.GetSpec(), nil)
 	return slices.DeleteFunc(localSources(s.Service.GetSpec().GetTask()), func(source string) bool {
-		return s.All || s.Config.Mode == Dump || c.excludes(source) || slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
+		return s.All || s.Config.Mode == Dump || c.excludes(source) ||
+			slices.ContainsFunc(Volumes(s), func(v *skepv1.LocalVolume) bool { return v.GetSource() == source })
 	})
 }
 

@@ -105,7 +105,8 @@ func sshCredentials(text string) (key string, hostKeys []string, _ error) {
 	return string(pem.EncodeToMemory(block)), hostKeys, nil
 }
 
-// CredentialsIn returns the credentials for a location that an environment has, as the text of a secret; "" if it has none.
+// CredentialsIn returns the credentials for a location that an environment has, as the text of a secret; "" if it has
+// none.
 func CredentialsIn(location string, getenv func(string) string) (text string) {
 	names := map[Backend][]string{
 		S3:   {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"},

@@ -56,8 +56,8 @@ func (inv *Inventory) above(at location) (list []*use) {
 	return list
 }
 
-// writerOf returns the use of a service that writes to the directory of a reader, or to the nearest one above it, and whose
-// backups have that; or nil.
+// writerOf returns the use of a service that writes to the directory of a reader, or to the nearest one above it, and
+// whose backups have that; or nil.
 func (inv *Inventory) writerOf(reader *use) *use {
 	if reader.GetKind() != skepv1.Place_DIRECTORY || !reader.mount.GetReadonly() {
 		return nil
@@ -121,8 +121,8 @@ func (inv *Inventory) isExcludedByAll(nested location, users []*use) bool {
 	})
 }
 
-// grantsAbove returns the granted directories to which the tasks of a use confine its mount. Any user of the stack may have made
-// links in them.
+// grantsAbove returns the granted directories to which the tasks of a use confine its mount. Any user of the stack may
+// have made links in them.
 func (inv *Inventory) grantsAbove(u *use) (list []string) {
 	for t := range inv.s.TasksByService(u.owner.GetId()) {
 		var dirs []string

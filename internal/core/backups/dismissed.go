@@ -10,7 +10,7 @@ import (
 )
 
 func dismissed() store.Setting[*skepv1.DismissedPlaces] {
-	return store.Setting[*skepv1.DismissedPlaces]{Kind: model.DismissedPlacesKind, Description: "the data without a backup that status ignores"}
+	return store.Setting[*skepv1.DismissedPlaces]{Kind: model.DismissedPlacesKind, Description: "the data that may lack a backup"}
 }
 
 func placeKey(p *skepv1.Place) string { return p.GetService() + ":" + p.GetPath() }

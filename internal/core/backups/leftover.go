@@ -18,8 +18,8 @@ import (
 // LeftoverAge is for how long the service of some backups must have been gone before status notes them.
 const LeftoverAge = 30 * 24 * time.Hour
 
-// IsForgotten reports whether the status of a series that is not continued is to be deleted. A target with --all keeps track of
-// its backups until a user deletes them.
+// IsForgotten reports whether the status of a series that is not continued is to be deleted. A target with --all keeps
+// track of its backups until a user deletes them.
 func IsForgotten(s *store.Snapshot, status *skepv1.BackupStatus) bool {
 	return !isTracked(s, status) && (status.GetAll() || transfers.Record(s, status.GetSlot()) == nil)
 }

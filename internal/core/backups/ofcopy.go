@@ -9,8 +9,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
 
-// StatusOf returns the status of the series that stores a place, which may be nil; nil if none does. It has no good backup if
-// the last one lacks the place, or is from before its slot left another copy.
+// StatusOf returns the status of the series that stores a place, which may be nil; nil if none does. It has no good
+// backup if the last one lacks the place, or is from before its slot left another copy.
 func StatusOf(p *skepv1.Place, lookup func(Series) *skepv1.BackupStatus) *skepv1.BackupStatus {
 	if p.GetSlot() == nil {
 		return nil
@@ -22,8 +22,8 @@ func StatusOf(p *skepv1.Place, lookup func(Series) *skepv1.BackupStatus) *skepv1
 	return status
 }
 
-// OfCopy returns the status of the backups that the labels of a copy's writers make or have made last; nil if there are none.
-// It is for copies without a place, as those of removed services, or of a leader without an inventory.
+// OfCopy returns the status of the backups that the labels of a copy's writers make or have made last; nil if there are
+// none. It is for copies without a place, as those of removed services, or of a leader without an inventory.
 func OfCopy(c *skepv1.ListedCopy, lookup func(volumes.Slot) (*skepv1.SlotVolumes, *skepv1.BackupStatus)) (best *skepv1.BackupStatus) {
 	for _, u := range c.GetConsumers() {
 		record, status := lookup(u)

@@ -68,7 +68,8 @@ func selectionOf(spec *api.ServiceSpec, all *skepv1.BackupTarget) selection {
 
 // HasOwn reports whether the labels of a service, which may be nil, configure backups of its own.
 func HasOwn(s *store.Snapshot, service *api.Service) bool {
-	return Labeled(service) || HasSettings(service.GetSpec().GetAnnotations().GetLabels()) && selectionOf(service.GetSpec(), AllTarget(s)).hasOwn
+	spec := service.GetSpec()
+	return Labeled(service) || HasSettings(spec.GetAnnotations().GetLabels()) && selectionOf(spec, AllTarget(s)).hasOwn
 }
 
 // HasSettings reports whether some labels say how to back up, and not only whether and what.
@@ -81,11 +82,13 @@ func HasSettings(labels map[string]string) bool {
 	return false
 }
 
-// excludes reports whether the label ExcludeLabel lists each mount of a volume. A dump needs its volumes only to find its node.
+// excludes reports whether the label ExcludeLabel lists each mount of a volume. A dump needs its volumes only to find
+// its node.
 func (c selection) excludes(source string) bool {
-	return c.labels[volumespec.BackupDumpLabel] == "" && !slices.ContainsFunc(c.spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
+	isKept := func(m *api.Mount) bool {
 		return m.GetSource() == source && !slices.Contains(c.exclude, path.Clean(m.GetTarget()))
-	})
+	}
+	return c.labels[volumespec.BackupDumpLabel] == "" && !slices.ContainsFunc(c.spec.GetTask().GetContainer().GetMounts(), isKept)
 }
 
 func (c selection) dumps() bool { return c.hasOwn && c.labels[volumespec.BackupDumpLabel] != "" }
@@ -180,6 +183,7 @@ func (c selection) obstacle(p *skepv1.Place, m *api.Mount) (reason, remedy strin
 func includeAdvice(p *skepv1.Place) string {
 	return "add " + p.GetPath() + " to the label " + IncludeLabel
 }
+
 func excludeAdvice(p *skepv1.Place) string {
 	return "add " + p.GetPath() + " to the label " + ExcludeLabel
 }

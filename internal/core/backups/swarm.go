@@ -49,8 +49,8 @@ func Inputs(s *store.Snapshot) string {
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// InputsOf returns the Inputs, which for a target with --all also identify what is deployed. Scaling and the runs of jobs do not
-// change them.
+// InputsOf returns the Inputs, which for a target with --all also identify what is deployed. Scaling and the runs of
+// jobs do not change them.
 func InputsOf(s *store.Snapshot, t *skepv1.BackupTarget) string {
 	if !t.GetAll() {
 		return Inputs(s)

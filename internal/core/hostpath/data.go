@@ -27,7 +27,8 @@ func Listable(p string) bool {
 	return Creatable(p) && MayHoldData(p) && p == path.Clean(p) && !strings.Contains(p, ",") && !strings.Contains(p, "{{")
 }
 
-// Restorable reports whether a restore may write to a path. The programs and the accounts of the host are out of its reach.
+// Restorable reports whether a restore may write to a path. The programs and the accounts of the host are out of its
+// reach.
 func Restorable(p string) bool {
 	exact := []string{"/usr", "/usr/local", "/usr/share", "/var/lib", "/root", "/etc/shadow", "/etc/gshadow", "/etc/sudoers", "/etc/fstab"}
 	trees := []string{

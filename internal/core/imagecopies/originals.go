@@ -1,11 +1,11 @@
 package imagecopies
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
-	"github.com/opencontainers/go-digest"
 
 	"github.com/skep-dev/skep/api"
 )
@@ -19,6 +19,8 @@ const (
 	// stackImageLabel has the image of a service as its compose file names it.
 	stackImageLabel = "com.docker.stack.image"
 )
+
+var validDigest = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128})$`)
 
 // Originals returns the references under which a registry may have the pinned image of an adopted service. The copy that
 // was taken from Docker has another digest, which no registry knows. Originals differ from image only in their digests,
@@ -35,7 +37,7 @@ func Originals(service *api.Annotations, image string) (refs []string) {
 	}
 	for d := range strings.SplitSeq(listed, ",") {
 		ref := name + "@" + d
-		if d != pinned && digest.Digest(d).Validate() == nil && !slices.Contains(refs, ref) && len(refs) < maxOriginals {
+		if d != pinned && validDigest.MatchString(d) && !slices.Contains(refs, ref) && len(refs) < maxOriginals {
 			refs = append(refs, ref)
 		}
 	}

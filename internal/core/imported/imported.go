@@ -1,5 +1,5 @@
-// Package imported declares the records of the Compose projects that `skep import --project` has made stacks. A record says
-// with which files, env files and profiles its project ran. The functions are pure.
+// Package imported declares the records of the Compose projects that `skep import --project` has made stacks. A record
+// says with which files, env files and profiles its project ran. The functions are pure.
 package imported
 
 import (

@@ -104,8 +104,8 @@ func (r *revisions) dirty(s *api.Service, t *api.Task, n *api.Node) bool {
 	return err != nil || !constraint.MatchAll(constraints, n)
 }
 
-// onlyPinnedElsewhere reports whether the placement of a task differs from that of an imported service at most in the node on
-// which that is kept. That is no reason to repeat finished work, such as seeding a database.
+// onlyPinnedElsewhere reports whether the placement of a task differs from that of an imported service at most in the
+// node on which that is kept. That is no reason to repeat finished work, such as seeding a database.
 func onlyPinnedElsewhere(spec *api.ServiceSpec, t *api.Task) bool {
 	return adoptedspec.Node(spec) != "" && !differs(spec.GetTask(), adoptedspec.Keep(spec, adoptedspec.OfTask(t)).GetTask()).placement
 }

@@ -1,6 +1,6 @@
-// Package recoveries reads and writes the record of a swarm that is recovered from a backup target, and decides which tasks
-// that holds. Package recoveryplan makes the record and decides the steps. This package has no state: its functions read a
-// snapshot or write to a transaction.
+// Package recoveries reads and writes the record of a swarm that is recovered from a backup target, and decides which
+// tasks that holds. Package recoveryplan makes the record and decides the steps. This package has no state: its
+// functions read a snapshot or write to a transaction.
 package recoveries
 
 import (

@@ -28,8 +28,8 @@ type Repository struct {
 	Err     error
 }
 
-// Repositories returns the repositories that may have one of some places, without their backups. restic cannot list them, and
-// the state may be older than a series, so these include both series of each slot.
+// Repositories returns the repositories that may have one of some places, without their backups. restic cannot list
+// them, and the state may be older than a series, so these include both series of each slot.
 func Repositories(s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace) (list []Repository) {
 	add := func(target string, series backups.Series) {
 		isListed := slices.ContainsFunc(list, func(o Repository) bool { return o.Target == target && o.Series.Path() == series.Path() })
@@ -82,8 +82,8 @@ func stackOf(s *store.Snapshot, slot volumes.Slot) string {
 	return stackname.FromLabel(volumes.Service(s, slot).GetSpec().GetAnnotations())
 }
 
-// Choose gives some places of a record the newest backup that has them, or else a dump of their service. It returns when the
-// swarm last stored a backup in one of the repositories.
+// Choose gives some places of a record the newest backup that has them, or else a dump of their service. It returns
+// when the swarm last stored a backup in one of the repositories.
 func Choose(s *store.Snapshot, r *skepv1.Recovery, places []*skepv1.RecoveryPlace, found []Repository, clock time.Time) (last time.Time) {
 	found = slices.Clone(found)
 	for i := range found {
@@ -114,8 +114,8 @@ type choice struct {
 	doubt error
 }
 
-// filesLead is by how much files may be older than a dump, and still be preferred. They are restored without a user, but their
-// backups may have ended long ago.
+// filesLead is by how much files may be older than a dump, and still be preferred. They are restored without a user,
+// but their backups may have ended long ago.
 const filesLead = 36 * time.Hour
 
 func (c choice) rank() time.Time {
@@ -125,7 +125,8 @@ func (c choice) rank() time.Time {
 	return c.backup.GetTime().AsTime()
 }
 
-// lacksRecorded describes a backup of a place that the state knows, that its target lacks, and that is newer than all choices.
+// lacksRecorded describes a backup of a place that the state knows, that its target lacks, and that is newer than all
+// choices.
 func lacksRecorded(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, choices []choice, clock time.Time) string {
 	for _, repo := range found {
 		status := repo.Series.Status(s)
@@ -172,8 +173,8 @@ func choose(s *store.Snapshot, p *skepv1.RecoveryPlace, found []Repository, cloc
 	}
 }
 
-// needsNoDecision reports whether services may start although a place has no backup: no task is known to have used it, it is
-// disposable, or it is a directory that they only read, and without which they fail.
+// needsNoDecision reports whether services may start although a place has no backup: no task is known to have used it,
+// it is disposable, or it is a directory that they only read, and without which they fail.
 func needsNoDecision(s *store.Snapshot, p *skepv1.RecoveryPlace) bool {
 	keepsData := func(slot *skepv1.Slot) bool {
 		return !volumespec.OptsOutOfStay(volumes.Service(s, slot).GetSpec().GetAnnotations())

@@ -127,8 +127,8 @@ func groups(s *store.Snapshot, r *skepv1.Recovery) (list [][]*skepv1.RecoveryPla
 	return list
 }
 
-// Node returns the node for a restore: that which has a place of its group, or else one that accepts the tasks of the whole
-// group. It prefers a node with the name of the lost one.
+// Node returns the node for a restore: that which has a place of its group, or else one that accepts the tasks of the
+// whole group. It prefers a node with the name of the lost one.
 func (n Restore) Node(s *store.Snapshot, r *skepv1.Recovery) (*api.Node, error) {
 	var avoid []string
 	for _, p := range r.GetPlaces() {

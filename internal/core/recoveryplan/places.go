@@ -1,6 +1,6 @@
-// Package recoveryplan decides how a lost swarm is recovered from a backup target: which places its state needs, which backup
-// each gets, what is restored next, and what a user is told. Package recoveries has the record. This package has no state: its
-// functions read a snapshot or write to a transaction.
+// Package recoveryplan decides how a lost swarm is recovered from a backup target: which places its state needs, which
+// backup each gets, what is restored next, and what a user is told. Package recoveries has the record. This package has
+// no state: its functions read a snapshot or write to a transaction.
 package recoveryplan
 
 import (
@@ -21,8 +21,8 @@ import (
 // maxUnknownSlots bounds the slots of a service whose backups are looked for although the state has no record of them.
 const maxUnknownSlots = 16
 
-// Places returns the volumes and directories of a state that still has its nodes, without backups. others are the places that
-// no backup can have.
+// Places returns the volumes and directories of a state that still has its nodes, without backups. others are the
+// places that no backup can have.
 func Places(s *store.Snapshot) (list []*skepv1.RecoveryPlace, others []*skepv1.Place) {
 	places := backups.Take(s).Places()
 	slices.SortStableFunc(places, func(a, b *skepv1.Place) int { return cmp.Compare(rank(s, a), rank(s, b)) })

@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/recoveries"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/transfers"
@@ -70,7 +71,9 @@ func obstaclesOf(s *store.Snapshot, r *skepv1.Recovery, refused map[string]error
 		}
 		for _, p := range group {
 			if err := refused[Key(p)]; model.KindOf(err) == model.Exists {
-				text = fmt.Sprintf("its restore cannot begin: %v. Then %s. To use a directory as it is, run `skep backup skip PATH`", err, repeat)
+				cause, _, _ := strings.Cut(err.Error(), ": add --replace") // which is a flag of another command
+				text = fmt.Sprintf("its restore cannot begin: %s. Move that data away and %s, or use it as it is with `skep backup skip PATH`",
+					cause, repeat)
 			} else if err != nil {
 				text = fmt.Sprintf("its restore cannot begin: %v. Then %s", err, repeat)
 			}
@@ -191,18 +194,18 @@ func free(s *store.Snapshot, r *skepv1.Recovery, service *api.Service) (skepv1.R
 func labelSteps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 	nodes := slices.Collect(s.Nodes())
 	for _, lost := range r.GetLostNodes() {
-		var flags string
+		var flags []string
 		for _, key := range slices.Sorted(maps.Keys(lost.GetLabels())) {
 			if !slices.ContainsFunc(nodes, func(n *api.Node) bool {
 				value, has := n.GetSpec().GetAnnotations().GetLabels()[key]
 				return has && value == lost.GetLabels()[key]
 			}) {
-				flags += " --label-add " + key + "=" + lost.GetLabels()[key]
+				flags = append(flags, "--label-add", key+"="+lost.GetLabels()[key])
 			}
 		}
-		if flags != "" {
+		if len(flags) > 0 {
 			steps = append(steps, fmt.Sprintf("node %s had labels that constraints may need: give them to its replacement with "+
-				"`skep nodes set %[1]s%s`, and %s", lost.GetHostname(), flags, repeat))
+				"`skep nodes set %[1]s %s`, and %s", lost.GetHostname(), printable.Command(flags...), repeat))
 		}
 	}
 	return steps

@@ -40,8 +40,8 @@ func AwaitsRestores(s *store.Snapshot, r *skepv1.Recovery) bool {
 	return slices.ContainsFunc(r.GetPlaces(), isAwaited) || slices.ContainsFunc(r.GetImages(), recoveries.IsDue)
 }
 
-// Settle records the restores that have failed and the places that nodes still have. It gives a node to each service that is
-// only tied to a lost one. self is the ID of the node for those that have no better one.
+// Settle records the restores that have failed and the places that nodes still have. It gives a node to each service
+// that is only tied to a lost one. self is the ID of the node for those that have no better one.
 func Settle(tx *store.Tx, random io.Reader, self string) error {
 	r := recoveries.Get(tx.Snapshot())
 	if r == nil {
@@ -88,7 +88,8 @@ func observe(s *store.Snapshot, p *skepv1.RecoveryPlace) {
 	}
 }
 
-// rehome replaces the lost node in the constraint of an imported service, and that of the slots that are pinned without volumes.
+// rehome replaces the lost node in the constraint of an imported service, and that of the slots that are pinned without
+// volumes.
 func rehome(tx *store.Tx, random io.Reader, r *skepv1.Recovery, service *api.Service, self string) error {
 	s, spec := tx.Snapshot(), service.GetSpec()
 	if len(recoveries.Awaited(s, r, spec, 0)) > 0 {
@@ -118,7 +119,8 @@ func rehome(tx *store.Tx, random io.Reader, r *skepv1.Recovery, service *api.Ser
 	return nil
 }
 
-// lostHost returns the name of a node that the recovery has removed, or that a user has removed before it returned with its data.
+// lostHost returns the name of a node that the recovery has removed, or that a user has removed before it returned with
+// its data.
 func lostHost(s *store.Snapshot, r *skepv1.Recovery, nodeID string) (hostname string, isLost bool) {
 	if i := slices.IndexFunc(r.GetLostNodes(), func(n *skepv1.LostNode) bool { return n.GetId() == nodeID }); i >= 0 {
 		return r.GetLostNodes()[i].GetHostname(), true
@@ -134,8 +136,8 @@ func lostHost(s *store.Snapshot, r *skepv1.Recovery, nodeID string) (hostname st
 	return hostname, isLost
 }
 
-// successor returns the node that replaces a lost one for a service: that which has its data, or else that of its stack. It is
-// nil if the node is not lost, or the stack's data has no node yet.
+// successor returns the node that replaces a lost one for a service: that which has its data, or else that of its
+// stack. It is nil if the node is not lost, or the stack's data has no node yet.
 func successor(s *store.Snapshot, r *skepv1.Recovery, service *api.Service, nodeID, self string) *api.Node {
 	hostname, isLost := lostHost(s, r, nodeID)
 	if !isLost {
@@ -158,8 +160,8 @@ func successor(s *store.Snapshot, r *skepv1.Recovery, service *api.Service, node
 	return cmp.Or(readyNodeNamed(s, hostname), s.Node(self))
 }
 
-// Skip gives up the restore of a volume or a directory, or of those places of a service that have no backup of their files.
-// It returns these places.
+// Skip gives up the restore of a volume or a directory, or of those places of a service that have no backup of their
+// files. It returns these places.
 func Skip(tx *store.Tx, random io.Reader, name string) (skipped []*skepv1.RecoveryPlace, _ error) {
 	s := tx.Snapshot()
 	r, service := recoveries.Get(s), serviceNamed(s, name)

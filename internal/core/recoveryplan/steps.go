@@ -24,6 +24,7 @@ func Steps(s *store.Snapshot, r *skepv1.Recovery) (steps []string) {
 		}
 	}
 	add("if the new servers have other addresses, point the DNS records of your sites at them")
+	add("compose files and env files are in no backup, unless a service mounts them: get them from your own copy before the next deployment")
 	for _, p := range r.GetPlaces() {
 		if p.GetBackup() == nil || p.GetReadOnly() {
 			continue

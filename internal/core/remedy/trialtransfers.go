@@ -95,8 +95,8 @@ func (t *trial) newTransfer(st *step) (*skepv1.VolumeTransfer, error) {
 	}
 }
 
-// addSharedVolumes adds what a restore after the loss of a node takes along: the volumes with backups of the slots that share
-// data with one.
+// addSharedVolumes adds what a restore after the loss of a node takes along: the volumes with backups of the slots that
+// share data with one.
 func (t *trial) addSharedVolumes(transfer *skepv1.VolumeTransfer, slot *skepv1.Slot) {
 	if transfers.Gather(t.state, proto.CloneOf(transfer)) == nil { // none would stay behind
 		return

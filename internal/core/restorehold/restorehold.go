@@ -21,7 +21,8 @@ func records() store.Collection[*skepv1.RestoreHold] {
 // Holds is a list of holds.
 type Holds []*skepv1.RestoreHold
 
-// List returns the holds, whatever the snapshot's scope. Those on a node that was removed have no effect, and are left out.
+// List returns the holds, whatever the snapshot's scope. Those on a node that was removed have no effect, and are left
+// out.
 func List(s *store.Snapshot) Holds {
 	return slices.DeleteFunc(records().List(s.Whole(), ""), func(h *skepv1.RestoreHold) bool {
 		return h.GetNodeId() != "" && s.Node(h.GetNodeId()) == nil

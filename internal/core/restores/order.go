@@ -119,7 +119,8 @@ func TargetDirs(s *store.Snapshot) (dirs []string) {
 	return dirs
 }
 
-// CheckNesting returns an error if a service has begun to mount a path below a directory of a transfer, whose files that would delete.
+// CheckNesting returns an error if a service has begun to mount a path below a directory of a transfer, whose files
+// that would delete.
 func CheckNesting(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	now := proto.CloneOf(t)
 	surround(s.Whole(), now, t.GetToNodeId())

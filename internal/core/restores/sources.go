@@ -136,8 +136,8 @@ func slotOfDirectory(s *store.Snapshot, inv *backups.Inventory, dir string) (*sk
 	}).GetSlot(), nil
 }
 
-// Holding returns the statuses whose last good backup has one of some places of a slot, and not those of the same names that
-// another node or another replica has.
+// Holding returns the statuses whose last good backup has one of some places of a slot, and not those of the same names
+// that another node or another replica has.
 func Holding(s *store.Snapshot, slot *skepv1.Slot, places []string) []*skepv1.BackupStatus {
 	list := slices.DeleteFunc(backups.List(s), func(status *skepv1.BackupStatus) bool {
 		return !slices.ContainsFunc(places, func(place string) bool { return backups.Contains(status.GetGood(), place) })

@@ -79,8 +79,8 @@ func checkDirectoriesIdle(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	return nil
 }
 
-// holdPlaces stops the tasks that mount what a transfer overwrites, and keeps new ones away. Once it writes, its hold takes
-// the place of those that earlier restores have left.
+// holdPlaces stops the tasks that mount what a transfer overwrites, and keeps new ones away. Once it writes, its hold
+// takes the place of those that earlier restores have left.
 func holdPlaces(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer) error {
 	h := &skepv1.RestoreHold{
 		Owner: Owner(t), Id: t.GetId(), Text: volumespec.TransferHold + Title(t), NodeId: t.GetToNodeId(), Places: Overwritten(t),

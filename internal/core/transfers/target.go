@@ -96,8 +96,8 @@ func explainPinned(s *store.Snapshot, t *skepv1.VolumeTransfer, standIns []*api.
 	return ""
 }
 
-// checkChoice refuses to choose among several nodes for an imported service whose node was removed. Only the user knows which
-// one has its files.
+// checkChoice refuses to choose among several nodes for an imported service whose node was removed. Only the user knows
+// which one has its files.
 func checkChoice(s *store.Snapshot, t *skepv1.VolumeTransfer) error {
 	candidates := slices.DeleteFunc(slices.Collect(s.Whole().Nodes()), func(n *api.Node) bool { return !model.TakesTasks(n) })
 	if t.GetToNodeId() != "" || len(candidates) < 2 {

@@ -52,7 +52,8 @@ func Unhold(tx *store.Tx, random io.Reader, slot Slot) error {
 	return rs.save(tx, random)
 }
 
-// AwaitedRestore returns why a hold of package restorehold or a recovery keeps a task from a node, or "". nodeID is "" for any node.
+// AwaitedRestore returns why a hold of package restorehold or a recovery keeps a task from a node, or "". nodeID is ""
+// for any node.
 func AwaitedRestore(s *store.Snapshot, t *api.Task, nodeID string) string {
 	if t.GetServiceId() == "" {
 		return ""

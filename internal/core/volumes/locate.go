@@ -16,8 +16,8 @@ import (
 
 // Location says where a task has its data. The zero value means that any node will do.
 type Location struct {
-	// Held is set while a transfer, a recovery or a backup keeps the task from starting, and Undecided while a user must choose a copy.
-	// Each says why.
+	// Held is set while a transfer, a recovery or a backup keeps the task from starting, and Undecided while a user must
+	// choose a copy. Each says why.
 	Held, Undecided string
 	// Question has the details of Undecided, and is nil without that.
 	Question *Question

@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
-// ContainerNames returns the names that Compose may give the first container of a service: the one in the files, or those that
-// its current and its first major version generate.
+// ContainerNames returns the names that Compose may give the first container of a service: the one in the files, or
+// those that its current and its first major version generate.
 func ContainerNames(project string, s compose.Service) []string {
 	if s.ContainerName != "" {
 		return []string{s.ContainerName}
@@ -20,8 +20,8 @@ func ContainerNames(project string, s compose.Service) []string {
 	return []string{project + "-" + s.Key + "-1", project + "_" + s.Key + "_1"}
 }
 
-// keepAliases gives an adopted service the name of its container. Only the import adds one to a network; a later deployment
-// keeps it there.
+// keepAliases gives an adopted service the name of its container. Only the import adds one to a network; a later
+// deployment keeps it there.
 func (p *Deployment) keepAliases(ctx context.Context, s compose.Service, ready *readyService) {
 	if p.o.Adopt == nil && p.imported == nil && ready.labelBefore(labels.Adopted) == "" {
 		return

@@ -17,7 +17,8 @@ import (
 
 // keepHost constrains an adopted service to the node in its label, while it needs that host. It must follow keepAdoption.
 //
-// A constraint on a removed node stays, or the service could start where its files are missing or outdated. It is never added.
+// A constraint on a removed node stays, or the service could start where its files are missing or outdated. It is never
+// added.
 func (p *Deployment) keepHost(ctx context.Context, key string, ready *readyService) error {
 	node := ready.spec.Labels[adoptedspec.Label]
 	if node == "" {

@@ -19,8 +19,8 @@ import (
 
 // This file compares the files, env files and profiles of a deployment with those that an imported stack remembers.
 
-// ImportedProject returns the record of an imported stack, or nil for any other. An older swarm has none, and a user who may
-// not read it cannot deploy either.
+// ImportedProject returns the record of an imported stack, or nil for any other. An older swarm has none, and a user
+// who may not read it cannot deploy either.
 func ImportedProject(ctx context.Context, api *skepclient.Client, stack string) (*skepv1.ImportedProject, error) {
 	record, err := api.GetImportedProject(ctx, stack)
 	if err != nil && !hasStatus(err, http.StatusForbidden) && !NotSupported(err) {

@@ -67,7 +67,8 @@ func pin(ctx context.Context, d *client.Client, service swarm.Service, to swarm.
 	return nil
 }
 
-// recordNode notes the node of a service in the record of its stack, if that has one, so that it returns there after a removal.
+// recordNode notes the node of a service in the record of its stack, if that has one, so that it returns there after a
+// removal.
 func recordNode(ctx context.Context, d *client.Client, spec swarm.ServiceSpec, nodeID string) error {
 	stack, skep := spec.Labels[stackname.Label], skepclient.New(d)
 	record, err := ImportedProject(ctx, skep, stack)

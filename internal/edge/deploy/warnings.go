@@ -46,8 +46,8 @@ func (p *Deployment) checkConsent() error {
 	return fmt.Errorf("stack %s: %w: if the warnings describe what you intend, deploy again with --accept", p.stack.Name, ErrNeedsConsent)
 }
 
-// consentQuestion returns what to ask the user, or "" if the warnings are only to be read. A script that changes a mount goes on,
-// unless its stack has the record of an import.
+// consentQuestion returns what to ask the user, or "" if the warnings are only to be read. A script that changes a
+// mount goes on, unless its stack has the record of an import.
 func (p *Deployment) consentQuestion() string {
 	has := func(code warning.Code) bool {
 		return slices.ContainsFunc(p.warned, func(w warning.Warning) bool { return w.Code == code })

@@ -36,7 +36,8 @@ func dropAdopted(old, spec *api.ServiceSpec) {
 	}
 }
 
-// formerOriginals returns the imagecopies.Originals of an image in the revisions of a service, which may have been removed.
+// formerOriginals returns the imagecopies.Originals of an image in the revisions of a service, which may have been
+// removed.
 func formerOriginals(s *store.Snapshot, name string, service *api.Service, image string) []string {
 	specs := []*api.ServiceSpec{service.GetPreviousSpec()}
 	for revision := range history.All(s) {

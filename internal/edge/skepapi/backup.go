@@ -37,8 +37,8 @@ type Backups interface {
 	// Restore makes this node, which must be in no swarm, the only manager of a swarm that
 	// is restored from a backup.
 	Restore(ctx context.Context, data []byte, req client.RestoreOptions) (client.Restored, error)
-	// Recover reads a target and, unless that is a dry run, makes this node the only manager of the swarm that it has. isUser is
-	// set if the caller's access ends with the node's current swarm.
+	// Recover reads a target and, unless that is a dry run, makes this node the only manager of the swarm that it has.
+	// isUser is set if the caller's access ends with the node's current swarm.
 	Recover(ctx context.Context, req *skepv1.RecoverRequest, isUser bool) (*skepv1.RecoveryPlan, error)
 }
 

@@ -372,7 +372,7 @@ func TestOverviewShowsNotes(t *testing.T) {
 	b := newBench(t, node("n1"), db, task("t1", db, 1, api.TaskState_RUNNING))
 	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
 	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (2)") || !strings.Contains(page, "<code>skep volume protect on</code>") ||
-		!strings.Contains(page, "volume data of service db is not backed up") {
+		!strings.Contains(page, "is not backed up, because no backup is set up") {
 		t.Errorf("with an unprotected volume:\n%s", page)
 	}
 }

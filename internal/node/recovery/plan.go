@@ -25,8 +25,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/restic"
 )
 
-// Plan finds the backups of all that a state needs. It makes the state use this target. The state must have its volume records,
-// and still its nodes.
+// Plan finds the backups of all that a state needs. It makes the state use this target. The state must have its volume
+// records, and still its nodes.
 func (t *Target) Plan(
 	ctx context.Context, saved *Saved, list volumebackups.Lister, random io.Reader, now time.Time,
 ) (*skepv1.RecoveryPlan, error) {

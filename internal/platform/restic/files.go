@@ -18,7 +18,8 @@ type File struct {
 	Size uint64 `json:"size"`
 }
 
-// Files visits those of some absolute paths that a snapshot has, and their entries. With recursive, it visits all below them.
+// Files visits those of some absolute paths that a snapshot has, and their entries. With recursive, it visits all below
+// them.
 func (r *Repository) Files(ctx context.Context, id string, recursive bool, paths []string, visit func(File)) error {
 	args := []string{"ls", "--no-lock", "--json"}
 	if recursive {

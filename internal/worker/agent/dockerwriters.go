@@ -33,8 +33,8 @@ func importedData(task *api.Task) []string {
 	return written
 }
 
-// faults returns what the last search has found for some running tasks, and begins the next one if it is due. One runs at a
-// time, in the background, because a network file system may not respond.
+// faults returns what the last search has found for some running tasks, and begins the next one if it is due. One runs
+// at a time, in the background, because a network file system may not respond.
 func (d *dockerWriters) faults(docker hostfs.Docker, tasks []*api.Task) (found []*skepv1.TaskFault) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -127,7 +127,8 @@ func (w *worker) testContainer(original *api.Task, command containeropt.Hook, di
 	return opts, err
 }
 
-// restoredDirectory returns where a backup in dir has a directory of the node; "" if it has none, or if a link leads there.
+// restoredDirectory returns where a backup in dir has a directory of the node; "" if it has none, or if a link leads
+// there.
 func restoredDirectory(dir, source string) string {
 	root, err := filepath.EvalSymlinks(dir)
 	data := filepath.Join(root, backups.EntryOf(filepath.Clean(source)), "_data")

@@ -28,8 +28,8 @@ func (d Docker) Writes(ctx context.Context, paths []string) []string {
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return len(writers[path]) == 0 })
 }
 
-// Writers returns, for each of some paths, the short IDs of the running containers of Docker Engine that have mounted its data
-// for writing, in whole or in part. It blocks while a file system does not respond.
+// Writers returns, for each of some paths, the short IDs of the running containers of Docker Engine that have mounted
+// its data for writing, in whole or in part. It blocks while a file system does not respond.
 //
 // It reads the bundles of the containers. A request to Docker's socket could hang, or make systemd start Docker.
 func (d Docker) Writers(paths []string) map[string][]string {

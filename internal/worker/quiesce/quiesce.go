@@ -42,8 +42,8 @@ type Dir struct {
 	Except []string
 }
 
-// isReachedBy reports whether a bind mount of a source gives access to what the caller reads. A mount of a system directory
-// such as / is for monitoring or administration, and does not count.
+// isReachedBy reports whether a bind mount of a source gives access to what the caller reads. A mount of a system
+// directory such as / is for monitoring or administration, and does not count.
 func (d Dir) isReachedBy(source string) bool {
 	return hostpath.MayHoldData(source) && !slices.ContainsFunc(d.Except, func(dir string) bool { return hostpath.Within(dir, source) }) &&
 		slices.ContainsFunc(d.Paths, func(path string) bool { return hostpath.Overlap(path, source) })

@@ -114,7 +114,8 @@ func openNearest(path string) (*os.File, error) {
 	return f, err
 }
 
-// DescribeDirectories returns the state of each directory of a transfer. isTask tells the containers of tasks by their labels.
+// DescribeDirectories returns the state of each directory of a transfer. isTask tells the containers of tasks by their
+// labels.
 func (c *Call) DescribeDirectories(
 	ctx context.Context, t *skepv1.VolumeTransfer, targets []string, isTask func(labels map[string]string) bool,
 ) (list []*skepv1.DirectoryState, _ error) {

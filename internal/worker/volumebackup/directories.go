@@ -58,8 +58,8 @@ func (c *Call) RestoreDirectories(ctx context.Context, t *skepv1.VolumeTransfer,
 	return nil
 }
 
-// checkUnchanged refuses to delete files that were not there when the restore was accepted, as after a reboot that has mounted
-// a disk.
+// checkUnchanged refuses to delete files that were not there when the restore was accepted, as after a reboot that has
+// mounted a disk.
 func (d *destination) checkUnchanged(ctx context.Context, t *skepv1.VolumeTransfer, dataRoot string) error {
 	if t.GetReplace() && d.GetState().GetOccupied() {
 		return nil
@@ -291,7 +291,7 @@ func (c *Call) FinishDirectories(t *skepv1.VolumeTransfer, targets []string) err
 // removeWork removes a working directory, if it exists, and keeps the modification time of its parent.
 func removeWork(work string) error {
 	if _, err := os.Lstat(work); err != nil {
-		return nil //nolint:nilerr // there is none
+		return nil // there is none
 	}
 	parent, err := makeRoot(filepath.Dir(work))
 	if err != nil {

@@ -82,7 +82,8 @@ func (b *backup) pause(ctx context.Context, limit time.Duration, read func(conte
 	paused, err := b.volumes().Pause(ctx, min(limit, cmp.Or(ordered, limit)), read)
 	if b.paused = max(b.paused, paused); errors.Is(err, quiesce.ErrLimit) && ordered > 0 {
 		return fmt.Errorf("the changed files were not stored within %s of pausing, so the service has resumed: set its label %s to pause, "+
-			"which allows longer, or to hooks or stop. If a dump has the data, list its path in %s", ordered, backups.ModeLabel, backups.ExcludeLabel)
+			"which allows longer, or to hooks or stop. If a dump has the data, list its path in %s",
+			ordered, backups.ModeLabel, backups.ExcludeLabel)
 	} else if errors.Is(err, quiesce.ErrLimit) {
 		return fmt.Errorf("the changed files were not stored within %s of pausing: check the target, or use the mode dump, hooks or stop", limit)
 	}

@@ -92,7 +92,8 @@ func (b *backup) whileStopped(ctx context.Context) error {
 		}
 		i := slices.IndexFunc(list, func(c *container.InspectResponse) bool { return c.State.Running })
 		if i < 0 {
-			return errors.Join(b.pause(ctx, holdLimit, func(ctx context.Context) error { return stopped.Undisturbed(ctx, b.pass) }), b.holder.Resume())
+			pass := func(ctx context.Context) error { return stopped.Undisturbed(ctx, b.pass) }
+			return errors.Join(b.pause(ctx, holdLimit, pass), b.holder.Resume())
 		}
 		c, limit := list[i], stopTimeout
 		if grace := c.Config.StopTimeout; grace != nil {

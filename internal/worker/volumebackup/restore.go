@@ -48,8 +48,8 @@ func notInBackup(t *skepv1.VolumeTransfer, place string) error {
 	return model.Errorf(model.NotFound, "backup %.8s does not contain %s", t.GetBackup().GetSnapshot(), place)
 }
 
-// MeasureBackup returns the sizes of what a transfer restores. If that takes too long, they are lower bounds, and the reply
-// has a warning.
+// MeasureBackup returns the sizes of what a transfer restores. If that takes too long, they are lower bounds, and the
+// reply has a warning.
 func (c *Call) MeasureBackup(ctx context.Context, t *skepv1.VolumeTransfer) (*skepv1.VolumeReply, error) {
 	reply, paths := &skepv1.VolumeReply{Sizes: map[string]uint64{}}, sources(t)
 	var roots []string

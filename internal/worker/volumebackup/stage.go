@@ -30,8 +30,8 @@ func (b *backup) read(f func() error) error {
 	return treecopy.Read(b.volumeDirs(), func() error { return b.staging(false, f) })
 }
 
-// staging stages the places and calls f. The calling thread must have a private mount namespace. isImage is set if an image of
-// changes covers the written directories: it consists of mounts, which must be staged with them.
+// staging stages the places and calls f. The calling thread must have a private mount namespace. isImage is set if an
+// image of changes covers the written directories: it consists of mounts, which must be staged with them.
 func (b *backup) staging(isImage bool, f func() error) error {
 	if len(b.directories) == 0 {
 		return f()
@@ -119,8 +119,8 @@ func (b *backup) changing() []string {
 	return dirs
 }
 
-// capturable returns the paths of the places that containers can write to, if an image of changes can stand for them. That is
-// made by path, so they must be directories that no task can replace, with nothing to leave out.
+// capturable returns the paths of the places that containers can write to, if an image of changes can stand for them.
+// That is made by path, so they must be directories that no task can replace, with nothing to leave out.
 func (b *backup) capturable() (dirs []string, ok bool) {
 	dirs = b.volumeDirs()
 	for _, p := range b.written() {

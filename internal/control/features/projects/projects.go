@@ -1,5 +1,5 @@
-// Package projects serves the records of compose projects: of their volumes, and of the files with which they were imported.
-// It keeps no state of its own; clients compare the records with their files.
+// Package projects serves the records of compose projects: of their volumes, and of the files with which they were
+// imported. It keeps no state of its own; clients compare the records with their files.
 package projects
 
 import (

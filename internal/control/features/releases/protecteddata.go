@@ -20,8 +20,8 @@ func (t *stackTrial) markProtected(old *api.ServiceSpec, list []warning.Warning)
 	return list
 }
 
-// hasProtectedData reports whether a writable mount of a service has data that the service must not start without. The swarm
-// does not know the content of a bind mount, so that counts if a label or an import ties the service to it.
+// hasProtectedData reports whether a writable mount of a service has data that the service must not start without. The
+// swarm does not know the content of a bind mount, so that counts if a label or an import ties the service to it.
 func (t *stackTrial) hasProtectedData(spec *api.ServiceSpec, m *api.Mount) bool {
 	a := spec.GetAnnotations()
 	isImported := a.GetLabels()[labels.Adopted] != "" && !volumespec.OptsOutOfStay(a)

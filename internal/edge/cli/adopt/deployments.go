@@ -86,8 +86,8 @@ func (a *Adoption) deployAll(ctx context.Context) (up time.Time, _ error) {
 // headStart bounds the wait for the tasks of a project before the next one is deployed. They may need that one after all.
 const headStart = 30 * time.Second
 
-// startProjects deploys the projects in their order. One that fails may only have started before another that it needs, so it
-// gets a second attempt once that runs.
+// startProjects deploys the projects in their order. One that fails may only have started before another that it needs,
+// so it gets a second attempt once that runs.
 func (a *Adoption) startProjects(ctx context.Context) error {
 	errs := make([]error, len(a.deployments))
 	for i, d := range a.deployments { // the failure of one must not keep the others down

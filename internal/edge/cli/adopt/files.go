@@ -20,8 +20,8 @@ import (
 	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
-// This file finds the files, env files and profiles of a project, and hands them on: to the stack, and to the commands that
-// the user is to run.
+// This file finds the files, env files and profiles of a project, and hands them on: to the stack, and to the commands
+// that the user is to run.
 
 // newest returns the container whose labels describe the project. One that does not run may have had other files.
 func (p *project) newest() *dockerContainer {
@@ -32,8 +32,8 @@ func (p *project) newest() *dockerContainer {
 	return slices.MaxFunc(all, func(a, b *dockerContainer) int { return timeOf(a.Created).Compare(timeOf(b.Created)) })
 }
 
-// load reads the project's files: those in the options, or else those with which its newest container was created. Compose does
-// not record the active profiles, so it enables those of the given services.
+// load reads the project's files: those in the options, or else those with which its newest container was created.
+// Compose does not record the active profiles, so it enables those of the given services.
 func (p *project) load(ctx context.Context, o compose.Options, services []string) error {
 	o.Name, o.Services = p.name, services
 	if len(o.Files) == 0 {
@@ -73,7 +73,8 @@ func (c *dockerContainer) inputFiles() (files, envFiles []string, _ error) {
 		}
 	}
 	if dir != "" && filepath.Clean(dir) != filepath.Dir(files[0]) {
-		return nil, nil, fmt.Errorf("it was started with --project-directory, but Skep resolves paths beside the first file: copy that to %s", dir)
+		return nil, nil, fmt.Errorf("it was started with --project-directory, but Skep resolves paths beside the first file: copy that to %s",
+			dir)
 	}
 	return files, envFiles, nil
 }

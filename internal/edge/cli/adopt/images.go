@@ -101,8 +101,8 @@ func (i *imageCopy) isRunBy(c *dockerContainer, running image.InspectResponse) b
 	return i.ID == running.ID
 }
 
-// imageOf returns the image that a container runs. A build that changes nothing gives the tag a new index, and Docker drops
-// the one that the container names. Compose keeps that container, because its manifest is in the new index too.
+// imageOf returns the image that a container runs. A build that changes nothing gives the tag a new index, and Docker
+// drops the one that the container names. Compose keeps that container, because its manifest is in the new index too.
 func (a *Adoption) imageOf(ctx context.Context, c *dockerContainer) (image.InspectResponse, error) {
 	found, err := a.docker.API.ImageInspect(ctx, c.Image)
 	if errdefs.IsNotFound(err) && manifestOf(c) != "" {

@@ -35,8 +35,8 @@ func (p *project) startOrder() [][]string {
 	return inGroups(slices.Sorted(maps.Keys(p.services)), func(key, other string) bool { return slices.Contains(after[key], other) })
 }
 
-// sortProjects puts a project after those that it names. A proxy names its upstreams in files, so it comes after all that do
-// not name it. Other projects keep their order.
+// sortProjects puts a project after those that it names. A proxy names its upstreams in files, so it comes after all
+// that do not name it. Other projects keep their order.
 func sortProjects(projects []*project) []*project {
 	return slices.Concat(inGroups(projects, func(p, other *project) bool {
 		return p.names(other) || p.isProxy() && !other.isProxy() && !other.names(p)

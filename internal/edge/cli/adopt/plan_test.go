@@ -201,7 +201,7 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestReturnStartsWhatRan: the way back started stopped services of profiles, and jobs that had just finished.
+// TestReturnStartsWhatRan: --back started stopped services of profiles, and jobs that had just finished.
 func TestReturnStartsWhatRan(t *testing.T) {
 	for _, hasSkep := range []bool{true, false} {
 		eachRecording(t, func(t *testing.T, h *host) {

@@ -98,7 +98,8 @@ func (a *Adoption) planFinished(p *project, s compose.Service) {
 	}
 }
 
-// planIdle plans a service of a profile that does not run. Its volumes move, so that it finds its data if it is deployed later.
+// planIdle plans a service of a profile that does not run. Its volumes move, so that it finds its data if it is
+// deployed later.
 func (a *Adoption) planIdle(ctx context.Context, p *project, key string) error {
 	a.add(takeover.Left, "service", key, "it has a profile and does not run, so it is not started")
 	for _, c := range p.services[key] {

@@ -11,8 +11,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/backups"
 )
 
-// NoteUncovered prints a line for each place that backups leave out, in whole or in part, although no user has excluded it.
-// Those that only lack a target share one.
+// NoteUncovered prints a line for each place that backups leave out, in whole or in part, although no user has excluded
+// it. Those that only lack a target share one.
 func (a *App) NoteUncovered(places []*skepv1.Place) {
 	var lines []string
 	for _, p := range places {

@@ -161,7 +161,8 @@ func printBackups(a *cmdutil.App, r *skepv1.ListVolumeBackupsResponse) error {
 		}
 		rows = append(rows, []string{
 			fmt.Sprintf("%.8s", b.GetSnapshot()), b.GetTime().AsTime().Local().Format(backupTime), b.GetMode(),
-			cmdutil.OrDash(strings.Join(slices.Concat(b.GetVolumes(), b.GetDirectories()), ", ")), cmdutil.ByteSize(int64(b.GetBytes())), tested, swarm,
+			cmdutil.OrDash(strings.Join(slices.Concat(b.GetVolumes(), b.GetDirectories()), ", ")),
+			cmdutil.ByteSize(int64(b.GetBytes())), tested, swarm,
 		}[:len(header)])
 	}
 	return a.Table(header, rows)

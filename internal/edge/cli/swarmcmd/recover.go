@@ -23,7 +23,8 @@ import (
 
 // This file has `skep backup restore --from`, and `skep backup skip`.
 
-// For how long nothing may change before a recovery is reported: if all runs or waits, if a task fails, and if one is starting.
+// For how long nothing may change before a recovery is reported: if all runs or waits, if a task fails, and if one is
+// starting.
 const (
 	settleTime   = 3 * time.Second
 	failingTime  = time.Minute
@@ -134,10 +135,10 @@ func awaitRecovery(ctx context.Context, a *cmdutil.App) (*skepv1.RecoveryReport,
 				}
 				seen[activity] = true
 			}
-			patience, states := patienceFor(report, seen)
+			timeout, states := timeoutFor(report, seen)
 			if states != stable || len(report.GetActivities()) > 0 {
 				stable, changed = states, time.Now()
-			} else if time.Since(changed) >= patience {
+			} else if time.Since(changed) >= timeout {
 				return report, nil
 			}
 		}
@@ -147,26 +148,26 @@ func awaitRecovery(ctx context.Context, a *cmdutil.App) (*skepv1.RecoveryReport,
 	}
 }
 
-// patienceFor returns for how long to wait for the tasks of a report, and a text that changes when they make progress. A service
-// that keeps failing makes none. seen remembers these.
-func patienceFor(report *skepv1.RecoveryReport, seen map[string]bool) (patience time.Duration, states string) {
-	patience = settleTime
+// timeoutFor returns for how long to wait for the tasks of a report, and a text that changes when they make progress. A
+// service that keeps failing makes none. seen remembers these.
+func timeoutFor(report *skepv1.RecoveryReport, seen map[string]bool) (timeout time.Duration, states string) {
+	timeout = settleTime
 	for _, service := range report.GetServices() {
 		state, name := service.GetState(), service.GetName()
 		switch state { //nolint:exhaustive // the others do not change by themselves
 		case skepv1.RecoveredService_FAILING:
-			patience, seen[name] = max(patience, failingTime), true
+			timeout, seen[name] = max(timeout, failingTime), true
 		case skepv1.RecoveredService_STARTING:
-			patience = max(patience, startingTime)
+			timeout = max(timeout, startingTime)
 		}
 		if !seen[name] {
 			states += name + state.String()
 		}
 	}
-	if patience == settleTime && !slices.ContainsFunc(report.GetServices(), isDown) {
+	if timeout == settleTime && !slices.ContainsFunc(report.GetServices(), isDown) {
 		states += "up" // so that a task which has failed before must stay up too
 	}
-	return patience, states
+	return timeout, states
 }
 
 func isDown(s *skepv1.RecoveredService) bool {

@@ -25,7 +25,8 @@ func TestCopyOfIncompleteArchive(t *testing.T) {
 			[]string{"mirror.test/db@" + sum, "db@" + sum}, "docker.io/library/db", "", []string{"pull docker.io/library/db", "tag db@" + sum},
 		},
 		"another repository": {
-			[]string{"mirror.test/db@" + sum, "db@" + sum}, "mirror.test/db", "",
+			[]string{"mirror.test/db@" + sum, "db@" + sum},
+			"mirror.test/db", "",
 			[]string{"pull docker.io/library/db", "pull mirror.test/db", "tag mirror.test/db@" + sum},
 		},
 		"no registry has it": {[]string{"db@" + sum}, "", "layer is missing; its registry", []string{"pull docker.io/library/db"}},

@@ -8,9 +8,9 @@
 // Files: images.go resolves references; inspect.go describes images; names.go tags images and keeps dangling ones;
 // remove.go and unused.go remove images; pull.go, push.go and registry.go access registries through package
 // registries; pulls.go deduplicates concurrent pulls; platform.go matches platforms; tar.go reads and writes
-// archives; partial.go handles indexes that list absent platforms; import.go makes an image of a file system; blobs.go reads large blobs;
-// share.go copies images between nodes; damage.go removes corrupt content; inventory.go detects images
-// that containerd has lost; lease.go protects fetched content until it is used and frees the rest; unpack.go keeps
-// an image unnamed until it is unpacked, and repairs one that is not; repair.go restores damaged files of unpacked layers;
-// autoprune.go removes images while space is low.
+// archives; partial.go handles indexes that list absent platforms; import.go makes an image of a file system; blobs.go
+// reads large blobs; share.go copies images between nodes; damage.go removes corrupt content; inventory.go detects
+// images that containerd has lost; lease.go protects fetched content until it is used and frees the rest; unpack.go
+// keeps an image unnamed until it is unpacked, and repairs one that is not; repair.go restores damaged files of
+// unpacked layers; autoprune.go removes images while space is low.
 package images
