@@ -154,7 +154,7 @@ func (c *Controller) recoverImage(ctx context.Context, target string, image *ske
 		if failure == nil {
 			return imagecopies.Keep(tx, c.cfg.Random, image.GetDigest(), image.GetName(), c.cfg.NodeID)
 		}
-		return nil //nolint:nilerr // the record has the failure
+		return nil // the record has the failure
 	})
 }
 

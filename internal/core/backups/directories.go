@@ -113,8 +113,13 @@ func (inv *Inventory) orderDirectory(order *skepv1.PlaceOrder, nodeID string, be
 	}
 }
 
-// isExcludedByAll reports whether each service that wants a directory stored has excluded a place below it.
+// isExcludedByAll reports whether each service that wants a directory stored has excluded a place below it. If some
+// write to the directory, its readers have no say.
 func (inv *Inventory) isExcludedByAll(nested location, users []*use) bool {
+	writers := slices.DeleteFunc(slices.Clone(users), func(u *use) bool { return u.mount.GetReadonly() || !u.isStorable() })
+	if len(writers) > 0 {
+		users = writers
+	}
 	return !slices.ContainsFunc(users, func(user *use) bool {
 		excludes := func(u *use) bool { return u.owner == user.owner && u.GetCoverage() == skepv1.Place_EXCLUDED }
 		return user.isStorable() && !slices.ContainsFunc(inv.usesAt[nested], excludes)

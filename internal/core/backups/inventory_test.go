@@ -205,7 +205,7 @@ func TestBackupCountsOnlyForItsPlaces(t *testing.T) {
 func TestNestedDirectories(t *testing.T) {
 	inv := backups.Take(swarmWith(t, true, []string{
 		"a_x /srv/app:/app /srv/app/cache:/cache skep.backup.exclude=/cache", "b_y /srv/app/db/x:/x", "c_z /srv/app/db:/db",
-		"d_off /srv/app/uploads:/up:ro skep.backup=off",
+		"e_reader /srv/app:/app:ro", "d_off /srv/app/uploads:/up:ro skep.backup=off",
 	}))
 	var got []string
 	for _, slot := range inv.Slots() {
