@@ -85,13 +85,14 @@ func (s *swarm) planRestore(asCopy bool) error {
 	}
 	err := s.restore(fixture.As(s.Context(), "shop"), grantedDir, req)
 	isDenied := status.Code(err) == codes.PermissionDenied
-	if isGranted := grants.List(s.state.View().Policy().GetGrants()).Has(grants.Mount, grantedDir); isGranted == isDenied {
+	isGranted := grants.List(s.state.View().Policy().GetGrants()).Has(grants.Mount, grantedDir)
+	if isGranted && isDenied || !isGranted && err == nil {
 		s.Fatalf("after these commands:\n%s\n\nshop has the grant: %t, and its restore: %v", strings.Join(s.log, "\n"), isGranted, err)
 	}
-	if !isDenied { // other refusals depend on where its tasks have run
-		return nil
+	if !isGranted { // which refusal comes first depends on where its tasks have run
+		return errors.New("refused without the grant")
 	}
-	return err
+	return nil
 }
 
 // restoreAsBlog has blog try to overwrite or to copy the data of shop.
