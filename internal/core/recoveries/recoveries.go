@@ -132,7 +132,7 @@ func Lists(p *skepv1.RecoveryPlace, service string, slot uint64) bool {
 	})
 }
 
-// MarkRestored notes that a transfer has put some volumes and directories in place, whoever has started it.
+// MarkRestored notes that a transfer has put some volumes and directories in place, also one that a user started.
 func MarkRestored(tx *store.Tx, random io.Reader, t *skepv1.VolumeTransfer, names []string) error {
 	r := Get(tx.Snapshot())
 	return resolve(tx, random, r, func(p *skepv1.RecoveryPlace) bool {

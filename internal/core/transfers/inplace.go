@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/hostdirs"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/restorehold"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -129,10 +130,7 @@ func PartialAdvice(t *skepv1.VolumeTransfer) string {
 	if places := slices.Concat(Names(t), Paths(t)); len(places) == 1 || len(t.GetDirectories()) == 0 {
 		name = places[0]
 	}
-	if strings.ContainsAny(name, " '\"$&;|<>()*?[]\\`#") {
-		name = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	}
-	command := fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", name, t.GetBackup().GetSnapshot(), t.GetTo())
+	command := fmt.Sprintf("skep volume restore %s --backup %.8s --node %s", printable.Command(name), t.GetBackup().GetSnapshot(), t.GetTo())
 	if t.GetReplace() {
 		command += " --replace"
 	}

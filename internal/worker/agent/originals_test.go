@@ -82,7 +82,7 @@ func TestTaskWaitsForItsOriginal(t *testing.T) {
 	})
 }
 
-// Whoever can delete an image from its registry must not get another one past the checks of that image.
+// A user who can delete an image from its registry must not get another one past the checks of that image.
 func TestOriginalReplacesOnlyKeptImages(t *testing.T) {
 	inBubble(t, func(r *rig) {
 		r.loseCopy()
