@@ -42,7 +42,7 @@ inputs:
   - directory: src
     exclude_paths: [src/raft.proto]
 YAML
-cd "$work" && bin/buf generate && cd - >/dev/null
+(cd "$work" && bin/buf generate)
 if [ "${1:-}" = --check ]; then
 	mkdir "$work/committed"
 	cp --parents api/*.pb.go api/*/*.pb.go "$work/committed/"

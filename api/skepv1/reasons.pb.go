@@ -55,6 +55,10 @@ const (
 	StatusReason_CODE_DIRECTORY_MISSING StatusReason_Code = 25
 	// Its container runs, and has neither a health check nor a probe. It is starting only until it listens.
 	StatusReason_CODE_NOT_LISTENING StatusReason_Code = 26
+	// It was to start first by default, and waits because its node lacks the memory for two copies.
+	StatusReason_CODE_NO_MEMORY_TO_OVERLAP StatusReason_Code = 27
+	// It was to start first by default, and waits because its image has a VOLUME.
+	StatusReason_CODE_VOLUME_FORBIDS_OVERLAP StatusReason_Code = 28
 	// It has ended because its node restarted, was shut down or lost its lease.
 	StatusReason_CODE_NODE_FAULT StatusReason_Code = 40
 	StatusReason_CODE_UNHEALTHY  StatusReason_Code = 41
@@ -90,6 +94,8 @@ var (
 		24: "CODE_PORT_UNREACHABLE",
 		25: "CODE_DIRECTORY_MISSING",
 		26: "CODE_NOT_LISTENING",
+		27: "CODE_NO_MEMORY_TO_OVERLAP",
+		28: "CODE_VOLUME_FORBIDS_OVERLAP",
 		40: "CODE_NODE_FAULT",
 		41: "CODE_UNHEALTHY",
 		42: "CODE_FORMER_MOUNT",
@@ -116,6 +122,8 @@ var (
 		"CODE_PORT_UNREACHABLE":       24,
 		"CODE_DIRECTORY_MISSING":      25,
 		"CODE_NOT_LISTENING":          26,
+		"CODE_NO_MEMORY_TO_OVERLAP":   27,
+		"CODE_VOLUME_FORBIDS_OVERLAP": 28,
 		"CODE_NODE_FAULT":             40,
 		"CODE_UNHEALTHY":              41,
 		"CODE_FORMER_MOUNT":           42,
@@ -231,12 +239,12 @@ var File_skep_v1_reasons_proto protoreflect.FileDescriptor
 
 const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xeb\x05\n" +
+	"\x15skep/v1/reasons.proto\x12\askep.v1\"\xab\x06\n" +
 	"\fStatusReason\x120\n" +
 	"\x05codes\x18\x01 \x03(\x0e2\x1a.skep.v1.StatusReason.CodeR\x05codes\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1a\n" +
 	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x1b\n" +
-	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\xd5\x04\n" +
+	"\x06output\x18\x04 \x01(\tB\x03\x80\x01\x01R\x06output\"\x95\x05\n" +
 	"\x04Code\x12\x14\n" +
 	"\x10CODE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CODE_NO_SUITABLE_NODE\x10\x01\x12\x1f\n" +
@@ -253,7 +261,9 @@ const file_skep_v1_reasons_proto_rawDesc = "" +
 	"\x10CODE_ONE_ADDRESS\x10\x17\x12\x19\n" +
 	"\x15CODE_PORT_UNREACHABLE\x10\x18\x12\x1a\n" +
 	"\x16CODE_DIRECTORY_MISSING\x10\x19\x12\x16\n" +
-	"\x12CODE_NOT_LISTENING\x10\x1a\x12\x13\n" +
+	"\x12CODE_NOT_LISTENING\x10\x1a\x12\x1d\n" +
+	"\x19CODE_NO_MEMORY_TO_OVERLAP\x10\x1b\x12\x1f\n" +
+	"\x1bCODE_VOLUME_FORBIDS_OVERLAP\x10\x1c\x12\x13\n" +
 	"\x0fCODE_NODE_FAULT\x10(\x12\x12\n" +
 	"\x0eCODE_UNHEALTHY\x10)\x12\x15\n" +
 	"\x11CODE_FORMER_MOUNT\x10*\x12\x16\n" +

@@ -108,7 +108,7 @@ func Levels() []LevelSpec {
 			"skep.heartbeat", "skep.join-token", "skep.key-rotation", "skep.unlock-peers",
 			model.RolloutKind, // older managers preserve it, and a leader detects what they changed meanwhile
 			model.EndedDeploymentsKind, model.VolumeSettingsKind, model.DismissedPathsKind, model.RestoredStateKind,
-			model.AutoPruneKind, // a new swarm stores it before it has a level; its content needs LevelSafeguards
+			model.AutoPruneKind, model.ReleaseDefaultsKind, // a new swarm stores them before it has a level; their content needs one
 		}},
 		{Level: LevelStops, Since: "0.3.0", Kinds: []string{model.LevelKind}},
 		{Level: LevelClients, Since: "0.4.0", Kinds: []string{model.ConsentKind, "skep.images", "skep.registry-login"}},
@@ -190,7 +190,7 @@ func Levels() []LevelSpec {
 			model.RestoreHoldKind,
 			model.RecoveryKind,
 		}, Settings: []protoreflect.FullName{
-			"skep.v1.BackupTarget.all",
+			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release",
 			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
 		}},
 	}

@@ -95,6 +95,7 @@ func All() []Kind {
 
 		// The swarm itself.
 		{model.LevelKind, Swarm, Everyone, NoInput, Unlisted, nil},
+		{model.ReleaseDefaultsKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.EventsKind, Swarm, Viewers, NoInput, Unlisted, nil}, // each event has its own owner
 		{model.NotifyKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.RestoredStateKind, Swarm, Everyone, NoInput, Unlisted, nil},

@@ -37,6 +37,8 @@ const (
 	NeverHealthy          = skepv1.StatusReason_CODE_NEVER_HEALTHY
 	FormerMount           = skepv1.StatusReason_CODE_FORMER_MOUNT
 	NodeCannotStart       = skepv1.StatusReason_CODE_NODE_CANNOT_START
+	NoMemoryToOverlap     = skepv1.StatusReason_CODE_NO_MEMORY_TO_OVERLAP
+	VolumeForbidsOverlap  = skepv1.StatusReason_CODE_VOLUME_FORBIDS_OVERLAP
 )
 
 // The codes of nodes.

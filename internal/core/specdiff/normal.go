@@ -14,16 +14,19 @@ import (
 	"github.com/skep-dev/skep/internal/core/constraint"
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 )
 
 // Normal returns a normalized copy of a service spec. Two specs are equivalent if their normal forms are equal.
 // Docker's client, Skep's and other tools encode the same request in different ways: with or without defaults, with
-// empty or absent messages, and with lists in any order. A nil spec is treated as empty.
+// empty or absent messages, and with lists in any order. A nil spec is treated as empty. The label that gives a
+// service the defaults of a release is left out.
 func Normal(spec *api.ServiceSpec) *api.ServiceSpec {
 	if spec == nil {
 		spec = new(api.ServiceSpec)
 	}
 	out := model.Clone(spec)
+	delete(out.GetAnnotations().GetLabels(), workload.DefaultsLabel)
 	task := out.GetTask()
 	if task == nil {
 		task = new(api.TaskSpec)

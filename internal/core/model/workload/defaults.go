@@ -1,0 +1,28 @@
+package workload
+
+import (
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+)
+
+// DefaultsLabel gives a service the defaults of a release. Deployments set it in a swarm that has those. Its value is the
+// release, followed by StopFirstSuffix if the files ask for that order: a stored spec cannot tell it from no order.
+//
+// The label is no part of a revision. Gaining or losing it replaces no task.
+const DefaultsLabel = "skep.deploy-defaults"
+
+// StopFirstSuffix ends the value of DefaultsLabel if the service must not start first.
+const StopFirstSuffix = ",stop-first"
+
+// OptionalOverlapLabel accompanies StartsBesideLabel on a task that starts first only by default. Its node holds it back
+// if it cannot safely run beside the earlier task.
+const OptionalOverlapLabel = "skep.optional-overlap"
+
+// HasDefaults reports whether a service has the defaults of 1.2.
+func HasDefaults(a *api.Annotations) bool { return a.GetLabels()[DefaultsLabel] != "" }
+
+// LeavesOrderOpen reports whether a service has the defaults of 1.2, and its files do not ask for stop-first.
+func LeavesOrderOpen(a *api.Annotations) bool {
+	return HasDefaults(a) && !strings.HasSuffix(a.GetLabels()[DefaultsLabel], StopFirstSuffix)
+}
