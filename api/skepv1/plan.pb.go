@@ -252,6 +252,8 @@ type PlannedStep struct {
 	Denied bool `protobuf:"varint,15,opt,name=denied,proto3" json:"denied,omitempty"`
 	// The number of canaries that would start. The tasks are replaced only after their promotion.
 	Canaries uint32 `protobuf:"varint,16,opt,name=canaries,proto3" json:"canaries,omitempty"`
+	// True if each new task would start beside the one that it replaces, although the files ask for no order.
+	Overlaps bool `protobuf:"varint,18,opt,name=overlaps,proto3" json:"overlaps,omitempty"`
 	// All grants that the caller lacks for this object. `skep allow` adds them.
 	MissingGrants []*StackGrant `protobuf:"bytes,40,rep,name=missing_grants,json=missingGrants,proto3" json:"missing_grants,omitempty"`
 	// With only_privileges: why the operators of the stack may not change this object, such as "the bind mount of /srv".
@@ -407,6 +409,13 @@ func (x *PlannedStep) GetCanaries() uint32 {
 		return x.Canaries
 	}
 	return 0
+}
+
+func (x *PlannedStep) GetOverlaps() bool {
+	if x != nil {
+		return x.Overlaps
+	}
+	return false
 }
 
 func (x *PlannedStep) GetMissingGrants() []*StackGrant {
@@ -580,7 +589,7 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"supersedes\x12%\n" +
 	"\x0eleader_deploys\x18\x04 \x01(\bR\rleaderDeploys\x12'\n" +
 	"\x0frecords_message\x18\x05 \x01(\bR\x0erecordsMessage\x129\n" +
-	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xe1\x04\n" +
+	"\x0fwarning_details\x18\x06 \x03(\v2\x10.skep.v1.WarningR\x0ewarningDetails\"\xfd\x04\n" +
 	"\vPlannedStep\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -600,7 +609,8 @@ const file_skep_v1_plan_proto_rawDesc = "" +
 	"\tunchanged\x18\r \x01(\bR\tunchanged\x12\x16\n" +
 	"\x06images\x18\x0e \x03(\tR\x06images\x12\x16\n" +
 	"\x06denied\x18\x0f \x01(\bR\x06denied\x12\x1a\n" +
-	"\bcanaries\x18\x10 \x01(\rR\bcanaries\x12:\n" +
+	"\bcanaries\x18\x10 \x01(\rR\bcanaries\x12\x1a\n" +
+	"\boverlaps\x18\x12 \x01(\bR\boverlaps\x12:\n" +
 	"\x0emissing_grants\x18( \x03(\v2\x13.skep.v1.StackGrantR\rmissingGrants\x12\x1c\n" +
 	"\tprivilege\x18) \x01(\tR\tprivilege\"G\n" +
 	"\rSettingChange\x12\x12\n" +
