@@ -40,6 +40,8 @@ func (c *Client) Plan(ctx context.Context, req PlanRequest) (*skepv1.StackPlan, 
 type RefreshRequest struct {
 	// RegistryAuth holds new credentials, encoded like Docker's X-Registry-Auth header. It may be empty.
 	RegistryAuth string
+	// Defaults, if not nil, is the new value of the label skep.deploy-defaults. An empty one removes the label.
+	Defaults *string `json:",omitempty"`
 }
 
 // RefreshService stores new registry credentials with a service and records where its images are, without updating it.

@@ -1,12 +1,9 @@
 package https
 
 import (
-	"context"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -92,24 +89,6 @@ func TestFailingRoute(t *testing.T) {
 	w.Must(t, "", "status", "skep rollback shop_web")
 	w.label(t, "shop_web", "--label-add", "skep.https.on-errors=ignore")
 	w.WantProblem(t, "m1", time.Minute)
-}
-
-// visit requests a URL at w1 ten times a second, until the returned function is called.
-func (w wiki) visit(t *testing.T, url string) (stop func()) {
-	t.Helper()
-	addr := w.Node(t, "w1").Addr
-	client := &http.Client{Transport: harness.RouterTransport(w.lan.NetNS, w.roots, func() string { return addr })}
-	ctx, cancel := context.WithCancel(t.Context())
-	var group sync.WaitGroup
-	group.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			q, _ := http.NewRequestWithContext(ctx, http.MethodHead, url, nil)
-			if response, err := client.Do(q); err == nil {
-				response.Body.Close()
-			}
-		}
-	})
-	return func() { cancel(); group.Wait(); client.CloseIdleConnections() }
 }
 
 // statusOfViewer returns what skep status prints for a user who may see one stack.

@@ -17,6 +17,7 @@ func TestFromV11(t *testing.T) {
 	backups := newOldBackups(t, u)
 	scenarios := []v1Scenario{
 		backups,
+		newOldSite(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 

@@ -35,7 +35,7 @@ func (p *oldPulledImage) mixed(t *testing.T) {
 
 func (p *oldPulledImage) upgraded(t *testing.T) {
 	t.Helper()
-	p.u.wantSkep("m1", "status", "as new swarms do, run `skep disk auto-prune on`")
+	p.u.wantSkep("m1", "nodes defaults", "skep disk auto-prune on")
 	time.Sleep(time.Until(p.due))
 	p.low.WantProblem(t, "m1", time.Minute, "little space is left", "`skep disk auto-prune on`")
 	p.low.Docker(t, "m1", "image", "inspect", p.ref)

@@ -123,8 +123,10 @@ type Config struct {
 	Leases agent.Leases
 	// Router is the HTTPS router; nil for a node without one.
 	Router agent.Router
-	// CPUSeconds measures the tasks of an Engine whose containers have no cgroups, as in a simulation. It may be nil.
+	// CPUSeconds and Memory measure the tasks of an Engine whose containers have no cgroups, as in a simulation. They may
+	// be nil.
 	CPUSeconds load.CPUSource
+	Memory     agent.MemorySource
 	// Bridges manages node-local networks; nil for a node without any.
 	Bridges runtime.Bridges
 	// Reload receives a value to request a configuration reload, which Reread performs. Without

@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg Config) error {
 	cpu := cfg.CPUSeconds
 	if containers, ok := cfg.Engine.(runtime.Lister); ok { // test engines have no resource usage
 		keeper := load.New(containers, cfg.DataRoot)
-		cfg.tunnels[asked.Handler], cpu = keeper.Serve, keeper.CPUSeconds
+		cfg.tunnels[asked.Handler], cpu, cfg.Memory = keeper.Serve, keeper.CPUSeconds, keeper.Memory
 		cfg.Registry.MustRegister(load.NewTaskMetrics(containers))
 		group.Go(func() error { return keeper.Run(ctx) })
 	}

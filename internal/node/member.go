@@ -131,7 +131,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		CSIDir: filepath.Join(cfg.ExecRoot, "csi"), CSIPlugins: cfg.Plugins, Peers: m.peers.forAgent(),
 		Docker:     hostfs.Docker{DataRoot: cfg.DataRoot},
 		LogArchive: &logarchive.Archive{Dir: filepath.Join(dir, "worker", "logs"), MaxAge: cfg.LogRetention},
-		GitImage:   cfg.GitImage, Revoked: m.revoked,
+		GitImage:   cfg.GitImage, Revoked: m.revoked, Memory: cfg.Memory,
 	})
 	return m, nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
 	"github.com/skep-dev/skep/internal/control/features/jobs"
 	"github.com/skep-dev/skep/internal/control/features/netpolicy"
+	"github.com/skep-dev/skep/internal/control/features/newdefaults"
 	"github.com/skep-dev/skep/internal/control/features/notifications"
 	"github.com/skep-dev/skep/internal/control/features/policies"
 	"github.com/skep-dev/skep/internal/control/features/projects"
@@ -61,6 +62,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterDefaultsServer(s, defaults.New(state, rand.Reader))
 	skepv1.RegisterDeploymentsServer(s, deployments)
 	skepv1.RegisterDisksServer(s, disks.New(state, rand.Reader))
+	skepv1.RegisterReleaseDefaultsServer(s, newdefaults.New(state, rand.Reader))
 	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/netspec"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -95,6 +96,11 @@ func (m *Manager) found(tx *store.Tx) error {
 	}
 	if !restored && m.level >= feature.LevelSafeguards {
 		if err := imagecopies.SetAutoPrune(tx, m.random, true); err != nil {
+			return err
+		}
+	}
+	if !restored && m.level >= feature.LevelRecovery {
+		if err := releasedefaults.Set(tx, m.random, releasedefaults.Newest); err != nil {
 			return err
 		}
 	}

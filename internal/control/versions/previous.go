@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -91,7 +92,9 @@ func valuesOfFailedRotation(s *store.Snapshot, service *api.Service, next *api.S
 // Restored returns the spec that a rollback to a revision writes.
 func Restored(s *store.Snapshot, revision *api.ServiceSpec) *api.ServiceSpec {
 	service := s.Service(s.IDByName(model.Services, revision.GetAnnotations().GetName()))
-	revision = adoptedspec.Keep(service.GetSpec(), revision)
+	if service != nil {
+		revision = releasedefaults.Keep(service.GetSpec(), adoptedspec.Keep(service.GetSpec(), revision))
+	}
 	if failedRotation(s, service) && orch.SameTemplate(revision, service.GetPreviousSpec()) {
 		return model.Clone(revision)
 	}

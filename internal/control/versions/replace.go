@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/adoptedspec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -168,7 +169,8 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	}
 	verdict := verdictOf(record, s)
 	stable := record.GetPrevious() == rollout.VerdictStable || current.GetStable() && orch.SameTemplate(s.GetSpec(), s.GetPreviousSpec())
-	s.Spec, s.PreviousSpec = adoptedspec.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), s.GetPreviousSpec())), s.GetSpec()
+	restored := adoptedspec.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), s.GetPreviousSpec()))
+	s.Spec, s.PreviousSpec = releasedefaults.Keep(s.GetSpec(), restored), s.GetSpec()
 	s.SpecVersion, s.PreviousSpecVersion = orch.NextSpecVersion(s), s.GetSpecVersion()
 	start := startOf(tx, s, rollout.Rollback, nil)
 	if start.Stable, start.Trigger = stable || hasRun(tx.Snapshot(), s), trigger; trigger != nil {

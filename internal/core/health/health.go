@@ -104,7 +104,7 @@ func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		uncoveredNotes, leftoverNotes,
-		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, autoPruneNotes,
+		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
 		standbyManagerNotes,
 	}
 }

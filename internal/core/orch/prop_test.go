@@ -79,6 +79,10 @@ func (t *storyGenerator) begin() {
 	default:
 		settings = append(settings, t.size())
 	}
+	if rapid.Bool().Draw(t.T, "starts first by default") {
+		t.addStep("node n1 upgraded")
+		settings = append(settings, "https=shop.test", "deploy-defaults=1.2")
+	}
 	t.maybe(&settings, "fence", "true")
 	if t.mode == "replicated" && !slices.Contains(settings, "fence=true") {
 		t.maybe(&settings, "canary", "", "", "1", "50%,promote=3s", "all", "all,promote=3s")
@@ -140,6 +144,13 @@ func (t *storyGenerator) next() {
 		if t.mode == "replicated" && len(t.tasks) > 0 && len(t.nodes) > 0 {
 			commands = append(commands, "move", "evict")
 		}
+	}
+	refusable := slices.IndexFunc(t.tasks, func(task *api.Task) bool {
+		isOptional := task.GetAnnotations().GetLabels()[workload.OptionalOverlapLabel] != ""
+		return isOptional && task.GetNodeId() != "" && task.GetStatus().GetState() < api.TaskState_RUNNING
+	})
+	if refusable >= 0 && rapid.Bool().Draw(t.T, "refuse") {
+		t.addStep("refuse %s memory", t.names[t.tasks[refusable].GetId()])
 	}
 	t.addStep("wait 1ms") // no two things happen at one instant
 	switch command := t.pick("command", commands...); command {

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/routespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -173,7 +174,7 @@ func (w *work) mostOf(spec *api.ServiceSpec) *uint64 {
 func (w *work) rollBack() {
 	s, failed := w.editService(), w.rollout
 	restored := adoptedspec.Keep(s.GetSpec(), routespec.KeepAuth(s.GetSpec(), s.GetPreviousSpec()))
-	s.Spec, s.SpecVersion = autoscale.Keep(s.GetSpec(), restored), NextSpecVersion(s)
+	s.Spec, s.SpecVersion = releasedefaults.Keep(s.GetSpec(), autoscale.Keep(s.GetSpec(), restored)), NextSpecVersion(s)
 	s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 	if w.Most = w.mostOf(s.GetSpec()); w.Most != nil && s.GetSpec().GetReplicated().GetReplicas() > max(1, *w.Most) {
 		s.Spec = model.Clone(s.GetSpec())

@@ -13,10 +13,12 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -109,6 +111,9 @@ func (s *story) run(words []string) {
 		s.editTask(args[0], func(t *api.Task) { model.SetTaskLabel(t, workload.MoveToLabel, args[1]) })
 	case "unready":
 		s.editTask(args[0], func(t *api.Task) { t.Status.Err = workload.NotReady + ": connection refused" })
+	case "refuse":
+		code := map[string]reason.Code{"memory": reason.NoMemoryToOverlap, "volume": reason.VolumeForbidsOverlap}[args[1]]
+		s.editTask(args[0], func(t *api.Task) { reason.SetError(t.Status, "the old task must stop first", reason.New(code)) })
 	case "command":
 		state := api.TaskState(s.enum(api.TaskState_value, strings.ToUpper(args[0])))
 		s.commands = []*api.Task{{Id: "command", NodeId: "n1", DesiredState: api.TaskState_COMPLETE, Status: &api.TaskStatus{State: state}}}
@@ -297,6 +302,11 @@ func (s *story) node(id string, args []string) {
 			s.editNode(id, func(n *api.Node) {
 				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}}
 			})
+		case arg == "upgraded":
+			labels := map[string]string{feature.LevelLabel: strconv.Itoa(int(feature.LevelRecovery))}
+			s.editNode(id, func(n *api.Node) {
+				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: labels}}
+			})
 		case arg == cannotPrepare, arg == cannotLaunch:
 			s.faulty[id] = arg
 		case arg == "reports-fault":
@@ -373,7 +383,7 @@ func (s *story) set(spec *api.ServiceSpec, args []string) {
 			spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_CLUSTER, Source: volumespec.GroupPrefix + value, Target: "/data"}}
 		case "stay":
 			label(spec.Annotations, volumespec.StayLabel, value)
-		case "min-ready", "ready", "run-once":
+		case "min-ready", "ready", "run-once", "https", "deploy-defaults":
 			label(spec.Annotations, "skep."+key, value)
 		case "canary":
 			label(spec.Annotations, workload.CanaryLabel, value)

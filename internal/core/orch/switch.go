@@ -33,7 +33,11 @@ func (w *work) replace(s *slot, startFirst bool) {
 		}
 	}
 	if startFirst && serving != nil && serving.live() {
-		model.SetTaskLabel(w.add(s).Task, workload.StartsBesideLabel, serving.GetId())
+		fresh := w.add(s).Task
+		model.SetTaskLabel(fresh, workload.StartsBesideLabel, serving.GetId())
+		if w.config().GetOrder() != api.UpdateConfig_START_FIRST {
+			model.SetTaskLabel(fresh, workload.OptionalOverlapLabel, "true")
+		}
 		return
 	}
 	w.stopOthers(s, w.create(s))

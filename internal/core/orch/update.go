@@ -17,6 +17,7 @@ const monitorMargin = time.Second
 // update rolls the tasks in slots to the service's current revision in batches, and advances its rollout. It reports
 // whether it rolled the service's spec back, in which case the caller must start over.
 func (w *work) update(slots []*slot) (rolledBack bool) {
+	w.endRefusedOverlaps(slots)
 	if w.awaitsSlots(slots) {
 		return false
 	}
@@ -98,7 +99,7 @@ func monitorOf(config *api.UpdateConfig) time.Duration {
 // startFirst reports whether a slot's new task starts before the old one stops. Fenced services always stop first,
 // regardless of the configured order.
 func (w *work) startFirst() bool {
-	return w.config().GetOrder() == api.UpdateConfig_START_FIRST && !w.fenced()
+	return (w.config().GetOrder() == api.UpdateConfig_START_FIRST || w.overlapsByDefault()) && !w.fenced()
 }
 
 // slotDirty reports whether a slot has a task to replace and attempts left to do so.

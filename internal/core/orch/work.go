@@ -107,6 +107,8 @@ type work struct {
 	asked    bool
 	// pending caches whether the update has tasks, of which none is running.
 	pending *bool
+	// mayOverlap caches whether the spec and the old tasks allow starting first by default.
+	mayOverlap *bool
 	// revisions caches comparisons of tasks with the service's spec.
 	revisions revisions
 }
@@ -122,7 +124,7 @@ func newWork(v View, now time.Time) *work {
 func (w *work) reset() {
 	w.tasks = make([]*item, 0, len(w.Tasks))
 	w.wake, w.notes, w.asked, w.pending = time.Time{}, nil, false, nil
-	w.obstacle, w.retries = noObstacle, retries{}
+	w.obstacle, w.retries, w.mayOverlap = noObstacle, retries{}, nil
 	for _, t := range w.Tasks {
 		w.tasks = append(w.tasks, &item{Task: t, old: t})
 	}

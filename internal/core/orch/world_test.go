@@ -21,7 +21,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/overlap"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
@@ -662,7 +664,7 @@ func (w *world) create(s *api.Service) {
 	}
 	change, _ := rollout.Change(nil, s, rollout.New())
 	w.service, w.rollouts = s, change.Object.(*api.Resource)
-	w.mixed = w.mixed || s.GetSpec().GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST
+	w.mixed = w.mixed || s.GetSpec().GetUpdate().GetOrder() == api.UpdateConfig_START_FIRST || overlap.ByDefault(s.GetSpec())
 }
 
 // edit changes the service's spec, as control/versions does.
@@ -687,14 +689,14 @@ func (w *world) edit(f func(*api.ServiceSpec)) {
 		}
 	})
 	for _, c := range []*api.UpdateConfig{w.service.GetSpec().GetUpdate(), w.service.GetSpec().GetRollback()} {
-		w.mixed = w.mixed || c.GetOrder() == api.UpdateConfig_START_FIRST
+		w.mixed = w.mixed || c.GetOrder() == api.UpdateConfig_START_FIRST || overlap.ByDefault(w.service.GetSpec())
 	}
 }
 
 // rollback is a manual one.
 func (w *world) rollback() {
 	w.write(func(s *api.Service, record *rollout.Record) {
-		s.Spec, s.SpecVersion = s.GetPreviousSpec(), NextSpecVersion(s)
+		s.Spec, s.SpecVersion = releasedefaults.Keep(s.GetSpec(), s.GetPreviousSpec()), NextSpecVersion(s)
 		s.PreviousSpec, s.PreviousSpecVersion = nil, nil
 		rollout.Supersede(record, rollout.Start{
 			Kind: rollout.Rollback, SpecVersion: s.GetSpecVersion().GetIndex(), Stable: record.GetPrevious() == rollout.VerdictStable,

@@ -184,5 +184,5 @@ const (
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
 	NodeRepaired        = "node-repaired"
-	AutoPruneOff        = "auto-prune-off"
+	DefaultsAvailable   = "defaults-available"
 )

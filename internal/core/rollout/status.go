@@ -128,6 +128,10 @@ func stopFirstText(why skepv1.Rollout_StopFirst) string {
 		return "old tasks stop first where no node has room for both"
 	case skepv1.Rollout_STOP_FIRST_QUOTA:
 		return "old tasks stop first, because running both would exceed the stack's limit"
+	case skepv1.Rollout_STOP_FIRST_MEMORY:
+		return "old tasks stop first, because a node lacks the free memory for both"
+	case skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME:
+		return "old tasks stop first, because the image has a VOLUME"
 	default:
 		return ""
 	}

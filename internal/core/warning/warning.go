@@ -61,6 +61,7 @@ const (
 	Note            Code = "note"
 	ServiceLeft     Code = "service-left"
 	VariableDefault Code = "variable-default"
+	Overlap         Code = "overlap"
 )
 
 // Warning is a finding that does not make a deployment invalid.
@@ -121,7 +122,7 @@ func (w Warning) HidesData() bool {
 
 // IsNote reports whether the code is that of a note.
 func (w Warning) IsNote() bool {
-	return w.Code == Note || w.Code == ServiceLeft || w.Code == VariableDefault
+	return slices.Contains([]Code{Note, ServiceLeft, VariableDefault, Overlap}, w.Code)
 }
 
 // Message returns the text without the prefix that some have for the terminal.

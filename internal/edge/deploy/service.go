@@ -76,6 +76,9 @@ func (p *Deployment) prepare(ctx context.Context) error {
 				one.spec = markRunOnce(one.spec)
 			}
 		}
+		if err := p.markDefaults(ctx, one); err != nil {
+			return err
+		}
 		p.addAlias(s, one)
 		if err := p.addHostname(ctx, one); err != nil {
 			return err

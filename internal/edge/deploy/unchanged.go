@@ -50,7 +50,7 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 		p.report("unchanged service %s", name)
 	}
 	ready.skipped, ready.rollout, ready.version = true, w.result.GetId(), 0
-	return true, nil
+	return true, p.refreshDefaults(ctx, s, ready) // last, because the leader counts the service as deployed with this write
 }
 
 // refresh stores the registry credentials of a service, if there are any, and records where its images are.

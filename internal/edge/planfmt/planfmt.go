@@ -15,7 +15,9 @@ import (
 	"github.com/docker/go-units"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/overlap"
 	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // Line describes what happens to one object, with details in More.
@@ -46,8 +48,13 @@ func Lines(plan *skepv1.StackPlan) (lines []Line, same int) {
 				line.More = append(line.More, text)
 			}
 		}
-		for _, text := range s.GetWarnings() {
-			line.More = append(line.More, "warning: "+text)
+		for _, w := range warning.OfStep(s) {
+			if w.Code != warning.Overlap { // which only a first release has
+				line.More = append(line.More, w.String())
+			}
+		}
+		if s.GetOverlaps() {
+			line.More = append(line.More, overlap.Notice)
 		}
 		line.More = append(line.More, Unplaced(s)...)
 		lines = append(lines, line)

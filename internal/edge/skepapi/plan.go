@@ -130,6 +130,12 @@ func (a *API) refresh(
 			return nil, err
 		}
 	}
+	if body.Defaults != nil {
+		req := &skepv1.SetServiceDefaultsRequest{ServiceId: service.GetId(), Value: *body.Defaults}
+		if _, err := skepv1.NewReleaseDefaultsClient(leader).SetServiceDefaults(ctx, req); err != nil {
+			return nil, err
+		}
+	}
 	return &swarm.ServiceUpdateResponse{Warnings: a.Images.Refresh(ctx, service.GetSpec())}, nil
 }
 

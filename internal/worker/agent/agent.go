@@ -98,6 +98,8 @@ type Config struct {
 	Plugins runtime.ServicePlugins
 	// Router is the HTTPS router; nil for a node without one.
 	Router Router
+	// Memory measures tasks and the node; nil for a node that cannot.
+	Memory MemorySource
 	// Attachments connects standalone containers to swarm networks. It is nil if the node has no such containers.
 	Attachments *Attachments
 	// Trust verifies the images of standalone containers. It is nil if the node has none.

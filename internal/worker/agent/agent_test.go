@@ -121,6 +121,7 @@ type rig struct {
 	conn   *grpc.ClientConn
 	agent  *Agent
 	leases Leases
+	memory MemorySource
 	halt   func() // stops the agent
 
 	attachments *Attachments
@@ -165,6 +166,7 @@ func (r *rig) start() {
 		OnSession: func(*api.SessionMessage) {},
 		Networks:  r.nets,
 		Leases:    r.leases,
+		Memory:    r.memory,
 	})
 	r.agent = a
 	ctx, cancel := context.WithCancel(r.Context())

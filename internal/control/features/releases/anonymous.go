@@ -19,10 +19,10 @@ import (
 // Measurer returns the anonymous volumes of tasks, as they are now.
 type Measurer = func(context.Context, []*api.Task) []*skepv1.AnonymousVolume
 
-// warnOfAnonymous adds warnings about the files in the anonymous volumes of the tasks that the steps replace or remove.
-func (t *stackTrial) warnOfAnonymous(measure Measurer) {
+// measureAnonymous returns the anonymous volumes of the tasks that each step replaces or removes.
+func (t *stackTrial) measureAnonymous(measure Measurer) map[*skepv1.PlannedStep][]*skepv1.AnonymousVolume {
 	if measure == nil {
-		return
+		return nil
 	}
 	after := t.State().Unscoped().View()
 	steps := map[*api.Task]*skepv1.PlannedStep{}
@@ -36,6 +36,11 @@ func (t *stackTrial) warnOfAnonymous(measure Measurer) {
 		step := steps[t.before.Task(v.GetTaskId())]
 		byStep[step] = append(byStep[step], v)
 	}
+	return byStep
+}
+
+// warnOfAnonymous adds warnings about the files in those volumes.
+func (t *stackTrial) warnOfAnonymous(byStep map[*skepv1.PlannedStep][]*skepv1.AnonymousVolume) {
 	for _, step := range t.steps {
 		for _, v := range anonymous.Written(byStep[step]) {
 			service := t.before.Service(t.before.IDByName(model.Services, step.GetName()))

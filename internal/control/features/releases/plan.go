@@ -92,7 +92,9 @@ func (p *Plans) plan(ctx context.Context, req *skepv1.PlanStackRequest, rollback
 	if err := t.run(req); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	t.warnOfAnonymous(p.MeasureAnonymous)
+	anonymous := t.measureAnonymous(p.MeasureAnonymous)
+	t.warnOfAnonymous(anonymous)
+	t.noteOverlaps(anonymous)
 	return &skepv1.StackPlan{
 		Id: hex.EncodeToString(t.id.Sum(nil)[:8]), Steps: t.steps, Supersedes: deployments.Of(state, req.GetStack()) != nil,
 		LeaderDeploys:  !rollback && req.GetStack() != "" && state.Allows(feature.LevelEvents) && deployments.HasRoom(state, req.GetStack()),

@@ -1,0 +1,51 @@
+package orch
+
+import (
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/overlap"
+	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/rollout"
+)
+
+// overlapsByDefault reports whether the current rollout starts first although its settings do not ask for that.
+func (w *work) overlapsByDefault() bool {
+	if why := w.rollout.GetStopFirst(); why == skepv1.Rollout_STOP_FIRST_MEMORY || why == skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME {
+		return false
+	}
+	if w.mayOverlap == nil {
+		forbids := func(i *item) bool { return i.live() && w.dirty(i) && !overlap.Allows(i.Task, w.Nodes[i.GetNodeId()]) }
+		w.mayOverlap = new(overlap.ByDefault(w.service.GetSpec()) && !slices.ContainsFunc(w.tasks, forbids))
+	}
+	return *w.mayOverlap
+}
+
+// endRefusedOverlaps discards the tasks that their nodes will not start beside the old ones. The rest of the rollout then
+// stops first.
+func (w *work) endRefusedOverlaps(slots []*slot) {
+	for _, s := range slots {
+		for _, i := range s.live() {
+			why := overlapRefusal(i)
+			if why == skepv1.Rollout_STOP_FIRST_UNSPECIFIED {
+				continue
+			}
+			if w.discard(s, i); w.inRollout(i) {
+				rollout.FallBackToStopFirst(w.rollout, why)
+			}
+		}
+	}
+}
+
+// overlapRefusal returns why the node of a task holds it back, if it does.
+func overlapRefusal(i *item) skepv1.Rollout_StopFirst {
+	switch {
+	case i.GetStatus().GetState() >= api.TaskState_RUNNING:
+	case i.because(reason.NoMemoryToOverlap):
+		return skepv1.Rollout_STOP_FIRST_MEMORY
+	case i.because(reason.VolumeForbidsOverlap):
+		return skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME
+	}
+	return skepv1.Rollout_STOP_FIRST_UNSPECIFIED
+}
