@@ -110,11 +110,16 @@ func checkNetworks(f finder, spec *api.ServiceSpec) error {
 			return model.NotFoundError("network", a.GetTarget())
 		}
 		name := n.GetSpec().GetAnnotations().GetName()
+		none := netspec.MarkedPredefined(n) && name == "none"
 		switch host := netspec.MarkedPredefined(n) && n.GetSpec().GetDriverConfig().GetName() == "host"; {
 		case model.Ingress(n):
 			return model.Invalidf("Service cannot be explicitly attached to the ingress network %q", name)
 		case host && len(model.NetworksOf(spec)) > 1:
 			return model.Invalidf("a service on the host network cannot be attached to other networks")
+		case none && len(model.NetworksOf(spec)) > 1:
+			return model.Invalidf("a service on the network none cannot be attached to other networks")
+		case none && len(spec.GetEndpoint().GetPorts()) > 0:
+			return model.Invalidf("EndpointSpec: a service on the network none cannot publish ports: remove them, or use another network")
 		case host && ingress:
 			return model.Invalidf("EndpointSpec: a service on the host network cannot publish ports with ingress mode: " +
 				"it uses its nodes' ports directly")

@@ -56,13 +56,14 @@ func (m *Manager) bootstrap(ctx context.Context) error {
 				return err
 			}
 		}
-		for _, name := range [...]string{"bridge", "host"} {
+		for _, predefined := range [...]struct{ name, driver string }{{"bridge", "bridge"}, {"host", "host"}, {"none", "null"}} {
+			name := predefined.name
 			if tx.Snapshot().IDByName(model.Networks, name) != "" {
 				continue
 			}
 			n := &api.Network{Id: m.newID(), Spec: &api.NetworkSpec{
 				Annotations:  &api.Annotations{Name: name, Labels: map[string]string{predefinedLabel: "true"}},
-				DriverConfig: &api.Driver{Name: name},
+				DriverConfig: &api.Driver{Name: predefined.driver},
 			}}
 			if err := tx.Create(alloc.Predefined(n)); err != nil {
 				return err

@@ -22,6 +22,10 @@ func (s *Stack) ports(at string, c types.ServiceConfig) (ports []swarm.PortConfi
 		s.Notes = append(s.Notes, at+".ports: no effect: the service is in the network of its node, where all its ports are open")
 		return nil, nil, nil
 	}
+	if c.NetworkMode == "none" && len(c.Ports) > 0 {
+		s.Notes = append(s.Notes, at+".ports: no effect: the service has no network")
+		return nil, nil, nil
+	}
 	bound, open := map[string][]string{}, map[string]bool{} // by published port
 	for i, p := range c.Ports {
 		here := fmt.Sprintf("%s.ports[%d]", at, i)

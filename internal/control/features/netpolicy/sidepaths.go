@@ -43,8 +43,11 @@ func (q *question) overIngress() {
 
 // overLocalNetwork evaluates the local network of a node that runs both services.
 func (q *question) overLocalNetwork() {
+	if q.onNetwork(q.from, "none") || q.onNetwork(q.to, "none") {
+		return
+	}
 	to := q.nodesOf(q.to)
-	if q.onHostNetwork(q.to) || !slices.ContainsFunc(q.nodesOf(q.from), func(n *api.Node) bool { return slices.Contains(to, n) }) {
+	if q.onNetwork(q.to, "host") || !slices.ContainsFunc(q.nodesOf(q.from), func(n *api.Node) bool { return slices.Contains(to, n) }) {
 		return
 	}
 	guarded := func(s *api.Service) bool {
@@ -53,7 +56,7 @@ func (q *question) overLocalNetwork() {
 	networked := func(s *api.Service) bool {
 		return len(meshTargets(s)) > 0 || slices.ContainsFunc(q.networksOf(s), swarmpolicy.Closable)
 	}
-	if q.onHostNetwork(q.from) || !guarded(q.from) && !guarded(q.to) && (!networked(q.from) || !networked(q.to)) {
+	if q.onNetwork(q.from, "host") || !guarded(q.from) && !guarded(q.to) && (!networked(q.from) || !networked(q.to)) {
 		q.sidePath("they share a node, where %s reaches the addresses of %s in the local network", fullName(q.from), fullName(q.to))
 	}
 }
@@ -69,8 +72,8 @@ func (q *question) inClosed(s *api.Service) bool {
 	return slices.ContainsFunc(q.networksOf(s), netspec.Closed)
 }
 
-func (q *question) onHostNetwork(s *api.Service) bool {
-	return slices.ContainsFunc(q.networksOf(s), func(n *api.Network) bool { return model.NameOf(n) == "host" })
+func (q *question) onNetwork(s *api.Service, name string) bool {
+	return slices.ContainsFunc(q.networksOf(s), func(n *api.Network) bool { return model.NameOf(n) == name })
 }
 
 func (q *question) networksOf(s *api.Service) []*api.Network {

@@ -34,8 +34,7 @@ func differences(spec swarm.ServiceSpec, c container.InspectResponse, image ocis
 	if path.Clean(cmp.Or(task.Dir, image.WorkingDir, "/")) != path.Clean(cmp.Or(c.Config.WorkingDir, image.WorkingDir, "/")) {
 		list = append(list, "working directory")
 	}
-	// Docker ignores the ports of a container in the host's network.
-	if !c.HostConfig.NetworkMode.IsHost() && !samePorts(spec, c.HostConfig) {
+	if canPublish(c.HostConfig) && !samePorts(spec, c.HostConfig) {
 		list = append(list, "set of published ports")
 	}
 	return list
@@ -88,9 +87,14 @@ func withoutBlank(words []string) []string {
 	return words
 }
 
+// canPublish reports whether Docker publishes the ports of a container. It ignores them in the networks host and none.
+func canPublish(host *container.HostConfig) bool {
+	return !host.NetworkMode.IsHost() && !host.NetworkMode.IsNone()
+}
+
 // ignoresPorts reports whether a container runs without the published ports that it was given.
 func ignoresPorts(c container.InspectResponse) bool {
-	if !c.State.Running || c.State.Restarting || c.HostConfig.NetworkMode.IsHost() || c.NetworkSettings == nil {
+	if !c.State.Running || c.State.Restarting || !canPublish(c.HostConfig) || c.NetworkSettings == nil {
 		return false
 	}
 	for port := range c.HostConfig.PortBindings {

@@ -19,6 +19,10 @@ func TestIgnoresPorts(t *testing.T) {
 	if !ignoresPorts(c) {
 		t.Error("a port that is not in effect is not found")
 	}
+	if c.HostConfig.NetworkMode = "none"; ignoresPorts(c) {
+		t.Error("a container without a network is expected to publish ports")
+	}
+	c.HostConfig.NetworkMode = ""
 	if c.NetworkSettings.Ports = ports; ignoresPorts(c) {
 		t.Error("a published port counts as ignored")
 	}
