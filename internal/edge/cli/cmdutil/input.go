@@ -72,6 +72,23 @@ func (a *App) Interactive() bool {
 	return ok && term.IsTerminal(int(f.Fd())) && TerminalWidth(a.Out) > 0 && !a.JSON
 }
 
+// HasInput reports whether standard input is a file or a pipe with data. It reads none, which a script may still need.
+func (a *App) HasInput() bool {
+	f, ok := a.In.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	if info.Mode().IsRegular() {
+		offset, err := f.Seek(0, io.SeekCurrent)
+		return err == nil && offset < info.Size()
+	}
+	return info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0 && hasUnread(f)
+}
+
 // Ask asks a question whose default answer is no.
 func (a *App) Ask(question string) (yes bool, _ error) {
 	_, _ = fmt.Fprint(a.Out, question+" [y/N] ") // a failed prompt cannot be reported

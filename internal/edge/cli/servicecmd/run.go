@@ -62,6 +62,9 @@ have stopped. The schedule continues, and a run that waits starts next.`,
 			if err != nil {
 				return err
 			}
+			if !warnOfInput(a) {
+				defer warnOfInput(a) // a slow writer has had the time of the run
+			}
 			if detach {
 				return a.PrintResponse(started, func() error {
 					a.Infof("requested run %d of job %s: see `skep runs %[2]s`", started.GetNumber(), started.GetServiceName())
@@ -80,6 +83,15 @@ have stopped. The schedule continues, and a run that waits starts next.`,
 	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait for the run")
 	c.Flags().BoolVar(&noEntrypoint, "no-entrypoint", false, "run the command itself instead of passing it to the entrypoint")
 	return c
+}
+
+// warnOfInput warns if standard input has data, and reports whether it did.
+func warnOfInput(a *cmdutil.App) bool {
+	hasInput := a.HasInput()
+	if hasInput {
+		a.Warn("the command gets no standard input: to send it to a running task, use `skep exec -i SERVICE COMMAND`")
+	}
+	return hasInput
 }
 
 // cancelRun stops the run in progress of a job. Unless detach is set, it returns when the run has ended.
