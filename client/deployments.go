@@ -46,7 +46,13 @@ type DeploymentService struct {
 	Unchanged, Unresolved bool
 	// RegistryAuth holds the credentials for its image, encoded as for the header X-Registry-Auth.
 	RegistryAuth string `json:",omitempty"`
+	// Reason follows its name in the log if it is updated, as in "restarts: its tag has a new image".
+	Reason string `json:",omitempty"`
 }
+
+// OnNodesOnlyAnnotation is on the descriptor from Docker's route /distribution/{name}/json if the registry has not
+// provided the image, and it was built or loaded on a node.
+const OnNodesOnlyAnnotation = "dev.skep.on-nodes-only"
 
 // StartDeployment has the leader deploy services as the caller, each once its dependencies are ready. It returns at once.
 // If an identical deployment is running, it returns that one.

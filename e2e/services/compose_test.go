@@ -21,6 +21,7 @@ func TestComposeFiles(t *testing.T) {
 		run  func(*testing.T, *harness.Swarm)
 	}{
 		{"Keys", testComposeKeys},
+		{"NetworkModes", testNetworkModes},
 		{"Dependencies", testFailingDependency},
 		{"Build", testDeployBuilds},
 		{"Versions", testFilesAreFollowed},
@@ -58,6 +59,25 @@ networks: {default: {driver: bridge}}
 	if out := s.ExecInTask(t, "m1", "keys_own", "sh", "-c", script); out != "runs in /run\n7" {
 		t.Errorf("tmpfs: %q", out)
 	}
+}
+
+func testNetworkModes(t *testing.T, s *harness.Swarm) {
+	p := s.NewProject(t, "modes", `
+x-quick: &quick {image: IMAGE, command: [pause], deploy: {update_config: {monitor: 500ms}}}
+services:
+  host: {<<: *quick, network_mode: host}
+  bridge: {<<: *quick, network_mode: bridge}
+  none: {<<: *quick, network_mode: none, ports: ["8083:80"]}
+`)
+	p.Must(t, "", harness.DeployAndWait, "services.none.ports: no effect")
+	for service, isConnected := range map[string]bool{"modes_host": true, "modes_bridge": true, "modes_none": false} {
+		if routes := s.ExecInTask(t, "m1", service, "cat", "/proc/net/route"); strings.Contains(routes, "\n") != isConnected {
+			t.Errorf("%s has the routes:\n%s", service, routes)
+		}
+	}
+	p.Must(t, "", harness.DeployAndWait, "unchanged service modes_none")
+	s.WantRefused(t, "m1", "network none cannot publish ports", "service", "update", "-d", "--publish-add", "8083:80", "modes_none")
+	s.WantRefused(t, "m1", "network none cannot be attached", "service", "update", "-d", "--network-add", "modes_default", "modes_none")
 }
 
 func testFailingDependency(t *testing.T, s *harness.Swarm) {
@@ -107,7 +127,7 @@ services:
 	}
 	s.Docker(t, "m1", "service", "rm", "base")
 	p.Write(t, "version", "2")
-	p.Must(t, "", "deploy --wait", "updated service built_app")
+	p.Must(t, "", "deploy --wait", "updated service built_app\nservice built_app restarts: the build made a new image")
 	p.WantFiles(t, "app", "2", "/app/version")
 	p.Write(t, "Dockerfile", "FROM "+testimage.V1+"\nRUN [\"/bin/testapp\", \"exit\", \"9\"]\n")
 	if out, err := p.Skep(t, "", "deploy"); err == nil || !strings.Contains(out, "nothing was deployed") {

@@ -59,6 +59,7 @@ services:
 
   db:
     image: postgres:${POSTGRES_VERSION:-15}
+    pull_policy: missing
     environment:
       POSTGRES_DB: app
       POSTGRES_PASSWORD_FILE: /run/secrets/db_admin_password

@@ -12,7 +12,7 @@ import (
 
 // Build describes how to build the image of a service.
 type Build struct {
-	// Needed is set if the service names no image, so that there is nothing to pull.
+	// Needed is set if the service names no image, so that there is nothing to pull, or has `pull_policy: build`.
 	Needed bool
 	// Context is an absolute path, or the URL of a Git repository or an archive.
 	Context string
@@ -43,7 +43,8 @@ func buildOf(p *types.Project, c types.ServiceConfig) *Build {
 		return nil
 	}
 	out := &Build{
-		Needed: c.Image == "", Context: b.Context, Dockerfile: cmp.Or(b.Dockerfile, "Dockerfile"), Inline: b.DockerfileInline,
+		Needed:  c.Image == "" || c.PullPolicy == types.PullPolicyBuild,
+		Context: b.Context, Dockerfile: cmp.Or(b.Dockerfile, "Dockerfile"), Inline: b.DockerfileInline,
 		Target: b.Target, Network: b.Network, Platform: c.Platform, Args: b.Args, Labels: b.Labels, Tags: b.Tags, CacheFrom: b.CacheFrom,
 		Hosts: b.ExtraHosts.AsList(":"), Ulimits: ulimits(b.Ulimits), ShmSize: int64(b.ShmSize), NoCache: b.NoCache, Pull: b.Pull,
 	}

@@ -67,10 +67,7 @@ func rules() []rule {
 		{service, "runtime", fixed, "`runc`", ""},
 		{service, "userns_mode", used, "if it is `auto`; to opt out of a default or of `userns-remap`, set the label `skep.userns=host`", ""},
 		{service, "isolation", fixed, "`default`", ""},
-		{
-			service, "pull_policy pull_refresh_after", idle,
-			"nodes always pull missing images, and `--resolve-image` selects when the registry is checked for a newer one", "`--resolve-image`",
-		},
+		{service, "pull_policy pull_refresh_after", used, "see [Updating images](#updating-images)", "`--resolve-image`"},
 		{service, "build", used, "if the service names no image, or with `--build`", ""},
 		{service, "container_name", used, "as an [alias](#names-of-new-services) of a new service", "`networks.NAME.aliases`"},
 		{service, "expose", idle, "members of a network reach all ports of each other", ""},

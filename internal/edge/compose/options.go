@@ -206,9 +206,6 @@ func checkModes(at string, c types.ServiceConfig) error {
 	default:
 		refuse("network_mode", fmt.Sprintf("%q must be host, none or bridge; name other networks below networks", mode))
 	}
-	if _, _, err := c.GetPullPolicy(); err != nil {
-		refuse("pull_policy", fmt.Sprintf("%q must be always, missing, never, build, daily, weekly or every_TIME", c.PullPolicy))
-	}
 	return errors.Join(errs...)
 }
 

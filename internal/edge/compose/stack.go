@@ -105,6 +105,8 @@ type Service struct {
 	Optional []string `json:",omitempty"`
 	// Build describes how to build the image. It is nil if the service has no build key.
 	Build *Build `json:",omitempty"`
+	// Pull says when to look for a newer image.
+	Pull PullPolicy `json:",omitzero"`
 	// LacksDotEnv is set if the project's .env is one of its env files, and is missing.
 	LacksDotEnv bool `json:",omitempty"`
 	// Warnings are about the stored variables in its environment.
@@ -150,8 +152,9 @@ func stackOf(p *types.Project, written spellings, o Options) (*Stack, error) {
 	errs = append(errs, err)
 	for _, key := range slices.Sorted(maps.Keys(p.Services)) {
 		one, err := s.service(p, p.Services[key])
-		s.Services = append(s.Services, one)
 		errs = append(errs, err)
+		one.Pull, err = s.pullPolicy(p.Services[key])
+		s.Services, errs = append(s.Services, one), append(errs, err)
 	}
 	errs = append(errs, s.link(p), s.noteRenamed(p))
 	if err := errors.Join(errs...); err != nil {

@@ -48,7 +48,8 @@ func (p *Deployment) pinAdopted(ctx context.Context, s *readyService) error {
 func (p *Deployment) keepsAdoptedImage(ctx context.Context, s *readyService, digests []string) bool {
 	image := WithTag(s.spec.TaskTemplate.ContainerSpec.Image)
 	sameLine := s.labelBefore(compose.LabelImage) == s.spec.Labels[compose.LabelImage]
-	if !sameLine || !p.resolves(ctx, image) || p.o.Resolve == ResolveChanged {
+	how := p.resolution(ctx, s.spec)
+	if !sameLine || how == ResolveNever || how == ResolveChanged {
 		return false
 	}
 	found, err := p.registryImage(ctx, image, s.auth)
@@ -56,7 +57,7 @@ func (p *Deployment) keepsAdoptedImage(ctx context.Context, s *readyService, dig
 		return p.runs(ctx, image, s.before.Spec) && keepImage(&s.spec, s.before.Spec)
 	}
 	if !slices.Contains(digests, found.Descriptor.Digest.String()) {
-		if !writesData(s.spec) || p.o.Resolve == ResolveAlways {
+		if !writesData(s.spec) || how == ResolveAlways {
 			return false
 		}
 		p.warn(warning.Note, fmt.Sprintf("note: service %s keeps the image that it had on Docker, because it writes data. The registry has "+

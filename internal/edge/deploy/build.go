@@ -49,7 +49,7 @@ func (p *Deployment) build(ctx context.Context) error {
 		if _, err := reference.ParseNormalizedNamed(imageOf(s)); err != nil {
 			return fmt.Errorf("services.%s.build: %q cannot be the name of an image: set the key image: %w", s.Key, imageOf(s), err)
 		}
-		p.built = append(p.built, imageOf(s))
+		p.built = append(p.built, tagsOf(s)...)
 		isSame := func(other compose.Service) bool { return reflect.DeepEqual(other.Build, s.Build) }
 		if runs && !s.Build.NoCache && len(s.Build.Tags) == 0 && slices.ContainsFunc(done, isSame) {
 			repeats = append(repeats, s)
@@ -73,6 +73,15 @@ func (p *Deployment) build(ctx context.Context) error {
 }
 
 func imageOf(s compose.Service) string { return WithTag(s.Spec.TaskTemplate.ContainerSpec.Image) }
+
+// tagsOf returns the names that the build of a service gives its image.
+func tagsOf(s compose.Service) []string {
+	tags := []string{imageOf(s)}
+	for _, tag := range s.Build.Tags {
+		tags = append(tags, WithTag(tag))
+	}
+	return tags
+}
 
 func (p *Deployment) buildService(ctx context.Context, s compose.Service, image string) error {
 	switch {
@@ -122,18 +131,21 @@ func (p *Deployment) checkBuildSecrets(ctx context.Context, secrets buildsecrets
 
 // explainBuild adds the consequence and the next step to the error of a build, if there is one.
 func explainBuild(err error) error {
+	const noBuild = "If the registry is down, `skep deploy --no-build` uses the images that were built before"
+	says := func(text string) bool { return strings.Contains(err.Error(), text) }
 	switch {
+	case err == nil:
+		return nil
 	case errdefs.IsPermissionDenied(err):
 		return fmt.Errorf("%w\nnothing was deployed: push the image to a registry and name it with the key image, "+
 			"or use --no-build if an admin has built it", err)
-	case err != nil && strings.Contains(err.Error(), "failed to resolve source metadata") &&
-		!strings.Contains(err.Error(), "cannot pull the Dockerfile frontend"): // the builder has added the next step to that
+	case says("failed to resolve source metadata") && !says("cannot pull the Dockerfile frontend"): // the builder explains that
 		return fmt.Errorf("%w\nnothing was deployed: a base image must be in a registry, or on the manager that builds. "+
-			"For git, that is the leader. A private one needs `docker login`, or for git `skep registry login`", err)
-	case err != nil:
-		return fmt.Errorf("%w\nnothing was deployed", err)
+			"For git, that is the leader. A private one needs `docker login`, or for git `skep registry login`. %s", err, noBuild)
+	case says("cannot pull the Dockerfile frontend"), says("failed to do request"):
+		return fmt.Errorf("%w\nnothing was deployed. %s", err, noBuild)
 	}
-	return nil
+	return fmt.Errorf("%w\nnothing was deployed", err)
 }
 
 // buildImage runs one build and shows its output.

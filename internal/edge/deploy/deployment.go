@@ -29,7 +29,7 @@ type Resolve string
 
 // The values of Resolve.
 const (
-	ResolveAuto    Resolve = "auto" // always, except for images that were just loaded
+	ResolveAuto    Resolve = "auto" // as pull_policy says, or else always; not for images that were just loaded
 	ResolveAlways  Resolve = "always"
 	ResolveChanged Resolve = "changed" // if the files name another image than before
 	ResolveNever   Resolve = "never"
@@ -47,7 +47,8 @@ type Options struct {
 	RegistryAuth bool
 	// Resolve selects when images are pinned to their current digest. Empty means ResolveAuto.
 	Resolve Resolve
-	// KeepImages skips the resolution for services whose spec has exactly their current image, including its digest.
+	// KeepImages skips the resolution for services whose spec has exactly their current image, including its digest,
+	// and that have no pull_policy.
 	KeepImages bool
 	// LoadImages, if not nil, loads images onto the node. Prepare calls it once it has checked the sources of bind mounts.
 	LoadImages func(context.Context) error
@@ -128,6 +129,8 @@ type Deployment struct {
 	pruned []string
 	// built are the images that the deployment builds or assumes are built. They are not looked up in a registry.
 	built []string
+	// buildable are the images that the files can build, including those of the services that are left out.
+	buildable []string
 	// logins are the docker client's, once a build has needed them.
 	logins map[string]registry.AuthConfig
 	// conversions describe the converted bind mounts.
@@ -183,6 +186,7 @@ func (p *Deployment) Prepare(ctx context.Context) error {
 	if err := p.checkSelections(); err != nil {
 		return err
 	}
+	p.buildable = buildableImages(p.stack)
 	addsImages := p.o.LoadImages != nil || slices.ContainsFunc(p.stack.Services, p.builds)
 	p.prefetch(ctx, !addsImages)
 	if err := p.checkInputs(ctx); err != nil {

@@ -24,13 +24,18 @@ func keepImage(spec *swarm.ServiceSpec, have swarm.ServiceSpec) bool {
 	if have.Labels[compose.LabelImage] != spec.Labels[compose.LabelImage] || have.TaskTemplate.ContainerSpec == nil {
 		return false
 	}
+	takeImage(spec, have)
+	return true
+}
+
+// takeImage gives a spec the image and the platforms of another.
+func takeImage(spec *swarm.ServiceSpec, have swarm.ServiceSpec) {
 	kept := *spec.TaskTemplate.ContainerSpec
 	kept.Image = have.TaskTemplate.ContainerSpec.Image
 	spec.TaskTemplate.ContainerSpec = &kept
 	if p := have.TaskTemplate.Placement; p != nil && len(p.Platforms) > 0 {
 		setPlatforms(spec, p.Platforms)
 	}
-	return true
 }
 
 // pin pins a service to its image's current digest, so that all its tasks run the same image. If the registry must not
@@ -40,18 +45,29 @@ func (p *Deployment) pin(ctx context.Context, s *readyService) error {
 	s.spec.TaskTemplate.ContainerSpec = &container
 	if p.o.KeepImages && s.before != nil && s.before.Spec.TaskTemplate.ContainerSpec != nil &&
 		s.before.Spec.TaskTemplate.ContainerSpec.Image == container.Image {
-		return nil
+		written := s.spec.Labels[compose.LabelImage]
+		if p.pullPolicy(s.spec.Name).Mode == compose.PullDefault || !hasTag(s.spec, written) {
+			return nil
+		}
+		container.Image = written
 	}
 	container.Image = WithTag(container.Image)
 	image := container.Image
-	ask := p.resolves(ctx, image)
-	if s.before != nil && (p.o.Resolve == ResolveChanged || !ask && p.runs(ctx, image, s.before.Spec)) &&
-		keepImage(&s.spec, s.before.Spec) || !ask {
+	how := p.resolution(ctx, s.spec)
+	mayKeep := s.before != nil && (how == ResolveChanged || how == ResolveNever && p.runs(ctx, image, s.before.Spec))
+	if mayKeep && keepImage(&s.spec, s.before.Spec) {
+		return nil
+	}
+	if how == ResolveNever {
+		p.noteNever(ctx, s, image)
 		return nil
 	}
 	found, err := p.registryImage(ctx, image, s.auth)
 	if err != nil {
 		return p.withoutDigest(ctx, s, image, err)
+	}
+	if p.keepBuilt(ctx, s, image, found, how) {
+		return nil
 	}
 	container.Image = withDigest(image, found.Descriptor.Digest)
 	// The swarm pins a loaded image without recording its platforms. Adding them now would change an unchanged service.
@@ -124,20 +140,6 @@ func setPlatforms(spec *swarm.ServiceSpec, platforms []swarm.Platform) {
 	}
 	placement.Platforms = platforms
 	spec.TaskTemplate.Placement = &placement
-}
-
-// resolves reports whether to query the registry for an image's current digest.
-func (p *Deployment) resolves(ctx context.Context, image string) bool {
-	switch {
-	case slices.Contains(p.built, image):
-		return false
-	case p.o.Resolve != ResolveAuto:
-		return p.o.Resolve != ResolveNever
-	case p.o.LoadImages == nil:
-		return true
-	}
-	_, err := p.localImage(ctx, image)
-	return err != nil
 }
 
 // RegistryAuth returns the docker client's credentials for an image, encoded for the API.

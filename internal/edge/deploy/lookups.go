@@ -66,9 +66,9 @@ func (p *Deployment) prefetch(ctx context.Context, withImages bool) {
 // prefetchImage sends what pin asks about the image of a service. It queries no registry that pin might not.
 func (p *Deployment) prefetchImage(ctx context.Context, spec swarm.ServiceSpec) {
 	image := WithTag(spec.TaskTemplate.ContainerSpec.Image)
-	if !p.resolves(ctx, image) {
+	if how := p.resolution(ctx, spec); how == ResolveNever {
 		_, _ = p.localImage(ctx, image)
-	} else if auth, err := p.credentials(spec); err == nil && p.o.Resolve != ResolveChanged && !p.o.KeepImages {
+	} else if auth, err := p.credentials(spec); err == nil && how != ResolveChanged && !p.o.KeepImages {
 		_, _ = p.registryImage(ctx, image, auth)
 	}
 }

@@ -59,7 +59,7 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 	plan.Steps = slices.DeleteFunc(plan.Steps, func(step *skepv1.PlannedStep) bool {
 		return step.GetAction() == specdiff.PlanLeave && slices.Contains(p.leftOut, step.GetName())
 	})
-	unchanged := map[string]bool{}
+	services := map[string]*skepv1.PlannedStep{}
 	p.kept = map[objectKey]bool{}
 	for _, step := range plan.GetSteps() {
 		p.dropJudgedWarnings(step)
@@ -69,12 +69,15 @@ func (p *Deployment) Plan(ctx context.Context) (*skepv1.StackPlan, error) {
 		} else {
 			delete(p.unchangedFiles, key)
 		}
-		if step.GetUnchanged() {
-			unchanged[step.GetName()] = true
+		if step.GetKind() == "service" {
+			services[step.GetName()] = step
 		}
 	}
 	for _, s := range p.ready {
-		s.unchanged = s.before != nil && unchanged[s.spec.Name]
+		step, isBuilt := services[s.spec.Name], slices.Contains(p.built, tagOf(s.spec.TaskTemplate.ContainerSpec.Image))
+		if s.before != nil {
+			s.unchanged, s.reason = step.GetUnchanged(), p.stack.Mask.Text(restartReason(step, isBuilt))
+		}
 	}
 	p.maskPlan(plan)
 	return plan, nil
@@ -93,6 +96,9 @@ func Rejection(what string, plan *skepv1.StackPlan) error {
 		}
 		if strings.HasSuffix(text, "is not a valid repository/tag") {
 			text += ": write NAME or NAME:TAG in lower case, and set the variables in it"
+		}
+		if strings.HasSuffix(text, "network none not found") {
+			text += ": `network_mode: none` needs a leader with Skep 1.2.0 or later"
 		}
 		list = append(list, explainImmutable(text, s.GetKind(), s.GetName()))
 	}

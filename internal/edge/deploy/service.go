@@ -34,6 +34,8 @@ type readyService struct {
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and skipped if the deployment then left it alone.
 	unchanged, skipped bool
+	// reason says why the update replaces its tasks, according to the plan; "" if it replaces none.
+	reason string
 	// rollout is the ID of the rollout to wait for, and began is set if the deployment began it. If the ID is unknown, version
 	// selects the rollout: it is that of the service before the update, or zero for the current one.
 	rollout, version uint64
@@ -219,6 +221,9 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 	p.warn(warning.Other, withoutLabelWarning(s, warnings)...)
 	if !ready.skipped {
 		p.report("%s service %s", done, s.Spec.Name)
+	}
+	if !ready.skipped && ready.reason != "" { // on its own line, because scripts match the other
+		p.report("service %s %s", s.Spec.Name, ready.reason)
 	}
 	return id, nil
 }

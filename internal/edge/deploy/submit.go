@@ -64,7 +64,7 @@ func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
 		ready := p.ready[s.Key]
 		req.Services = append(req.Services, skepclient.DeploymentService{
 			Key: s.Key, Spec: p.specOf(s), After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional,
-			Replaces: ready.replaces, Unchanged: ready.unchanged, Unresolved: ready.unresolved, RegistryAuth: ready.auth,
+			Replaces: ready.replaces, Unchanged: ready.unchanged, Unresolved: ready.unresolved, RegistryAuth: ready.auth, Reason: ready.reason,
 		})
 	}
 	return req
@@ -85,7 +85,9 @@ func Resume(ctx context.Context, docker *client.Client, skep *skepclient.Client,
 		}
 		p.stack.Services = append(p.stack.Services,
 			compose.Service{Key: s.Key, Spec: s.Spec, After: s.After, AfterEnd: s.AfterEnd, Optional: s.Optional})
-		p.ready[s.Key] = &readyService{spec: s.Spec, auth: s.RegistryAuth, replaces: s.Replaces, unchanged: s.Unchanged, unresolved: s.Unresolved}
+		p.ready[s.Key] = &readyService{
+			spec: s.Spec, auth: s.RegistryAuth, replaces: s.Replaces, unchanged: s.Unchanged, unresolved: s.Unresolved, reason: s.Reason,
+		}
 	}
 	p.adopt(record)
 	return p.drive(ctx)

@@ -73,8 +73,8 @@ func (p *Deployment) checkImagesBeforeBuilds(ctx context.Context) error {
 	built := map[string]bool{}
 	for _, s := range p.stack.Services {
 		if p.builds(s) {
-			for _, tag := range append([]string{imageOf(s)}, s.Build.Tags...) {
-				built[WithTag(tag)] = true
+			for _, tag := range tagsOf(s) {
+				built[tag] = true
 			}
 		}
 	}

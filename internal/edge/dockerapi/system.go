@@ -2,8 +2,10 @@ package dockerapi
 
 import (
 	"io"
+	"maps"
 	"net/http"
 
+	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/httpapi"
@@ -68,6 +70,8 @@ func (a *API) distribution(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	found.Descriptor.Annotations = nil // they are for this daemon
+	// The others are for this daemon.
+	found.Descriptor.Annotations = maps.Clone(found.Descriptor.Annotations)
+	maps.DeleteFunc(found.Descriptor.Annotations, func(key, _ string) bool { return key != client.OnNodesOnlyAnnotation })
 	return httpapi.WriteJSON(w, http.StatusOK, found)
 }

@@ -3,6 +3,7 @@ package imageresolve
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/containerd/platforms"
@@ -11,6 +12,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
@@ -58,7 +60,16 @@ func (a *Resolver) locateImage(ctx context.Context, ref string, auth *registry.A
 		return nil, err // the tag may have moved since this node pulled it
 	}
 	a.images.note(here.Descriptor.Digest.String(), lookup{})
+	if !pulled {
+		markOnNodesOnly(here)
+	}
 	return here, nil
+}
+
+func markOnNodesOnly(found *registry.DistributionInspect) {
+	annotations := map[string]string{client.OnNodesOnlyAnnotation: "true"}
+	maps.Copy(annotations, found.Descriptor.Annotations)
+	found.Descriptor.Annotations = annotations
 }
 
 // askRegistry resolves a reference in its registry, and remembers for a tag whether that failed.
@@ -147,6 +158,7 @@ func (a *Resolver) imageElsewhere(ctx context.Context, ref string) (*registry.Di
 	if platform, err := platforms.Parse(image.GetPlatform()); err == nil { // else any node may try
 		found.Platforms = []ocispec.Platform{platform}
 	}
+	markOnNodesOnly(found)
 	a.images.note(image.GetDigest(), lookup{nodeID: resp.GetNodeId()})
 	return found, nil
 }

@@ -71,6 +71,9 @@ The leader deploys the services. If you interrupt the command, it cancels the st
 If the same files, images and secrets are already being deployed, the command joins that deployment, and
 interrupting it cancels nothing.
 
+Each tag is resolved again, unless the service has a pull_policy such as missing, or runs an image from
+--build. The command says why each service restarts.
+
 A service or job whose definition did not change is left alone, and the command fails if its update is
 paused. A secret or config whose file changed gets a new version, and its services are updated. A
 deployment never brings back a value that skep secret rotate has replaced.
@@ -137,8 +140,8 @@ promotion is due at least a minute before the timeout.`,
 	c.Flags().BoolVar(&o.RegistryAuth, "with-registry-auth", false,
 		"send your registry credentials to the swarm, so that every node can pull the images")
 	c.Flags().StringVar((*string)(&o.Resolve), "resolve-image", string(deploy.ResolveAuto),
-		"when to query the registry for an image's digest: always, changed (if the file names another image), never, or auto (always, "+
-			"except for images from --load)")
+		"when to query the registry for an image's digest: always, changed (if the file names another image), never, or auto (as "+
+			"pull_policy says, or else always, except for images from --load or --build)")
 	c.Flags().BoolVar(&o.Build, "build", false, "also build services that specify an image; with --plan, build first")
 	c.Flags().BoolVar(&o.NoBuild, "no-build", false, "do not build; use previously built images")
 	c.MarkFlagsMutuallyExclusive("build", "no-build")

@@ -83,7 +83,7 @@ services.*:
   userns_mode: {userns_mode: auto}
   isolation: {isolation: default}
   pull_policy: {pull_policy: always}
-  pull_refresh_after: {pull_refresh_after: 9h}
+  pull_refresh_after: {pull_policy: refresh, pull_refresh_after: 9h}
   build: {build: .}
   container_name: {container_name: xy}
   expose: {expose: ["80"]}
