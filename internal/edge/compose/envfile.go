@@ -35,7 +35,7 @@ var registerEnvFormats = sync.OnceFunc(func() { //nolint:gochecknoglobals // the
 	})
 })
 
-// parseDotEnv adds the variables of an env file to those found in earlier ones.
+// parseDotEnv adds the variables of an env file to those found in earlier ones. The caller must listen for its notes.
 func parseDotEnv(name string, data []byte, found map[string]string, lookup func(string) (string, bool)) error {
 	data, err := textfile.Decode(name, data)
 	if err != nil {
@@ -44,15 +44,25 @@ func parseDotEnv(name string, data []byte, found map[string]string, lookup func(
 	parse := func(lookup lookupFunc) (map[string]string, error) {
 		return dotenv.ParseWithLookup(bytes.NewReader(data), lookup)
 	}
-	more, err := keepTags(parse, func(key string) (string, bool) {
+	known := func(key string) (string, bool) {
 		if value, ok := lookup(key); ok {
 			return value, true
 		}
 		value, ok := found[key]
 		return value, ok
-	})
+	}
+	heard, stop := listen()
+	more, err := keepTags(parse, known)
+	names, note := heard.unsetNames(), ""
+	if err == nil && len(names) > 0 {
+		note = unsetNote(name, names, parse, known)
+	}
+	stop()
 	if err != nil {
-		return fmt.Errorf("read env file %s: %w", name, err)
+		return fmt.Errorf("read env file %s: %w", name, withoutValues(err, data))
+	}
+	if note != "" {
+		logUnset(note, names)
 	}
 	maps.Copy(found, more)
 	return nil

@@ -20,6 +20,8 @@ import (
 type includes struct {
 	copies map[string]*os.File // by the path of the original
 	known  map[string]string   // replacement path of each visited compose file
+	// envFiles are the env files of the includes that exist, each after those of the file that includes it.
+	envFiles []string
 }
 
 func newIncludes() *includes {
@@ -101,6 +103,7 @@ func (c *includes) entry(n *yaml.Node, dir string) (changed bool, err error) {
 	if dotenv := filepath.Join(root[0], ".env"); len(envs) == 0 && isFile(dotenv) {
 		envs = []string{dotenv}
 	}
+	c.envFiles = append(c.envFiles, slices.DeleteFunc(slices.Clone(envs), func(path string) bool { return !isFile(path) })...)
 	before := slices.Concat(files, envs)
 	for i := range files {
 		if files[i], err = c.composeFile(files[i], root[0]); err != nil {

@@ -33,7 +33,27 @@ func keepHashes(data []byte) []byte {
 }
 
 // listener captures the loader's log, whose lines name no key and are often repeated.
-type listener struct{ lines []string }
+type listener struct {
+	lines []string
+	// inValues are the unset variables that env files refer to. Their names may be parts of passwords.
+	inValues []string
+}
+
+// inValuesField is the field of a log entry that adds to listener.inValues.
+const inValuesField = "unset"
+
+// logUnset passes the note about an env file to the current listener.
+func logUnset(note string, names []string) { logrus.WithField(inValuesField, names).Warn(note) }
+
+// unsetNames returns the variables that the lines report as unset.
+func (l *listener) unsetNames() (names []string) {
+	for _, line := range l.lines {
+		if m := unset.FindStringSubmatch(line); m != nil {
+			names = append(names, strings.Trim(m[1], `"`))
+		}
+	}
+	return names
+}
 
 // listen captures the loader's log until stop is called.
 func listen() (l *listener, stop func()) {
@@ -58,7 +78,8 @@ func (l *listener) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLe
 
 // Fire implements [logrus.Hook].
 func (l *listener) Fire(e *logrus.Entry) error {
-	l.lines = append(l.lines, e.Message)
+	names, _ := e.Data[inValuesField].([]string)
+	l.lines, l.inValues = append(l.lines, e.Message), append(l.inValues, names...)
 	return nil
 }
 
@@ -142,11 +163,10 @@ func (m missing) notes(l *listener, p *types.Project) []string {
 		}
 		if name := unset.FindStringSubmatch(line); name != nil {
 			plain, err := strconv.Unquote(name[1])
-			if err != nil || m[plain] != nil || m[""] != nil || plain == consts.ComposeProjectName {
+			if err != nil || m[plain] != nil || m[""] != nil || plain == consts.ComposeProjectName || slices.Contains(l.inValues, plain) {
 				continue
 			}
-			line = fmt.Sprintf("the variable %s, which an env file or an included file uses, is not set, so it is replaced with an empty string",
-				plain)
+			line = fmt.Sprintf("the variable %s, which an included file uses, is not set, so it is replaced with an empty string", plain)
 		}
 		if !slices.Contains(out, line) {
 			out = append(out, line)

@@ -148,7 +148,8 @@ func (s *source) read(ctx context.Context, o Options) (err error) {
 			return err
 		}
 	}
-	return nil
+	// The loader reads these with its own parser, whose messages quote values.
+	return readDotEnvFiles(s.included.envFiles, types.Mapping{}, s.Environment)
 }
 
 // readFiles reads the compose files as UTF-8.

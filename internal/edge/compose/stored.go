@@ -107,6 +107,10 @@ func (s *source) logMask(stack *Stack) variables.Mask {
 }
 
 // ReadEnvFile adds the variables of a file in the format of .env to found. Its values may refer to the environment.
-func ReadEnvFile(name string, data []byte, found, environment map[string]string) error {
-	return parseDotEnv(name, data, found, types.Mapping(environment).Resolve)
+// The notes are for the user.
+func ReadEnvFile(name string, data []byte, found, environment map[string]string) (notes []string, err error) {
+	heard, stop := listen()
+	defer stop()
+	err = parseDotEnv(name, data, found, types.Mapping(environment).Resolve)
+	return heard.lines, err
 }

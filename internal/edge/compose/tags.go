@@ -26,7 +26,7 @@ type lookupFunc = func(name string) (string, bool)
 
 // keepTags parses an env file so that its values have the tags of all variables on which they depend. Substitution
 // copies tags, except in ${NAME:+TEXT}, which shows when the file is parsed without that variable.
-func keepTags(parse func(lookupFunc) (map[string]string, error), lookup lookupFunc) (map[string]string, error) {
+func keepTags(parse parseFunc, lookup lookupFunc) (map[string]string, error) {
 	tags := map[string][]string{} // by the variable that the file refers to
 	values, err := parse(func(name string) (string, bool) {
 		value, isSet := lookup(name)

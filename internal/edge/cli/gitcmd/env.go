@@ -138,11 +138,15 @@ func readVariables(a *cmdutil.App, files, args []string) (map[string]string, err
 	}
 	for _, file := range files {
 		text, err := readLimited(a, file, variables.MaxBytes)
+		var notes []string
 		if err == nil {
-			err = compose.ReadEnvFile(file, []byte(text), values, environment)
+			notes, err = compose.ReadEnvFile(file, []byte(text), values, environment)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("--env-file: %w", err)
+		}
+		for _, note := range notes {
+			a.Warn(note)
 		}
 	}
 	for name := range values {
