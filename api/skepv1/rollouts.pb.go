@@ -220,6 +220,7 @@ const (
 	// These apply only to a service that starts first by default.
 	Rollout_STOP_FIRST_MEMORY       Rollout_StopFirst = 3
 	Rollout_STOP_FIRST_IMAGE_VOLUME Rollout_StopFirst = 4
+	Rollout_STOP_FIRST_OLD_NODE     Rollout_StopFirst = 5
 )
 
 // Enum value maps for Rollout_StopFirst.
@@ -230,6 +231,7 @@ var (
 		2: "STOP_FIRST_QUOTA",
 		3: "STOP_FIRST_MEMORY",
 		4: "STOP_FIRST_IMAGE_VOLUME",
+		5: "STOP_FIRST_OLD_NODE",
 	}
 	Rollout_StopFirst_value = map[string]int32{
 		"STOP_FIRST_UNSPECIFIED":  0,
@@ -237,6 +239,7 @@ var (
 		"STOP_FIRST_QUOTA":        2,
 		"STOP_FIRST_MEMORY":       3,
 		"STOP_FIRST_IMAGE_VOLUME": 4,
+		"STOP_FIRST_OLD_NODE":     5,
 	}
 )
 
@@ -1406,8 +1409,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +
 	"\x0fVERDICT_UNTRIED\x10\x02\x12\x12\n" +
-	"\x0eVERDICT_STABLE\x10\x03\"\xf6\n" +
-	"\n" +
+	"\x0eVERDICT_STABLE\x10\x03\"\x8f\v\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.skep.v1.Rollout.KindR\x04kind\x12,\n" +
@@ -1451,13 +1453,14 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x10PHASE_MONITORING\x10\x05\x12\x13\n" +
 	"\x0fPHASE_SUCCEEDED\x10\x06\x12\x10\n" +
 	"\fPHASE_FAILED\x10\a\x12\x14\n" +
-	"\x10PHASE_SUPERSEDED\x10\b\"\x89\x01\n" +
+	"\x10PHASE_SUPERSEDED\x10\b\"\xa2\x01\n" +
 	"\tStopFirst\x12\x1a\n" +
 	"\x16STOP_FIRST_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STOP_FIRST_NO_ROOM\x10\x01\x12\x14\n" +
 	"\x10STOP_FIRST_QUOTA\x10\x02\x12\x15\n" +
 	"\x11STOP_FIRST_MEMORY\x10\x03\x12\x1b\n" +
-	"\x17STOP_FIRST_IMAGE_VOLUME\x10\x04\">\n" +
+	"\x17STOP_FIRST_IMAGE_VOLUME\x10\x04\x12\x17\n" +
+	"\x13STOP_FIRST_OLD_NODE\x10\x05\">\n" +
 	"\vRolloutSlot\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xf7\x02\n" +

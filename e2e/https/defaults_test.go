@@ -32,10 +32,11 @@ func TestDefaultRelease(t *testing.T) {
 	s.LoadImages(t)
 	w := wiki{Project: s.NewProject(t, "shop", ""), lan: s.NewExternalHost(t), roots: s.EnableHTTPS(t, "m1")}
 	operator := s.NewOperator(t, w.lan, "shop")
-	release := func(image, command, greeting string, flags ...string) (string, error) {
+	release := func(image, command, greeting string) (string, error) {
 		w.Write(t, "compose.yaml", fmt.Sprintf(plainStack, image, command, greeting))
-		args := append(strings.Fields(harness.DeployAndWait), "--name", "shop", "-c", filepath.Join(w.Dir, "compose.yaml"))
-		return operator.Skep(append(args, flags...)...)
+		args := append(strings.Fields(harness.DeployAndWait), "--name", "shop", filepath.Join(w.Dir, "compose.yaml"))
+		out, err := operator.Command(t.Context(), args...).CombinedOutput()
+		return string(out), err
 	}
 	wantOverlap := func(want bool, out string, err error) {
 		t.Helper()

@@ -40,7 +40,7 @@ func (s *oldSite) withOldClient(t *testing.T, args ...string) {
 
 func (s *oldSite) deployWithOldClient(t *testing.T) {
 	t.Helper()
-	s.withOldClient(t, append(strings.Fields(harness.DeployAndWait), "--name", "site", "-c", filepath.Join(s.p.Dir, "compose.yaml"))...)
+	s.withOldClient(t, append(strings.Fields(harness.DeployAndWait), "--name", "site", filepath.Join(s.p.Dir, "compose.yaml"))...)
 }
 
 // release deploys another value of a variable, and checks the order of the update.
@@ -98,6 +98,9 @@ func (s *oldSite) upgraded(t *testing.T) {
 	s.release(t, "3", true)
 	s.p.Write(t, ".env", "GREETING=4")
 	s.p.Must(t, "", "deploy --resolve-image never --plan", "two copies overlap")
+
+	s.u.Docker(t, "m1", "service", "update", "--label-add", "skep.deploy-defaults=1.2,stop-first", "--force", "site_web")
+	s.wantOrder(t, false)
 
 	s.p.Write(t, ".env", "GREETING=3")
 	s.u.wantSkep("m1", "nodes defaults --release 1.1 --yes", "now has the defaults of 1.1")

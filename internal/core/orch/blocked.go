@@ -54,7 +54,7 @@ func (w *work) unschedulableSlots(slots []*slot) int {
 // other task of the service is about to free capacity.
 func (w *work) blocksSuccessor(s *slot, old, fresh *item) bool {
 	noOtherNode := refused(fresh) || w.backOnFaultyNode(fresh) && !nodespec.CannotStart(w.Nodes[old.GetNodeId()])
-	needsItsRoom := noOtherNode && w.roomWithout(old, fresh)
+	needsItsRoom := noOtherNode && w.roomWithout(old, fresh) || lacksAddress(fresh, old)
 	if !needsItsRoom || slices.ContainsFunc(w.tasks, w.moving) || !w.mayStopFirst(s) {
 		return false
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/overlap"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -12,7 +13,10 @@ import (
 
 // overlapsByDefault reports whether the current rollout starts first although its settings do not ask for that.
 func (w *work) overlapsByDefault() bool {
-	if why := w.rollout.GetStopFirst(); why == skepv1.Rollout_STOP_FIRST_MEMORY || why == skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME {
+	refusals := []skepv1.Rollout_StopFirst{
+		skepv1.Rollout_STOP_FIRST_MEMORY, skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME, skepv1.Rollout_STOP_FIRST_OLD_NODE,
+	}
+	if slices.Contains(refusals, w.rollout.GetStopFirst()) {
 		return false
 	}
 	if w.mayOverlap == nil {
@@ -27,7 +31,7 @@ func (w *work) overlapsByDefault() bool {
 func (w *work) endRefusedOverlaps(slots []*slot) {
 	for _, s := range slots {
 		for _, i := range s.live() {
-			why := overlapRefusal(i)
+			why := w.overlapRefusal(i)
 			if why == skepv1.Rollout_STOP_FIRST_UNSPECIFIED {
 				continue
 			}
@@ -38,10 +42,17 @@ func (w *work) endRefusedOverlaps(slots []*slot) {
 	}
 }
 
-// overlapRefusal returns why the node of a task holds it back, if it does.
-func overlapRefusal(i *item) skepv1.Rollout_StopFirst {
+// awaitsOverlapCheck reports whether a task that starts first by default lacks a node that checks whether it can.
+func (w *work) awaitsOverlapCheck(i *item) bool {
+	return workload.OverlapsByDefault(i.Task) && (i.GetNodeId() == "" || !overlap.IsCheckedBy(w.Nodes[i.GetNodeId()]))
+}
+
+// overlapRefusal returns why a task cannot start beside the old one on its node, if so.
+func (w *work) overlapRefusal(i *item) skepv1.Rollout_StopFirst {
 	switch {
 	case i.GetStatus().GetState() >= api.TaskState_RUNNING:
+	case i.GetNodeId() != "" && w.awaitsOverlapCheck(i):
+		return skepv1.Rollout_STOP_FIRST_OLD_NODE
 	case i.because(reason.NoMemoryToOverlap):
 		return skepv1.Rollout_STOP_FIRST_MEMORY
 	case i.because(reason.VolumeForbidsOverlap):

@@ -146,8 +146,7 @@ func (t *storyGenerator) next() {
 		}
 	}
 	refusable := slices.IndexFunc(t.tasks, func(task *api.Task) bool {
-		isOptional := task.GetAnnotations().GetLabels()[workload.OptionalOverlapLabel] != ""
-		return isOptional && task.GetNodeId() != "" && task.GetStatus().GetState() < api.TaskState_RUNNING
+		return workload.OverlapsByDefault(task) && task.GetNodeId() != "" && task.GetStatus().GetState() < api.TaskState_RUNNING
 	})
 	if refusable >= 0 && rapid.Bool().Draw(t.T, "refuse") {
 		t.addStep("refuse %s memory", t.names[t.tasks[refusable].GetId()])

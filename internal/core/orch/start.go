@@ -85,7 +85,7 @@ func (w *work) fitsQuota(i *item) bool {
 // startable reports whether a held task may start: its restart delay has elapsed, and no other task in its slot blocks
 // it.
 func (w *work) startable(s *slot, i *item) bool {
-	if !w.delayOver(s, i) {
+	if !w.delayOver(s, i) || w.awaitsOverlapCheck(i) {
 		return false
 	}
 	if w.fenced() {

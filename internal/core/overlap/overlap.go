@@ -30,8 +30,12 @@ func ByDefault(spec *api.ServiceSpec) bool {
 // n is its node, or nil.
 func Allows(t *api.Task, n *api.Node) bool {
 	onHostNetwork := slices.ContainsFunc(t.GetNetworks(), func(a *api.NetworkAttachment) bool { return model.NameOf(a.GetNetwork()) == "host" })
-	checksOverlap := n == nil || feature.LevelOf(n.GetDescription()) >= feature.LevelRecovery
-	return checksOverlap && !onHostNetwork && canRunTwice(t.GetServiceAnnotations(), t.GetSpec(), t.GetEndpoint().GetSpec())
+	return IsCheckedBy(n) && !onHostNetwork && canRunTwice(t.GetServiceAnnotations(), t.GetSpec(), t.GetEndpoint().GetSpec())
+}
+
+// IsCheckedBy reports whether a node checks the image and the memory. One that is nil runs nothing, and need not.
+func IsCheckedBy(n *api.Node) bool {
+	return n == nil || feature.LevelOf(n.GetDescription()) >= feature.LevelRecovery
 }
 
 func canRunTwice(a *api.Annotations, task *api.TaskSpec, endpoint *api.EndpointSpec) bool {

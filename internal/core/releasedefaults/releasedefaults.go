@@ -88,7 +88,11 @@ func WithLabel(spec *api.ServiceSpec, value string) *api.ServiceSpec {
 	return spec
 }
 
-// Keep returns an earlier spec of a service with the defaults of its current one, which no rollback changes.
+// Keep returns an earlier spec of a service with the defaults of its current one, which no rollback changes. It
+// stops first if either asks for that.
 func Keep(current, earlier *api.ServiceSpec) *api.ServiceSpec {
+	if then := earlier.GetAnnotations(); workload.LeavesOrderOpen(current.GetAnnotations()) && workload.HasDefaults(then) {
+		return earlier
+	}
 	return WithLabel(earlier, current.GetAnnotations().GetLabels()[workload.DefaultsLabel])
 }

@@ -132,6 +132,8 @@ func stopFirstText(why skepv1.Rollout_StopFirst) string {
 		return "old tasks stop first, because a node lacks the free memory for both"
 	case skepv1.Rollout_STOP_FIRST_IMAGE_VOLUME:
 		return "old tasks stop first, because the image has a VOLUME"
+	case skepv1.Rollout_STOP_FIRST_OLD_NODE:
+		return "old tasks stop first, because a node runs a Skep before 1.2"
 	default:
 		return ""
 	}

@@ -1,14 +1,15 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
 )
@@ -32,7 +33,6 @@ func (p *Deployment) markDefaults(ctx context.Context, ready *readyService) erro
 	if err != nil {
 		return err
 	}
-	stopsFirst := func(c *swarm.UpdateConfig) bool { return c != nil && c.Order == swarm.UpdateOrderStopFirst }
 	labels := map[string]string{}
 	maps.Copy(labels, ready.spec.Labels)
 	delete(labels, workload.DefaultsLabel) // files may have copied it from a service
@@ -43,14 +43,39 @@ func (p *Deployment) markDefaults(ctx context.Context, ready *readyService) erro
 	return nil
 }
 
-// refreshDefaults sets that label on a service that is otherwise unchanged.
-func (p *Deployment) refreshDefaults(ctx context.Context, have swarm.Service, ready *readyService) error {
-	value := ready.spec.Labels[workload.DefaultsLabel]
-	if value == have.Spec.Labels[workload.DefaultsLabel] {
-		return nil
-	}
-	if _, err := p.skep.RefreshService(ctx, have.ID, skepclient.RefreshRequest{Defaults: &value}); err != nil {
-		return fmt.Errorf("set the defaults of service %s: %w", have.Spec.Name, err)
+// newDefaults returns the value of that label if an existing service has another one, and otherwise nil.
+func newDefaults(have swarm.Service, ready *readyService) *string {
+	if value := ready.spec.Labels[workload.DefaultsLabel]; value != have.Spec.Labels[workload.DefaultsLabel] {
+		return &value
 	}
 	return nil
 }
+
+// Unmarked returns a stored spec as its files had it: without that label, and with an order only if they asked for one.
+func Unmarked(spec swarm.ServiceSpec) swarm.ServiceSpec {
+	a := &api.Annotations{Labels: spec.Labels}
+	if !workload.HasDefaults(a) {
+		return spec
+	}
+	spec.Labels = maps.Clone(spec.Labels)
+	delete(spec.Labels, workload.DefaultsLabel)
+	withOrder := func(c *swarm.UpdateConfig, order swarm.UpdateOrder) *swarm.UpdateConfig {
+		edited := *cmp.Or(c, &swarm.UpdateConfig{Parallelism: 1})
+		edited.Order = order
+		return &edited
+	}
+	if !workload.LeavesOrderOpen(a) {
+		if !stopsFirst(spec.UpdateConfig) && !stopsFirst(spec.RollbackConfig) { // adding only the order has not updated the service
+			spec.RollbackConfig = withOrder(spec.RollbackConfig, swarm.UpdateOrderStopFirst)
+		}
+		return spec
+	}
+	for _, c := range []**swarm.UpdateConfig{&spec.UpdateConfig, &spec.RollbackConfig} {
+		if stopsFirst(*c) {
+			*c = withOrder(*c, "")
+		}
+	}
+	return spec
+}
+
+func stopsFirst(c *swarm.UpdateConfig) bool { return c != nil && c.Order == swarm.UpdateOrderStopFirst }

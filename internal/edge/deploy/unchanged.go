@@ -12,8 +12,8 @@ import (
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
-// skipUnchanged handles a service that already has the spec of the files: it only refreshes its registry credentials. An
-// update would resume a paused release and run a job again. It fails if the service's last release did.
+// skipUnchanged handles a service that already has the spec of the files: it only refreshes its registry credentials and
+// its defaults. An update would resume a paused release and run a job again. It fails if the service's last release did.
 // It returns false for a service that needs an update after all.
 func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *readyService) (left bool, err error) {
 	name := s.Spec.Name
@@ -29,11 +29,11 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	case !paused && s.JobStatus == nil:
 		failure = nil // the wait reports it
 	}
-	switch err := p.refresh(ctx, s.ID, ready.auth); {
+	switch err := p.refresh(ctx, s.ID, skepclient.RefreshRequest{RegistryAuth: ready.auth, Defaults: newDefaults(s, ready)}); {
 	case errors.Is(err, skepclient.ErrNotSupported):
 		return false, failure // the leader is newer than this manager
 	case err != nil:
-		return false, fmt.Errorf("refresh the registry credentials of service %s: %w", name, err)
+		return false, fmt.Errorf("refresh service %s: %w", name, err)
 	}
 	switch {
 	case failure != nil && paused:
@@ -50,12 +50,12 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 		p.report("unchanged service %s", name)
 	}
 	ready.skipped, ready.rollout, ready.version = true, w.result.GetId(), 0
-	return true, p.refreshDefaults(ctx, s, ready) // last, because the leader counts the service as deployed with this write
+	return true, nil
 }
 
-// refresh stores the registry credentials of a service, if there are any, and records where its images are.
-func (p *Deployment) refresh(ctx context.Context, id, auth string) error {
-	refreshed, err := p.skep.RefreshService(ctx, id, skepclient.RefreshRequest{RegistryAuth: auth})
+// refresh stores what may change in a service without an update, and records where its images are.
+func (p *Deployment) refresh(ctx context.Context, id string, req skepclient.RefreshRequest) error {
+	refreshed, err := p.skep.RefreshService(ctx, id, req)
 	if err != nil {
 		return err
 	}

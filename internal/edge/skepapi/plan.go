@@ -31,8 +31,8 @@ func (a *API) planEndpoints() []Endpoint {
 		}, a.plan),
 		onLeader(a, Endpoint{
 			Pattern: "POST /skep/v1/services/{id}/refresh", Role: users.Operator, Scope: httpapi.Filtered,
-			Summary: "refreshed the registry credentials of service",
-			Doc:     "Stores new registry credentials with a service and records where its images are, without updating it.",
+			Summary: "refreshed the registry credentials or defaults of service",
+			Doc:     "Stores new registry credentials or defaults with a service and records where its images are, without updating it.",
 		}, a.refresh),
 	}
 }

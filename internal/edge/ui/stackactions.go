@@ -86,7 +86,7 @@ func (c *caller) runningStack(ctx context.Context, name string) (composegen.Stac
 			s.Spec.TaskTemplate.Networks[i].Target = cmp.Or(names[a.Target], a.Target)
 		}
 		if s.Spec.Labels[workload.RunLabel] == "" {
-			stack.Services = append(stack.Services, s.Spec)
+			stack.Services = append(stack.Services, deploy.Unmarked(s.Spec))
 		}
 	}
 	if len(stack.Services) == 0 {

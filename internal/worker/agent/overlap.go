@@ -20,7 +20,7 @@ type MemorySource func(taskID string) (used, free int64, ok bool)
 // holdUnsafeOverlap holds back a task that was to start first by default, if it cannot run beside the old one. It then
 // returns only when ctx ends, as it does once the leader has removed the task to stop the old one first.
 func (m *managed) holdUnsafeOverlap(ctx context.Context, task *api.Task, c *container.InspectResponse) error {
-	if task.GetAnnotations().GetLabels()[workload.OptionalOverlapLabel] == "" {
+	if !workload.OverlapsByDefault(task) {
 		return nil
 	}
 	text, why := m.w.overlapObstacle(task, c)
@@ -39,8 +39,11 @@ func (m *managed) holdUnsafeOverlap(ctx context.Context, task *api.Task, c *cont
 func (w *worker) overlapObstacle(task *api.Task, c *container.InspectResponse) (string, reason.Code) {
 	for _, m := range c.Mounts {
 		if m.Type == mount.TypeVolume && m.RW { // the spec of such a task has none
-			return "the image has the VOLUME " + m.Destination, reason.VolumeForbidsOverlap
+			return "the new image has the VOLUME " + m.Destination, reason.VolumeForbidsOverlap
 		}
+	}
+	if old := w.anonymous.list(func(id string) bool { return id == workload.StartsBeside(task) }); len(old) > 0 {
+		return "its image has the VOLUME " + old[0].GetPath(), reason.VolumeForbidsOverlap
 	}
 	if w.cfg.Memory == nil {
 		return "", 0

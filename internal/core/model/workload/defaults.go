@@ -26,3 +26,8 @@ func HasDefaults(a *api.Annotations) bool { return a.GetLabels()[DefaultsLabel] 
 func LeavesOrderOpen(a *api.Annotations) bool {
 	return HasDefaults(a) && !strings.HasSuffix(a.GetLabels()[DefaultsLabel], StopFirstSuffix)
 }
+
+// OverlapsByDefault reports whether a task has OptionalOverlapLabel.
+func OverlapsByDefault(t *api.Task) bool {
+	return t.GetAnnotations().GetLabels()[OptionalOverlapLabel] != ""
+}
