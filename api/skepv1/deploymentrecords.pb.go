@@ -39,9 +39,9 @@ const (
 	DeploymentSummary_REFUSED      DeploymentSummary_State = 5
 	DeploymentSummary_HELD         DeploymentSummary_State = 6
 	DeploymentSummary_WAITING      DeploymentSummary_State = 7
-	// A rollout or a dependency has failed. If rolled_back is set, so has the rollback.
+	// A rollout or a dependency has failed. If rolled_back is set, a service that has failed has not returned, or does not run.
 	DeploymentSummary_FAILED DeploymentSummary_State = 8
-	// As FAILED, and the services in rolled_back have returned to their previous versions.
+	// As FAILED, but every service that has failed has returned to its previous version, and runs.
 	DeploymentSummary_ROLLED_BACK DeploymentSummary_State = 9
 	// A wait has ended without a result.
 	DeploymentSummary_TIMED_OUT DeploymentSummary_State = 10
@@ -213,8 +213,18 @@ type DeploymentSummary struct {
 	// For a commit: the caller whose request the git job has answered with it, if any, and whether that was to apply the variables.
 	Requester        string `protobuf:"bytes,26,opt,name=requester,proto3" json:"requester,omitempty"`
 	AppliesVariables bool   `protobuf:"varint,27,opt,name=applies_variables,json=appliesVariables,proto3" json:"applies_variables,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The remaining fields require feature level 22.
+	// Set if a user has asked for a rollback, which is a deployment of an earlier revision.
+	Rollback *RollbackTarget `protobuf:"bytes,28,opt,name=rollback,proto3" json:"rollback,omitempty"`
+	// The ID of the rollback that has undone it, and the service if that was of only one.
+	UndoneBy      string `protobuf:"bytes,29,opt,name=undone_by,json=undoneBy,proto3" json:"undone_by,omitempty"`
+	UndoneService string `protobuf:"bytes,30,opt,name=undone_service,json=undoneService,proto3" json:"undone_service,omitempty"`
+	// After a failure: the services that had failed and did not run again when it ended.
+	Broken []string `protobuf:"bytes,31,rep,name=broken,proto3" json:"broken,omitempty"`
+	// The command that returns those to what worked; empty if no rollback would.
+	Advice        string `protobuf:"bytes,32,opt,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeploymentSummary) Reset() {
@@ -436,6 +446,96 @@ func (x *DeploymentSummary) GetAppliesVariables() bool {
 	return false
 }
 
+func (x *DeploymentSummary) GetRollback() *RollbackTarget {
+	if x != nil {
+		return x.Rollback
+	}
+	return nil
+}
+
+func (x *DeploymentSummary) GetUndoneBy() string {
+	if x != nil {
+		return x.UndoneBy
+	}
+	return ""
+}
+
+func (x *DeploymentSummary) GetUndoneService() string {
+	if x != nil {
+		return x.UndoneService
+	}
+	return ""
+}
+
+func (x *DeploymentSummary) GetBroken() []string {
+	if x != nil {
+		return x.Broken
+	}
+	return nil
+}
+
+func (x *DeploymentSummary) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
+// RollbackTarget is what a rollback returns to.
+type RollbackTarget struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the service; empty for the whole stack.
+	Service string `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	// The revision of that service, or of the stack.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackTarget) Reset() {
+	*x = RollbackTarget{}
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackTarget) ProtoMessage() {}
+
+func (x *RollbackTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackTarget.ProtoReflect.Descriptor instead.
+func (*RollbackTarget) Descriptor() ([]byte, []int) {
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RollbackTarget) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *RollbackTarget) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 // KeptService is a service that keeps the version of a failed deployment.
 type KeptService struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -448,7 +548,7 @@ type KeptService struct {
 
 func (x *KeptService) Reset() {
 	*x = KeptService{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +560,7 @@ func (x *KeptService) String() string {
 func (*KeptService) ProtoMessage() {}
 
 func (x *KeptService) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[2]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +573,7 @@ func (x *KeptService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptService.ProtoReflect.Descriptor instead.
 func (*KeptService) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KeptService) GetName() string {
@@ -504,7 +604,7 @@ type DeploymentLogFile struct {
 
 func (x *DeploymentLogFile) Reset() {
 	*x = DeploymentLogFile{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +616,7 @@ func (x *DeploymentLogFile) String() string {
 func (*DeploymentLogFile) ProtoMessage() {}
 
 func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[3]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +629,7 @@ func (x *DeploymentLogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLogFile.ProtoReflect.Descriptor instead.
 func (*DeploymentLogFile) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DeploymentLogFile) GetAttempt() string {
@@ -586,7 +686,7 @@ type ReportDeploymentRequest struct {
 
 func (x *ReportDeploymentRequest) Reset() {
 	*x = ReportDeploymentRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +698,7 @@ func (x *ReportDeploymentRequest) String() string {
 func (*ReportDeploymentRequest) ProtoMessage() {}
 
 func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[4]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +711,7 @@ func (x *ReportDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReportDeploymentRequest) GetStack() string {
@@ -702,7 +802,7 @@ type ReportDeploymentResponse struct {
 
 func (x *ReportDeploymentResponse) Reset() {
 	*x = ReportDeploymentResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +814,7 @@ func (x *ReportDeploymentResponse) String() string {
 func (*ReportDeploymentResponse) ProtoMessage() {}
 
 func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[5]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +827,7 @@ func (x *ReportDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ReportDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportDeploymentResponse) GetLogSize() uint64 {
@@ -754,7 +854,7 @@ type ListDeploymentsRequest struct {
 
 func (x *ListDeploymentsRequest) Reset() {
 	*x = ListDeploymentsRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +866,7 @@ func (x *ListDeploymentsRequest) String() string {
 func (*ListDeploymentsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[6]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +879,7 @@ func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListDeploymentsRequest) GetStack() string {
@@ -799,7 +899,7 @@ type ListDeploymentsResponse struct {
 
 func (x *ListDeploymentsResponse) Reset() {
 	*x = ListDeploymentsResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +911,7 @@ func (x *ListDeploymentsResponse) String() string {
 func (*ListDeploymentsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[7]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +924,7 @@ func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListDeploymentsResponse) GetDeployments() []*DeploymentSummary {
@@ -847,7 +947,7 @@ type GetDeploymentLogRequest struct {
 
 func (x *GetDeploymentLogRequest) Reset() {
 	*x = GetDeploymentLogRequest{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +959,7 @@ func (x *GetDeploymentLogRequest) String() string {
 func (*GetDeploymentLogRequest) ProtoMessage() {}
 
 func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[8]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +972,7 @@ func (x *GetDeploymentLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogRequest.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetDeploymentLogRequest) GetStack() string {
@@ -918,7 +1018,7 @@ type GetDeploymentLogResponse struct {
 
 func (x *GetDeploymentLogResponse) Reset() {
 	*x = GetDeploymentLogResponse{}
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1030,7 @@ func (x *GetDeploymentLogResponse) String() string {
 func (*GetDeploymentLogResponse) ProtoMessage() {}
 
 func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[9]
+	mi := &file_skep_v1_deploymentrecords_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1043,7 @@ func (x *GetDeploymentLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeploymentLogResponse.ProtoReflect.Descriptor instead.
 func (*GetDeploymentLogResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_deploymentrecords_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetDeploymentLogResponse) GetSummary() *DeploymentSummary {
@@ -987,7 +1087,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xc9\t\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xf2\n" +
+	"\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1018,7 +1119,12 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\fhas_canaries\x18\x18 \x01(\bR\vhasCanaries\x12!\n" +
 	"\fends_failure\x18\x19 \x01(\bR\vendsFailure\x12\x1c\n" +
 	"\trequester\x18\x1a \x01(\tR\trequester\x12+\n" +
-	"\x11applies_variables\x18\x1b \x01(\bR\x10appliesVariables\"\xe6\x01\n" +
+	"\x11applies_variables\x18\x1b \x01(\bR\x10appliesVariables\x123\n" +
+	"\brollback\x18\x1c \x01(\v2\x17.skep.v1.RollbackTargetR\brollback\x12\x1b\n" +
+	"\tundone_by\x18\x1d \x01(\tR\bundoneBy\x12%\n" +
+	"\x0eundone_service\x18\x1e \x01(\tR\rundoneService\x12\x16\n" +
+	"\x06broken\x18\x1f \x03(\tR\x06broken\x12\x16\n" +
+	"\x06advice\x18  \x01(\tR\x06advice\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +
@@ -1036,7 +1142,10 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\bCANCELED\x10\v\x12\f\n" +
 	"\bREPLACED\x10\f\x12\x0f\n" +
 	"\vINTERRUPTED\x10\r\x12\v\n" +
-	"\aAPPLIED\x10\x0e\"9\n" +
+	"\aAPPLIED\x10\x0e\"F\n" +
+	"\x0eRollbackTarget\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"9\n" +
 	"\vKeptService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"s\n" +
@@ -1091,41 +1200,43 @@ func file_skep_v1_deploymentrecords_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_deploymentrecords_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_skep_v1_deploymentrecords_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_skep_v1_deploymentrecords_proto_goTypes = []any{
 	(DeploymentSummary_State)(0),     // 0: skep.v1.DeploymentSummary.State
 	(*DeploymentHistory)(nil),        // 1: skep.v1.DeploymentHistory
 	(*DeploymentSummary)(nil),        // 2: skep.v1.DeploymentSummary
-	(*KeptService)(nil),              // 3: skep.v1.KeptService
-	(*DeploymentLogFile)(nil),        // 4: skep.v1.DeploymentLogFile
-	(*ReportDeploymentRequest)(nil),  // 5: skep.v1.ReportDeploymentRequest
-	(*ReportDeploymentResponse)(nil), // 6: skep.v1.ReportDeploymentResponse
-	(*ListDeploymentsRequest)(nil),   // 7: skep.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),  // 8: skep.v1.ListDeploymentsResponse
-	(*GetDeploymentLogRequest)(nil),  // 9: skep.v1.GetDeploymentLogRequest
-	(*GetDeploymentLogResponse)(nil), // 10: skep.v1.GetDeploymentLogResponse
-	(*GitCommit)(nil),                // 11: skep.v1.GitCommit
-	(*timestamppb.Timestamp)(nil),    // 12: google.protobuf.Timestamp
+	(*RollbackTarget)(nil),           // 3: skep.v1.RollbackTarget
+	(*KeptService)(nil),              // 4: skep.v1.KeptService
+	(*DeploymentLogFile)(nil),        // 5: skep.v1.DeploymentLogFile
+	(*ReportDeploymentRequest)(nil),  // 6: skep.v1.ReportDeploymentRequest
+	(*ReportDeploymentResponse)(nil), // 7: skep.v1.ReportDeploymentResponse
+	(*ListDeploymentsRequest)(nil),   // 8: skep.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),  // 9: skep.v1.ListDeploymentsResponse
+	(*GetDeploymentLogRequest)(nil),  // 10: skep.v1.GetDeploymentLogRequest
+	(*GetDeploymentLogResponse)(nil), // 11: skep.v1.GetDeploymentLogResponse
+	(*GitCommit)(nil),                // 12: skep.v1.GitCommit
+	(*timestamppb.Timestamp)(nil),    // 13: google.protobuf.Timestamp
 }
 var file_skep_v1_deploymentrecords_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.DeploymentHistory.summaries:type_name -> skep.v1.DeploymentSummary
 	0,  // 1: skep.v1.DeploymentSummary.state:type_name -> skep.v1.DeploymentSummary.State
-	11, // 2: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
-	12, // 3: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
+	12, // 2: skep.v1.DeploymentSummary.commit:type_name -> skep.v1.GitCommit
+	13, // 3: skep.v1.DeploymentSummary.started:type_name -> google.protobuf.Timestamp
 	0,  // 4: skep.v1.DeploymentSummary.verdict:type_name -> skep.v1.DeploymentSummary.State
-	12, // 5: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
-	12, // 6: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
-	3,  // 7: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
-	11, // 8: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
-	0,  // 9: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
-	2,  // 10: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
-	2,  // 11: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
-	2,  // 12: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 5: skep.v1.DeploymentSummary.verdict_at:type_name -> google.protobuf.Timestamp
+	13, // 6: skep.v1.DeploymentSummary.ended:type_name -> google.protobuf.Timestamp
+	4,  // 7: skep.v1.DeploymentSummary.kept:type_name -> skep.v1.KeptService
+	3,  // 8: skep.v1.DeploymentSummary.rollback:type_name -> skep.v1.RollbackTarget
+	12, // 9: skep.v1.ReportDeploymentRequest.commit:type_name -> skep.v1.GitCommit
+	0,  // 10: skep.v1.ReportDeploymentRequest.state:type_name -> skep.v1.DeploymentSummary.State
+	2,  // 11: skep.v1.ReportDeploymentResponse.summary:type_name -> skep.v1.DeploymentSummary
+	2,  // 12: skep.v1.ListDeploymentsResponse.deployments:type_name -> skep.v1.DeploymentSummary
+	2,  // 13: skep.v1.GetDeploymentLogResponse.summary:type_name -> skep.v1.DeploymentSummary
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_deploymentrecords_proto_init() }
@@ -1140,7 +1251,7 @@ func file_skep_v1_deploymentrecords_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_deploymentrecords_proto_rawDesc), len(file_skep_v1_deploymentrecords_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

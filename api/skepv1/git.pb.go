@@ -1912,7 +1912,9 @@ type StackVariables struct {
 	Values map[string]string      `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Who set each variable. One that was stored below feature level 21 has no author, and counts as an admin's. An author
 	// without a value is an operator who has removed an admin's variable.
-	Authors       map[string]*VariableAuthor `protobuf:"bytes,3,rep,name=authors,proto3" json:"authors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Authors map[string]*VariableAuthor `protobuf:"bytes,3,rep,name=authors,proto3" json:"authors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The value that each variable had before its last change. Requires feature level 22.
+	Previous      map[string]*PreviousValue `protobuf:"bytes,4,rep,name=previous,proto3" json:"previous,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1968,6 +1970,65 @@ func (x *StackVariables) GetAuthors() map[string]*VariableAuthor {
 	return nil
 }
 
+func (x *StackVariables) GetPrevious() map[string]*PreviousValue {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+type PreviousValue struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Value         string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	Author        *VariableAuthor        `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviousValue) Reset() {
+	*x = PreviousValue{}
+	mi := &file_skep_v1_git_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviousValue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviousValue) ProtoMessage() {}
+
+func (x *PreviousValue) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviousValue.ProtoReflect.Descriptor instead.
+func (*PreviousValue) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *PreviousValue) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *PreviousValue) GetAuthor() *VariableAuthor {
+	if x != nil {
+		return x.Author
+	}
+	return nil
+}
+
 // VariableAuthor is the user who last changed a stored variable.
 type VariableAuthor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1982,7 +2043,7 @@ type VariableAuthor struct {
 
 func (x *VariableAuthor) Reset() {
 	*x = VariableAuthor{}
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2055,7 @@ func (x *VariableAuthor) String() string {
 func (*VariableAuthor) ProtoMessage() {}
 
 func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2068,7 @@ func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
 func (*VariableAuthor) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VariableAuthor) GetUser() string {
@@ -2043,7 +2104,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2116,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2129,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -2100,7 +2161,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2173,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2186,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -2171,7 +2232,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2244,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2257,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -2228,17 +2289,19 @@ func (x *ServiceEnvironment) GetCreatedLevel() uint32 {
 }
 
 type SetVariablesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stack         string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	Set           map[string]string      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Stack  string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	Set    map[string]string      `protobuf:"bytes,2,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Remove []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	// The variables that return to their previous values. Requires feature level 22.
+	Restore       []string `protobuf:"bytes,4,rep,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2313,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2326,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -2287,6 +2350,13 @@ func (x *SetVariablesRequest) GetRemove() []string {
 	return nil
 }
 
+func (x *SetVariablesRequest) GetRestore() []string {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
 type SetVariablesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// True if a value has changed.
@@ -2299,7 +2369,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2381,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2394,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -2527,17 +2597,24 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x10ReportGitRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12*\n" +
 	"\x06status\x18\x02 \x01(\v2\x12.skep.v1.GitStatusR\x06status\"\x13\n" +
-	"\x11ReportGitResponse\"\xb8\x02\n" +
+	"\x11ReportGitResponse\"\xd0\x03\n" +
 	"\x0eStackVariables\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12@\n" +
 	"\x06values\x18\x02 \x03(\v2#.skep.v1.StackVariables.ValuesEntryB\x03\x80\x01\x01R\x06values\x12>\n" +
-	"\aauthors\x18\x03 \x03(\v2$.skep.v1.StackVariables.AuthorsEntryR\aauthors\x1a9\n" +
+	"\aauthors\x18\x03 \x03(\v2$.skep.v1.StackVariables.AuthorsEntryR\aauthors\x12A\n" +
+	"\bprevious\x18\x04 \x03(\v2%.skep.v1.StackVariables.PreviousEntryR\bprevious\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
 	"\fAuthorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x05value:\x028\x01\"c\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x05value:\x028\x01\x1aS\n" +
+	"\rPreviousEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.skep.v1.PreviousValueR\x05value:\x028\x01\"[\n" +
+	"\rPreviousValue\x12\x19\n" +
+	"\x05value\x18\x01 \x01(\tB\x03\x80\x01\x01R\x05value\x12/\n" +
+	"\x06author\x18\x02 \x01(\v2\x17.skep.v1.VariableAuthorR\x06author\"c\n" +
 	"\x0eVariableAuthor\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12'\n" +
@@ -2554,11 +2631,12 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x15\n" +
 	"\x03env\x18\x03 \x03(\tB\x03\x80\x01\x01R\x03env\x12#\n" +
-	"\rcreated_level\x18\x04 \x01(\rR\fcreatedLevel\"\xb9\x01\n" +
+	"\rcreated_level\x18\x04 \x01(\rR\fcreatedLevel\"\xd3\x01\n" +
 	"\x13SetVariablesRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12<\n" +
 	"\x03set\x18\x02 \x03(\v2%.skep.v1.SetVariablesRequest.SetEntryB\x03\x80\x01\x01R\x03set\x12\x16\n" +
-	"\x06remove\x18\x03 \x03(\tR\x06remove\x1a6\n" +
+	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x18\n" +
+	"\arestore\x18\x04 \x03(\tR\arestore\x1a6\n" +
 	"\bSetEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
@@ -2601,7 +2679,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -2627,23 +2705,25 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*ReportGitRequest)(nil),      // 21: skep.v1.ReportGitRequest
 	(*ReportGitResponse)(nil),     // 22: skep.v1.ReportGitResponse
 	(*StackVariables)(nil),        // 23: skep.v1.StackVariables
-	(*VariableAuthor)(nil),        // 24: skep.v1.VariableAuthor
-	(*ListVariablesRequest)(nil),  // 25: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 26: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 27: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 28: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 29: skep.v1.SetVariablesResponse
-	nil,                           // 30: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 31: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 32: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 34: google.protobuf.Timestamp
-	(*Warning)(nil),               // 35: skep.v1.Warning
-	(*StackGrant)(nil),            // 36: skep.v1.StackGrant
+	(*PreviousValue)(nil),         // 24: skep.v1.PreviousValue
+	(*VariableAuthor)(nil),        // 25: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 26: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 27: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 28: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 29: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 30: skep.v1.SetVariablesResponse
+	nil,                           // 31: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 32: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 33: skep.v1.StackVariables.PreviousEntry
+	nil,                           // 34: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*Warning)(nil),               // 37: skep.v1.Warning
+	(*StackGrant)(nil),            // 38: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	33, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	33, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	35, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	35, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
 	5,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
@@ -2651,14 +2731,14 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	5,  // 6: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
 	5,  // 7: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 8: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	34, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	35, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	36, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	37, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
 	5,  // 11: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
 	8,  // 12: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
 	7,  // 13: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
 	5,  // 14: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	35, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	36, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	37, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	38, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
 	4,  // 17: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
 	3,  // 18: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
 	6,  // 19: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
@@ -2667,35 +2747,38 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	1,  // 22: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
 	2,  // 23: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
 	6,  // 24: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	30, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	31, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	23, // 27: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	27, // 28: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	32, // 29: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	24, // 30: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	11, // 31: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
-	13, // 32: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	18, // 33: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	20, // 34: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	14, // 35: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	16, // 36: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	21, // 37: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	25, // 38: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	28, // 39: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	12, // 40: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	10, // 41: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	19, // 42: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	10, // 43: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	15, // 44: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	17, // 45: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	22, // 46: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	26, // 47: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	29, // 48: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	40, // [40:49] is the sub-list for method output_type
-	31, // [31:40] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	31, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	32, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	33, // 27: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
+	25, // 28: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
+	23, // 29: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	28, // 30: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	34, // 31: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	25, // 32: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	24, // 33: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	11, // 34: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
+	13, // 35: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
+	18, // 36: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	20, // 37: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	14, // 38: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	16, // 39: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	21, // 40: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	26, // 41: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	29, // 42: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	12, // 43: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	10, // 44: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	19, // 45: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	10, // 46: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	15, // 47: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	17, // 48: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	22, // 49: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	27, // 50: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	30, // 51: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	43, // [43:52] is the sub-list for method output_type
+	34, // [34:43] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_git_proto_init() }
@@ -2714,7 +2797,7 @@ func file_skep_v1_git_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -12,6 +12,7 @@ package skepv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -741,12 +742,13 @@ func (x *RevisionInfo) GetMessage() string {
 type ReturnToRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
-	// The revision number. Zero selects the last revision that ran before the current one.
+	// The revision number. Zero selects the newest earlier one that has succeeded, and differs in more than a restart.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The expected version of the service. The call fails if the service has changed since. Zero skips this check.
 	ServiceVersion uint64 `protobuf:"varint,3,opt,name=service_version,json=serviceVersion,proto3" json:"service_version,omitempty"`
 	// If true, return the changes without applying them.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun        bool             `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Options       *RollbackOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -809,21 +811,165 @@ func (x *ReturnToRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ReturnToRequest) GetOptions() *RollbackOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+type RollbackOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Also restore the values that secrets had in the revision.
+	Secrets bool `protobuf:"varint,1,opt,name=secrets,proto3" json:"secrets,omitempty"`
+	// Also restore the jobs and migrations of a stack, which runs them.
+	Jobs bool `protobuf:"varint,2,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	// Limits the wait for the verdict. Zero means the default.
+	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackOptions) Reset() {
+	*x = RollbackOptions{}
+	mi := &file_skep_v1_history_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackOptions) ProtoMessage() {}
+
+func (x *RollbackOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackOptions.ProtoReflect.Descriptor instead.
+func (*RollbackOptions) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RollbackOptions) GetSecrets() bool {
+	if x != nil {
+		return x.Secrets
+	}
+	return false
+}
+
+func (x *RollbackOptions) GetJobs() bool {
+	if x != nil {
+		return x.Jobs
+	}
+	return false
+}
+
+func (x *RollbackOptions) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+// RollbackDetails says what a rollback leaves as it is, and where its verdict will be. Versions before 1.2.0 return none,
+// and ignore RollbackOptions.
+type RollbackDetails struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The commit or message of the deployment that made the revision, if any.
+	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	// The services that keep their current version, or a current secret value.
+	Kept []*KeptService `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
+	// The summary of the rollback, and its stack. Both are empty if the swarm keeps none, or nothing was changed.
+	Stack         string `protobuf:"bytes,3,opt,name=stack,proto3" json:"stack,omitempty"`
+	SummaryId     string `protobuf:"bytes,4,opt,name=summary_id,json=summaryId,proto3" json:"summary_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackDetails) Reset() {
+	*x = RollbackDetails{}
+	mi := &file_skep_v1_history_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackDetails) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackDetails) ProtoMessage() {}
+
+func (x *RollbackDetails) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_history_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackDetails.ProtoReflect.Descriptor instead.
+func (*RollbackDetails) Descriptor() ([]byte, []int) {
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RollbackDetails) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RollbackDetails) GetKept() []*KeptService {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *RollbackDetails) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RollbackDetails) GetSummaryId() string {
+	if x != nil {
+		return x.SummaryId
+	}
+	return ""
+}
+
 type ReturnToResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Number  uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Changes []*SettingChange       `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// The effect on tasks. Set only for a dry run.
+	// The effect on tasks. Versions before 1.2.0 set it only for a dry run.
 	Plan *StackPlan `protobuf:"bytes,4,opt,name=plan,proto3" json:"plan,omitempty"`
 	// The rollout that returns the service to the revision. Zero if nothing was changed.
-	RolloutId     uint64 `protobuf:"varint,5,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	RolloutId     uint64           `protobuf:"varint,5,opt,name=rollout_id,json=rolloutId,proto3" json:"rollout_id,omitempty"`
+	Details       *RollbackDetails `protobuf:"bytes,6,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnToResponse) Reset() {
 	*x = ReturnToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +981,7 @@ func (x *ReturnToResponse) String() string {
 func (*ReturnToResponse) ProtoMessage() {}
 
 func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[11]
+	mi := &file_skep_v1_history_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +994,7 @@ func (x *ReturnToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReturnToResponse) GetNumber() uint64 {
@@ -879,6 +1025,13 @@ func (x *ReturnToResponse) GetRolloutId() uint64 {
 	return 0
 }
 
+func (x *ReturnToResponse) GetDetails() *RollbackDetails {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
 type SetPausedRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ServiceId string                 `protobuf:"bytes,1,opt,name=service_id,json=serviceId,proto3" json:"service_id,omitempty"`
@@ -891,7 +1044,7 @@ type SetPausedRequest struct {
 
 func (x *SetPausedRequest) Reset() {
 	*x = SetPausedRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -903,7 +1056,7 @@ func (x *SetPausedRequest) String() string {
 func (*SetPausedRequest) ProtoMessage() {}
 
 func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[12]
+	mi := &file_skep_v1_history_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -916,7 +1069,7 @@ func (x *SetPausedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedRequest.ProtoReflect.Descriptor instead.
 func (*SetPausedRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetPausedRequest) GetServiceId() string {
@@ -950,7 +1103,7 @@ type SetPausedResponse struct {
 
 func (x *SetPausedResponse) Reset() {
 	*x = SetPausedResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1115,7 @@ func (x *SetPausedResponse) String() string {
 func (*SetPausedResponse) ProtoMessage() {}
 
 func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[13]
+	mi := &file_skep_v1_history_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1128,7 @@ func (x *SetPausedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPausedResponse.ProtoReflect.Descriptor instead.
 func (*SetPausedResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetPausedResponse) GetState() string {
@@ -994,7 +1147,7 @@ type ListStackRevisionsRequest struct {
 
 func (x *ListStackRevisionsRequest) Reset() {
 	*x = ListStackRevisionsRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1159,7 @@ func (x *ListStackRevisionsRequest) String() string {
 func (*ListStackRevisionsRequest) ProtoMessage() {}
 
 func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[14]
+	mi := &file_skep_v1_history_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1172,7 @@ func (x *ListStackRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListStackRevisionsRequest) GetStack() string {
@@ -1038,7 +1191,7 @@ type ListStackRevisionsResponse struct {
 
 func (x *ListStackRevisionsResponse) Reset() {
 	*x = ListStackRevisionsResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[15]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1203,7 @@ func (x *ListStackRevisionsResponse) String() string {
 func (*ListStackRevisionsResponse) ProtoMessage() {}
 
 func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[15]
+	mi := &file_skep_v1_history_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1216,7 @@ func (x *ListStackRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStackRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*ListStackRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListStackRevisionsResponse) GetRevisions() []*StackRevisionInfo {
@@ -1093,7 +1246,7 @@ type StackRevisionInfo struct {
 
 func (x *StackRevisionInfo) Reset() {
 	*x = StackRevisionInfo{}
-	mi := &file_skep_v1_history_proto_msgTypes[16]
+	mi := &file_skep_v1_history_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1258,7 @@ func (x *StackRevisionInfo) String() string {
 func (*StackRevisionInfo) ProtoMessage() {}
 
 func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[16]
+	mi := &file_skep_v1_history_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1271,7 @@ func (x *StackRevisionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackRevisionInfo.ProtoReflect.Descriptor instead.
 func (*StackRevisionInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StackRevisionInfo) GetNumber() uint64 {
@@ -1173,19 +1326,20 @@ func (x *StackRevisionInfo) GetMessage() string {
 type ReturnStackToRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
-	// The revision number. Zero selects the last revision that ran before the current one.
+	// The revision number. Zero selects the newest earlier one that has succeeded, and differs in more than a restart.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The ID of the expected plan. The call fails if the plan has changed since. Empty skips this check.
 	PlanId string `protobuf:"bytes,3,opt,name=plan_id,json=planId,proto3" json:"plan_id,omitempty"`
 	// If true, return the plan without applying it.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun        bool             `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Options       *RollbackOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnStackToRequest) Reset() {
 	*x = ReturnStackToRequest{}
-	mi := &file_skep_v1_history_proto_msgTypes[17]
+	mi := &file_skep_v1_history_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1351,7 @@ func (x *ReturnStackToRequest) String() string {
 func (*ReturnStackToRequest) ProtoMessage() {}
 
 func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[17]
+	mi := &file_skep_v1_history_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1364,7 @@ func (x *ReturnStackToRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToRequest.ProtoReflect.Descriptor instead.
 func (*ReturnStackToRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReturnStackToRequest) GetStack() string {
@@ -1241,19 +1395,27 @@ func (x *ReturnStackToRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *ReturnStackToRequest) GetOptions() *RollbackOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
 type ReturnStackToResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Plan   *StackPlan             `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
 	// The IDs of the rollouts of the updated services, by name.
 	RolloutIds    map[string]uint64 `protobuf:"bytes,4,rep,name=rollout_ids,json=rolloutIds,proto3" json:"rollout_ids,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Details       *RollbackDetails  `protobuf:"bytes,5,opt,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnStackToResponse) Reset() {
 	*x = ReturnStackToResponse{}
-	mi := &file_skep_v1_history_proto_msgTypes[18]
+	mi := &file_skep_v1_history_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1265,7 +1427,7 @@ func (x *ReturnStackToResponse) String() string {
 func (*ReturnStackToResponse) ProtoMessage() {}
 
 func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_history_proto_msgTypes[18]
+	mi := &file_skep_v1_history_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1278,7 +1440,7 @@ func (x *ReturnStackToResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnStackToResponse.ProtoReflect.Descriptor instead.
 func (*ReturnStackToResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_history_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_history_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReturnStackToResponse) GetNumber() uint64 {
@@ -1302,11 +1464,18 @@ func (x *ReturnStackToResponse) GetRolloutIds() map[string]uint64 {
 	return nil
 }
 
+func (x *ReturnStackToResponse) GetDetails() *RollbackDetails {
+	if x != nil {
+		return x.Details
+	}
+	return nil
+}
+
 var File_skep_v1_history_proto protoreflect.FileDescriptor
 
 const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xf6\x01\n" +
+	"\x15skep/v1/history.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x1fskep/v1/deploymentrecords.proto\x1a\x12skep/v1/plan.proto\x1a\x16skep/v1/rollouts.proto\"\xf6\x01\n" +
 	"\x0fServiceRevision\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12*\n" +
@@ -1365,19 +1534,31 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\a \x01(\tR\amessage\"\x8a\x01\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"\xbe\x01\n" +
 	"\x0fReturnToRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
 	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xa9\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x122\n" +
+	"\aoptions\x18\x05 \x01(\v2\x18.skep.v1.RollbackOptionsR\aoptions\"t\n" +
+	"\x0fRollbackOptions\x12\x18\n" +
+	"\asecrets\x18\x01 \x01(\bR\asecrets\x12\x12\n" +
+	"\x04jobs\x18\x02 \x01(\bR\x04jobs\x123\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x8a\x01\n" +
+	"\x0fRollbackDetails\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\tR\amessage\x12(\n" +
+	"\x04kept\x18\x02 \x03(\v2\x14.skep.v1.KeptServiceR\x04kept\x12\x14\n" +
+	"\x05stack\x18\x03 \x01(\tR\x05stack\x12\x1d\n" +
+	"\n" +
+	"summary_id\x18\x04 \x01(\tR\tsummaryId\"\xdd\x01\n" +
 	"\x10ReturnToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x120\n" +
 	"\achanges\x18\x02 \x03(\v2\x16.skep.v1.SettingChangeR\achanges\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x12.skep.v1.StackPlanR\x04plan\x12\x1d\n" +
 	"\n" +
-	"rollout_id\x18\x05 \x01(\x04R\trolloutIdJ\x04\b\x03\x10\x04\"_\n" +
+	"rollout_id\x18\x05 \x01(\x04R\trolloutId\x122\n" +
+	"\adetails\x18\x06 \x01(\v2\x18.skep.v1.RollbackDetailsR\adetailsJ\x04\b\x03\x10\x04\"_\n" +
 	"\x10SetPausedRequest\x12\x1d\n" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x16\n" +
@@ -1398,17 +1579,19 @@ const file_skep_v1_history_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\x06 \x01(\bR\n" +
 	"incomplete\x12\x18\n" +
-	"\amessage\x18\a \x01(\tR\amessage\"v\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"\xaa\x01\n" +
 	"\x14ReturnStackToRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x17\n" +
 	"\aplan_id\x18\x03 \x01(\tR\x06planId\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xed\x01\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x122\n" +
+	"\aoptions\x18\x05 \x01(\v2\x18.skep.v1.RollbackOptionsR\aoptions\"\xa1\x02\n" +
 	"\x15ReturnStackToResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12&\n" +
 	"\x04plan\x18\x02 \x01(\v2\x12.skep.v1.StackPlanR\x04plan\x12O\n" +
 	"\vrollout_ids\x18\x04 \x03(\v2..skep.v1.ReturnStackToResponse.RolloutIdsEntryR\n" +
-	"rolloutIds\x1a=\n" +
+	"rolloutIds\x122\n" +
+	"\adetails\x18\x05 \x01(\v2\x18.skep.v1.RollbackDetailsR\adetails\x1a=\n" +
 	"\x0fRolloutIdsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b\x03\x10\x042\xcc\x05\n" +
@@ -1441,7 +1624,7 @@ func file_skep_v1_history_proto_rawDescGZIP() []byte {
 	return file_skep_v1_history_proto_rawDescData
 }
 
-var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_skep_v1_history_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_history_proto_goTypes = []any{
 	(*ServiceRevision)(nil),            // 0: skep.v1.ServiceRevision
 	(*StackHistory)(nil),               // 1: skep.v1.StackHistory
@@ -1454,58 +1637,68 @@ var file_skep_v1_history_proto_goTypes = []any{
 	(*ListRevisionsResponse)(nil),      // 8: skep.v1.ListRevisionsResponse
 	(*RevisionInfo)(nil),               // 9: skep.v1.RevisionInfo
 	(*ReturnToRequest)(nil),            // 10: skep.v1.ReturnToRequest
-	(*ReturnToResponse)(nil),           // 11: skep.v1.ReturnToResponse
-	(*SetPausedRequest)(nil),           // 12: skep.v1.SetPausedRequest
-	(*SetPausedResponse)(nil),          // 13: skep.v1.SetPausedResponse
-	(*ListStackRevisionsRequest)(nil),  // 14: skep.v1.ListStackRevisionsRequest
-	(*ListStackRevisionsResponse)(nil), // 15: skep.v1.ListStackRevisionsResponse
-	(*StackRevisionInfo)(nil),          // 16: skep.v1.StackRevisionInfo
-	(*ReturnStackToRequest)(nil),       // 17: skep.v1.ReturnStackToRequest
-	(*ReturnStackToResponse)(nil),      // 18: skep.v1.ReturnStackToResponse
-	nil,                                // 19: skep.v1.ReturnStackToResponse.RolloutIdsEntry
-	(*timestamppb.Timestamp)(nil),      // 20: google.protobuf.Timestamp
-	(*SettingChange)(nil),              // 21: skep.v1.SettingChange
-	(*StackPlan)(nil),                  // 22: skep.v1.StackPlan
-	(*PlannedStep)(nil),                // 23: skep.v1.PlannedStep
-	(*GetRolloutRequest)(nil),          // 24: skep.v1.GetRolloutRequest
-	(*RolloutProgress)(nil),            // 25: skep.v1.RolloutProgress
+	(*RollbackOptions)(nil),            // 11: skep.v1.RollbackOptions
+	(*RollbackDetails)(nil),            // 12: skep.v1.RollbackDetails
+	(*ReturnToResponse)(nil),           // 13: skep.v1.ReturnToResponse
+	(*SetPausedRequest)(nil),           // 14: skep.v1.SetPausedRequest
+	(*SetPausedResponse)(nil),          // 15: skep.v1.SetPausedResponse
+	(*ListStackRevisionsRequest)(nil),  // 16: skep.v1.ListStackRevisionsRequest
+	(*ListStackRevisionsResponse)(nil), // 17: skep.v1.ListStackRevisionsResponse
+	(*StackRevisionInfo)(nil),          // 18: skep.v1.StackRevisionInfo
+	(*ReturnStackToRequest)(nil),       // 19: skep.v1.ReturnStackToRequest
+	(*ReturnStackToResponse)(nil),      // 20: skep.v1.ReturnStackToResponse
+	nil,                                // 21: skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	(*timestamppb.Timestamp)(nil),      // 22: google.protobuf.Timestamp
+	(*SettingChange)(nil),              // 23: skep.v1.SettingChange
+	(*durationpb.Duration)(nil),        // 24: google.protobuf.Duration
+	(*KeptService)(nil),                // 25: skep.v1.KeptService
+	(*StackPlan)(nil),                  // 26: skep.v1.StackPlan
+	(*PlannedStep)(nil),                // 27: skep.v1.PlannedStep
+	(*GetRolloutRequest)(nil),          // 28: skep.v1.GetRolloutRequest
+	(*RolloutProgress)(nil),            // 29: skep.v1.RolloutProgress
 }
 var file_skep_v1_history_proto_depIdxs = []int32{
-	20, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
-	20, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
+	22, // 0: skep.v1.ServiceRevision.at:type_name -> google.protobuf.Timestamp
+	22, // 1: skep.v1.StackHistory.at:type_name -> google.protobuf.Timestamp
 	6,  // 2: skep.v1.StackHistory.members:type_name -> skep.v1.StackMember
 	3,  // 3: skep.v1.StackHistory.rollback:type_name -> skep.v1.StackRollback
 	2,  // 4: skep.v1.StackHistory.failed:type_name -> skep.v1.FailedDeployment
 	9,  // 5: skep.v1.ListRevisionsResponse.revisions:type_name -> skep.v1.RevisionInfo
-	21, // 6: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
-	20, // 7: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	21, // 8: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
-	21, // 9: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
-	22, // 10: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
-	16, // 11: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
-	20, // 12: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
-	23, // 13: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
-	22, // 14: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
-	19, // 15: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
-	7,  // 16: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
-	10, // 17: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
-	24, // 18: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
-	12, // 19: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
-	4,  // 20: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
-	14, // 21: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
-	17, // 22: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
-	8,  // 23: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
-	11, // 24: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
-	25, // 25: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
-	13, // 26: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
-	5,  // 27: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
-	15, // 28: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
-	18, // 29: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
-	23, // [23:30] is the sub-list for method output_type
-	16, // [16:23] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	23, // 6: skep.v1.ListRevisionsResponse.compared:type_name -> skep.v1.SettingChange
+	22, // 7: skep.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	23, // 8: skep.v1.RevisionInfo.changes:type_name -> skep.v1.SettingChange
+	11, // 9: skep.v1.ReturnToRequest.options:type_name -> skep.v1.RollbackOptions
+	24, // 10: skep.v1.RollbackOptions.timeout:type_name -> google.protobuf.Duration
+	25, // 11: skep.v1.RollbackDetails.kept:type_name -> skep.v1.KeptService
+	23, // 12: skep.v1.ReturnToResponse.changes:type_name -> skep.v1.SettingChange
+	26, // 13: skep.v1.ReturnToResponse.plan:type_name -> skep.v1.StackPlan
+	12, // 14: skep.v1.ReturnToResponse.details:type_name -> skep.v1.RollbackDetails
+	18, // 15: skep.v1.ListStackRevisionsResponse.revisions:type_name -> skep.v1.StackRevisionInfo
+	22, // 16: skep.v1.StackRevisionInfo.at:type_name -> google.protobuf.Timestamp
+	27, // 17: skep.v1.StackRevisionInfo.steps:type_name -> skep.v1.PlannedStep
+	11, // 18: skep.v1.ReturnStackToRequest.options:type_name -> skep.v1.RollbackOptions
+	26, // 19: skep.v1.ReturnStackToResponse.plan:type_name -> skep.v1.StackPlan
+	21, // 20: skep.v1.ReturnStackToResponse.rollout_ids:type_name -> skep.v1.ReturnStackToResponse.RolloutIdsEntry
+	12, // 21: skep.v1.ReturnStackToResponse.details:type_name -> skep.v1.RollbackDetails
+	7,  // 22: skep.v1.History.ListRevisions:input_type -> skep.v1.ListRevisionsRequest
+	10, // 23: skep.v1.History.ReturnTo:input_type -> skep.v1.ReturnToRequest
+	28, // 24: skep.v1.History.GetRollout:input_type -> skep.v1.GetRolloutRequest
+	14, // 25: skep.v1.History.SetPaused:input_type -> skep.v1.SetPausedRequest
+	4,  // 26: skep.v1.History.Promote:input_type -> skep.v1.PromoteRequest
+	16, // 27: skep.v1.History.ListStackRevisions:input_type -> skep.v1.ListStackRevisionsRequest
+	19, // 28: skep.v1.History.ReturnStackTo:input_type -> skep.v1.ReturnStackToRequest
+	8,  // 29: skep.v1.History.ListRevisions:output_type -> skep.v1.ListRevisionsResponse
+	13, // 30: skep.v1.History.ReturnTo:output_type -> skep.v1.ReturnToResponse
+	29, // 31: skep.v1.History.GetRollout:output_type -> skep.v1.RolloutProgress
+	15, // 32: skep.v1.History.SetPaused:output_type -> skep.v1.SetPausedResponse
+	5,  // 33: skep.v1.History.Promote:output_type -> skep.v1.PromoteResponse
+	17, // 34: skep.v1.History.ListStackRevisions:output_type -> skep.v1.ListStackRevisionsResponse
+	20, // 35: skep.v1.History.ReturnStackTo:output_type -> skep.v1.ReturnStackToResponse
+	29, // [29:36] is the sub-list for method output_type
+	22, // [22:29] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_history_proto_init() }
@@ -1514,6 +1707,7 @@ func file_skep_v1_history_proto_init() {
 		return
 	}
 	file_skep_v1_access_proto_init()
+	file_skep_v1_deploymentrecords_proto_init()
 	file_skep_v1_plan_proto_init()
 	file_skep_v1_rollouts_proto_init()
 	type x struct{}
@@ -1522,7 +1716,7 @@ func file_skep_v1_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_history_proto_rawDesc), len(file_skep_v1_history_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1551,7 +1551,11 @@ type Problem struct {
 	// For storage: the ways to end the problem, those that keep the most data first. Text and cause include them.
 	Remedies []*Remedy `protobuf:"bytes,11,rep,name=remedies,proto3" json:"remedies,omitempty"`
 	// The cause without the remedies; empty if there are none.
-	Summary       string `protobuf:"bytes,12,opt,name=summary,proto3" json:"summary,omitempty"`
+	Summary string `protobuf:"bytes,12,opt,name=summary,proto3" json:"summary,omitempty"`
+	// What the problem is about, such as "service shop_web", and what is wrong with it in a few words. Neither quotes the
+	// output of a container. Empty from managers before 1.2.0.
+	Subject       string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
+	Headline      string `protobuf:"bytes,14,opt,name=headline,proto3" json:"headline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1670,6 +1674,20 @@ func (x *Problem) GetSummary() string {
 	return ""
 }
 
+func (x *Problem) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Problem) GetHeadline() string {
+	if x != nil {
+		return x.Headline
+	}
+	return ""
+}
+
 // ProblemChange is the revision of a service that plausibly caused a problem.
 type ProblemChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1684,9 +1702,11 @@ type ProblemChange struct {
 	// The revision to roll back to; zero if no rollback is likely to help.
 	RollbackTo uint64 `protobuf:"varint,6,opt,name=rollback_to,json=rollbackTo,proto3" json:"rollback_to,omitempty"`
 	// The commit or message of the deployment that made the revision, if any.
-	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Message string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
+	// True if that rollback must also restore the values of secrets.
+	RollbackSecrets bool `protobuf:"varint,8,opt,name=rollback_secrets,json=rollbackSecrets,proto3" json:"rollback_secrets,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ProblemChange) Reset() {
@@ -1766,6 +1786,13 @@ func (x *ProblemChange) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *ProblemChange) GetRollbackSecrets() bool {
+	if x != nil {
+		return x.RollbackSecrets
+	}
+	return false
 }
 
 // LevelOverview describes the feature level, which determines the records and fields that managers may write.
@@ -2450,7 +2477,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06Quorum\x12\x16\n" +
 	"\x06voters\x18\x01 \x01(\rR\x06voters\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\rR\treachable\x12\x16\n" +
-	"\x06needed\x18\x03 \x01(\rR\x06needed\"\x99\x03\n" +
+	"\x06needed\x18\x03 \x01(\rR\x06needed\"\xcf\x03\n" +
 	"\aProblem\x12-\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x11.skep.v1.SeverityR\bseverity\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x14\n" +
@@ -2464,7 +2491,9 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\x06change\x18\n" +
 	" \x01(\v2\x16.skep.v1.ProblemChangeR\x06change\x12+\n" +
 	"\bremedies\x18\v \x03(\v2\x0f.skep.v1.RemedyR\bremedies\x12\x18\n" +
-	"\asummary\x18\f \x01(\tR\asummary\"\xdc\x01\n" +
+	"\asummary\x18\f \x01(\tR\asummary\x12\x18\n" +
+	"\asubject\x18\r \x01(\tR\asubject\x12\x1a\n" +
+	"\bheadline\x18\x0e \x01(\tR\bheadline\"\x87\x02\n" +
 	"\rProblemChange\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12.\n" +
@@ -2473,7 +2502,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\achanges\x18\x05 \x03(\tR\achanges\x12\x1f\n" +
 	"\vrollback_to\x18\x06 \x01(\x04R\n" +
 	"rollbackTo\x12\x18\n" +
-	"\amessage\x18\a \x01(\tR\amessage\"Z\n" +
+	"\amessage\x18\a \x01(\tR\amessage\x12)\n" +
+	"\x10rollback_secrets\x18\b \x01(\bR\x0frollbackSecrets\"Z\n" +
 	"\rLevelOverview\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\rR\x06newest\x12\x1b\n" +

@@ -542,7 +542,10 @@ type Rollout struct {
 	// True if a user has overridden the availability check.
 	Forced bool `protobuf:"varint,22,opt,name=forced,proto3" json:"forced,omitempty"`
 	// For a rollback: true once it has had a slot, so that scaling to zero does not complete it.
-	HadSlots      bool `protobuf:"varint,23,opt,name=had_slots,json=hadSlots,proto3" json:"had_slots,omitempty"`
+	HadSlots bool `protobuf:"varint,23,opt,name=had_slots,json=hadSlots,proto3" json:"had_slots,omitempty"`
+	// For a job or a migration: true once its failures have failed its deployment. It then starts no further attempt.
+	// Requires feature level 22.
+	Abandoned     bool `protobuf:"varint,24,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -734,6 +737,13 @@ func (x *Rollout) GetForced() bool {
 func (x *Rollout) GetHadSlots() bool {
 	if x != nil {
 		return x.HadSlots
+	}
+	return false
+}
+
+func (x *Rollout) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
 	}
 	return false
 }
@@ -1045,6 +1055,8 @@ type RolloutProgress struct {
 	StayedUp bool `protobuf:"varint,26,opt,name=stayed_up,json=stayedUp,proto3" json:"stayed_up,omitempty"`
 	// Why a task cannot start until a user has decided about its data, with the choices; empty if no task waits for that.
 	NeedsChoice string `protobuf:"bytes,27,opt,name=needs_choice,json=needsChoice,proto3" json:"needs_choice,omitempty"`
+	// True if the rollout waits for an old task to stop within its grace period.
+	AwaitsStop bool `protobuf:"varint,28,opt,name=awaits_stop,json=awaitsStop,proto3" json:"awaits_stop,omitempty"`
 	// True for a job, and for a job with a schedule.
 	Job       bool `protobuf:"varint,16,opt,name=job,proto3" json:"job,omitempty"`
 	Scheduled bool `protobuf:"varint,17,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
@@ -1241,6 +1253,13 @@ func (x *RolloutProgress) GetNeedsChoice() string {
 	return ""
 }
 
+func (x *RolloutProgress) GetAwaitsStop() bool {
+	if x != nil {
+		return x.AwaitsStop
+	}
+	return false
+}
+
 func (x *RolloutProgress) GetJob() bool {
 	if x != nil {
 		return x.Job
@@ -1409,7 +1428,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_FAILED\x10\x01\x12\x13\n" +
 	"\x0fVERDICT_UNTRIED\x10\x02\x12\x12\n" +
-	"\x0eVERDICT_STABLE\x10\x03\"\x8f\v\n" +
+	"\x0eVERDICT_STABLE\x10\x03\"\xad\v\n" +
 	"\aRollout\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12)\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x15.skep.v1.Rollout.KindR\x04kind\x12,\n" +
@@ -1436,7 +1455,8 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\bpromoted\x18\x14 \x01(\bR\bpromoted\x12!\n" +
 	"\fskips_canary\x18\x15 \x01(\bR\vskipsCanary\x12\x16\n" +
 	"\x06forced\x18\x16 \x01(\bR\x06forced\x12\x1b\n" +
-	"\thad_slots\x18\x17 \x01(\bR\bhadSlots\"\x80\x01\n" +
+	"\thad_slots\x18\x17 \x01(\bR\bhadSlots\x12\x1c\n" +
+	"\tabandoned\x18\x18 \x01(\bR\tabandoned\"\x80\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vKIND_CREATE\x10\x01\x12\x0f\n" +
@@ -1500,7 +1520,7 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\n" +
 	"service_id\x18\x01 \x01(\tR\tserviceId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12'\n" +
-	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\xea\a\n" +
+	"\x0fservice_version\x18\x03 \x01(\x04R\x0eserviceVersion\"\x8b\b\n" +
 	"\x0fRolloutProgress\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\x12*\n" +
 	"\arollout\x18\x02 \x01(\v2\x10.skep.v1.RolloutR\arollout\x12$\n" +
@@ -1524,7 +1544,9 @@ const file_skep_v1_rollouts_proto_rawDesc = "" +
 	"\bwarnings\x18\x18 \x03(\tR\bwarnings\x12+\n" +
 	"\x11rollback_warnings\x18\x19 \x03(\tR\x10rollbackWarnings\x12\x1b\n" +
 	"\tstayed_up\x18\x1a \x01(\bR\bstayedUp\x12!\n" +
-	"\fneeds_choice\x18\x1b \x01(\tR\vneedsChoice\x12\x10\n" +
+	"\fneeds_choice\x18\x1b \x01(\tR\vneedsChoice\x12\x1f\n" +
+	"\vawaits_stop\x18\x1c \x01(\bR\n" +
+	"awaitsStop\x12\x10\n" +
 	"\x03job\x18\x10 \x01(\bR\x03job\x12\x1c\n" +
 	"\tscheduled\x18\x11 \x01(\bR\tscheduled\x12)\n" +
 	"\x10ignores_failures\x18\x12 \x01(\bR\x0fignoresFailures\x123\n" +

@@ -191,6 +191,7 @@ func Levels() []LevelSpec {
 			model.RecoveryKind,
 		}, Settings: []protoreflect.FullName{
 			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release",
+			"skep.v1.StackVariables.previous", "skep.v1.SetVariablesRequest.restore",
 			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
 		}},
 	}
