@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -69,6 +70,12 @@ type leaving struct {
 	waiting map[string]bool
 	// draining is set once a router has reported requests in flight to it.
 	draining bool
+	// serviceID is the task's service. replaced is unset if the task is being removed, so that no other task waits for it.
+	serviceID string
+	replaced  bool
+	began     time.Time
+	// overdue is set once it has been draining for unservedDrain.
+	overdue bool
 }
 
 func (w *watcher) signal() {
@@ -115,7 +122,7 @@ func (n *networks) begin(cursor *replica.Cursor) {
 	n.routesChanged(routed)
 	for t := range s.Tasks() {
 		if n.table.ToStop(t.GetId()) {
-			n.leave(t.GetId()) // acknowledgements sent to the previous leader are unknown
+			n.leave(t) // acknowledgements sent to the previous leader are unknown
 		}
 	}
 }
@@ -144,13 +151,19 @@ func (n *networks) apply(events []model.Event, s *store.Snapshot) {
 		if e.Table != model.Tasks {
 			continue
 		}
-		if n.table.ToStop(e.ID()) {
-			n.leave(e.ID())
+		if t, ok := e.New.(*api.Task); ok && n.table.ToStop(e.ID()) {
+			n.leave(t)
 		} else {
 			delete(n.leaving, e.ID())
 		}
 	}
-	n.routesChanged(n.routes.Apply(s, events))
+	changes := n.routes.Apply(s, events)
+	n.routesChanged(changes)
+	if len(changes.Ports) > 0 { // a route may have lost its last task
+		for id, l := range n.leaving {
+			n.cutDrain(id, l)
+		}
+	}
 }
 
 // notify wakes the streams that must send the records in notices. Callers hold mu.
@@ -170,11 +183,16 @@ func (n *networks) notify(notices []netmap.Notice) {
 // are restarting or paused, because they route connections to the task until they are back. It does
 // not wait for a node that is already down, so a lost node delays only the tasks that were stopping
 // when it became unresponsive. Callers hold mu.
-func (n *networks) leave(taskID string) {
-	if n.leaving[taskID] != nil {
+func (n *networks) leave(t *api.Task) {
+	taskID, replaced := t.GetId(), t.GetDesiredState() < api.TaskState_REMOVE
+	if l := n.leaving[taskID]; l != nil {
+		l.replaced = replaced
 		return
 	}
-	l := &leaving{nodeID: n.table.NodeOf(taskID), version: n.version, waiting: map[string]bool{}}
+	l := &leaving{
+		nodeID: n.table.NodeOf(taskID), version: n.version, waiting: map[string]bool{},
+		serviceID: t.GetServiceId(), replaced: replaced, began: time.Now(),
+	}
 	for id := range n.table.Audience(taskID) {
 		if n.watchers[id] != nil || n.table.Reports(id) {
 			l.waiting[id] = true
@@ -303,11 +321,11 @@ func (n *networks) close(w *watcher) {
 	n.wakeTaken()
 }
 
-// left records that a node has stopped routing to the tasks that were withdrawn up to version, except for the busy ones.
-// Callers hold mu.
+// left records that a node has stopped routing to the tasks that were withdrawn up to version, except for the busy ones
+// that may still drain. Callers hold mu.
 func (n *networks) left(nodeID string, version uint64, busy []string) {
 	for id, l := range n.leaving {
-		if l.waiting[nodeID] && version >= l.version && !slices.Contains(busy, id) {
+		if l.waiting[nodeID] && version >= l.version && (!slices.Contains(busy, id) || n.prolongsOutage(l)) {
 			delete(l.waiting, nodeID)
 			n.settle(id, l)
 		}

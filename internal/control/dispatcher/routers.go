@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/versions"
@@ -15,6 +16,10 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
+
+// unservedDrain is how long a stopping task waits for requests in flight while no other task serves its routes, and new
+// requests are therefore held. With the moment for which its node lingers, it gets its signal within 3 s.
+const unservedDrain = 2500 * time.Millisecond
 
 // routesChanged wakes the streams that a change of the routers' configuration concerns, and opens closed networks to
 // the routers. Callers hold mu.
@@ -35,12 +40,40 @@ func (n *networks) markDraining(nodeID string, taskIDs []string) {
 	for _, id := range taskIDs {
 		if l := n.leaving[id]; l != nil && l.waiting[nodeID] && !l.draining {
 			l.draining = true
+			time.AfterFunc(unservedDrain-time.Since(l.began), func() { n.markOverdue(id, l) })
 			if own := n.watchers[l.nodeID]; own != nil {
 				own.draining = append(own.draining, id)
 				own.signal()
 			}
 		}
 	}
+}
+
+func (n *networks) markOverdue(taskID string, l *leaving) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.leaving[taskID] == l { // otherwise the task has stopped, or the term has ended
+		l.overdue = true
+		n.cutDrain(taskID, l)
+	}
+}
+
+// prolongsOutage reports whether a task must no longer wait for its requests in flight. Callers hold mu.
+func (n *networks) prolongsOutage(l *leaving) bool {
+	return l.overdue && l.replaced && n.routes.Unserved(l.serviceID)
+}
+
+// cutDrain stops waiting for the requests in flight to a task that prolongs an outage. The routers keep them open, so
+// the task can finish them within its grace period. It still waits for nodes that may send new ones. Callers hold mu.
+func (n *networks) cutDrain(taskID string, l *leaving) {
+	if len(l.waiting) == 0 || !n.prolongsOutage(l) {
+		return
+	}
+	maps.DeleteFunc(l.waiting, func(nodeID string, _ bool) bool {
+		w := n.watchers[nodeID]
+		return w != nil && w.acked >= l.version
+	})
+	n.settle(taskID, l)
 }
 
 // AwaitRouters blocks until all connected routers serve the state of a raft index, or returns ctx's error. It keeps

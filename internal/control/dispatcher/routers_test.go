@@ -130,3 +130,57 @@ func TestTaskIsWithdrawnAfterItsLastRequest(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainIsShortWhileNoTaskServes(t *testing.T) {
+	for name, c := range map[string]struct {
+		desired api.TaskState
+		// other adds a task that serves; late keeps the router from confirming the withdrawal.
+		other, late, short bool
+	}{
+		"the only task":           {desired: api.TaskState_SHUTDOWN, short: true},
+		"beside another":          {desired: api.TaskState_SHUTDOWN, other: true},
+		"a router that is behind": {desired: api.TaskState_SHUTDOWN, late: true},
+		"a task that is removed":  {desired: api.TaskState_REMOVE},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRoute(t, func(r routeRig) {
+				before, _ := r.expose()
+				if c.other {
+					r.update(func(tx *store.Tx) error {
+						other := model.Clone(tx.Snapshot().Task("t1"))
+						other.Id, other.Meta, other.Slot = "t2", nil, 2
+						other.Networks[0].Addresses = []string{"10.0.1.3/24"}
+						return tx.Create(other)
+					})
+				}
+				r.edit("t1", func(task *api.Task) { task.DesiredState = c.desired })
+				busy := &skepv1.ProgrammedRequest{Version: r.streams["n1"].latest().GetVersion(), BusyTasks: []string{"t1"}}
+				r.programmed("n2", &skepv1.ProgrammedRequest{Version: r.streams["n2"].latest().GetVersion()})
+				if c.late {
+					r.programmed("n1", &skepv1.ProgrammedRequest{Version: before.GetVersion(), BusyTasks: []string{"t1"}})
+				} else {
+					r.programmed("n1", busy)
+				}
+				r.streams["n2"].latest()
+				time.Sleep(unservedDrain - time.Millisecond)
+				r.streams["n2"].quiet()
+				time.Sleep(time.Millisecond)
+				if !c.short {
+					time.Sleep(time.Second)
+					r.streams["n2"].quiet()
+				}
+				switch {
+				case c.other:
+					r.edit("t2", func(task *api.Task) { task.DesiredState = api.TaskState_SHUTDOWN })
+				case c.late:
+					r.programmed("n1", busy)
+				case !c.short:
+					return
+				}
+				if got := r.streams["n2"].latest(); !slices.Contains(got.GetWithdrawn(), "t1") {
+					t.Errorf("the task still waits: %v", got)
+				}
+			})
+		})
+	}
+}

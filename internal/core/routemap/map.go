@@ -277,6 +277,12 @@ func equal[T proto.Message](a, b T) bool { return proto.Equal(a, b) }
 // Routes reports whether a node runs a router.
 func (m *Map) Routes(nodeID string) bool { return m.routers[nodeID] != nil }
 
+// Unserved reports whether a service has routes, but no task that takes their requests.
+func (m *Map) Unserved(serviceID string) bool {
+	r := m.services.byKey[serviceID]
+	return r != nil && len(r.GetTasks()) == 0
+}
+
 // Sent tracks the records sent to one node. The zero value means that nothing was sent.
 type Sent struct {
 	started      bool

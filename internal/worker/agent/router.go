@@ -35,7 +35,8 @@ type RouterObserver interface {
 	Failing() (serviceIDs []string, added <-chan struct{})
 }
 
-// drainWait is the longest a stopping task keeps running while routers have requests in flight to it.
+// drainWait is the longest a stopping task keeps running while routers have requests in flight to it. The leader
+// ends the wait sooner if no other task serves the routes.
 const drainWait = 30 * time.Second
 
 // program applies an update to the kernel and then to the router. The router's part has private keys, so the data plane,
