@@ -199,8 +199,7 @@ func (v *service) appliedAt(r history.Revision) time.Time {
 func (e *evaluation) failedBefore(v *service, at time.Time) bool {
 	for t := range e.State.TasksByService(v.GetId()) {
 		ago := at.Sub(model.StatusTime(t))
-		if (workload.Crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 &&
-			ago < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration() {
+		if (workload.Crashed(t) || t.GetStatus().GetState() == api.TaskState_REJECTED) && ago > 0 && ago < shortLived+delayBefore(t) {
 			return true
 		}
 	}

@@ -8,12 +8,14 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 )
 
 const (
 	// A slot is in a crash loop after loopCrashes crashes in a row, each within workload.FailureGap of the next.
 	loopCrashes = 3
-	// The loop is over when a task has run for twice the longest of these gaps, and at least for loopRecovery.
+	// The loop is over when a task has run for twice the longest of these gaps without their backoff, and at least for
+	// loopRecovery.
 	loopRecovery = 30 * time.Second
 )
 
@@ -23,6 +25,7 @@ type crashLoop struct {
 	count   int         // of all crashes
 	since   time.Time   // when the first of them happened
 	end     string      // how the newest ended
+	next    time.Time   // when the next task starts; zero unless it is backing off
 }
 
 // crashLoop returns the loop that a slot is in, or nil.
@@ -45,7 +48,7 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 				break
 			}
 			if n < loopCrashes {
-				longest = max(longest, gap)
+				longest = max(longest, gap-restartdelay.Before(loop.crashes[n-1]).Extra())
 			}
 		}
 		loop.crashes = append(loop.crashes, t)
@@ -61,10 +64,24 @@ func (e *evaluation) crashLoop(v *api.Service, s *slot) *crashLoop {
 		return nil
 	}
 	loop.end = e.endOf(loop.crashes[0])
+	if extra := restartdelay.Current(s.task, e.State.Node).Extra(); extra > 0 && isHeld(s.task) && restartdelay.Grows(v.GetSpec()) {
+		loop.next = model.StatusTime(loop.crashes[0]).Add(model.DefaultRestartDelay + extra)
+	}
 	return &loop
+}
+
+func isHeld(t *api.Task) bool { return t.GetDesiredState() == api.TaskState_READY }
+
+// delayBefore returns the restart delay that a task's policy and its predecessors' crashes have set for it.
+func delayBefore(t *api.Task) time.Duration {
+	return t.GetSpec().GetRestart().GetDelay().AsDuration() + restartdelay.Before(t).Extra()
 }
 
 func (l *crashLoop) String() string {
 	span := model.StatusTime(l.crashes[0]).Sub(l.since).Round(time.Second)
-	return fmt.Sprintf("crash loop, %d exits in %s: %s", l.count, span, l.end)
+	next := ""
+	if !l.next.IsZero() {
+		next = ", next attempt at " + l.next.UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("crash loop, %d exits in %s%s: %s", l.count, span, next, l.end)
 }

@@ -20,7 +20,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -285,6 +287,24 @@ func TestCrashLoop(t *testing.T) {
 	w.set(5000, id, shutdown, failed, "task: non-zero exit (2)")
 	w.add(5000, 1, "n1", ready, ready)
 	w.wantSince(w.want(5001, health.Down, "tasks-missing: non-zero exit (2)"), 5000)
+}
+
+func TestCrashLoopBacksOff(t *testing.T) {
+	w := newWorld(t, func(s *api.ServiceSpec) { s.Annotations.Labels = map[string]string{workload.DefaultsLabel: "1.2"} })
+	id, now := w.add(0, 1, "n1", running, running), 0
+	var crashes restartdelay.Crashes
+	for n, delay := range []int{5, 5, 10, 20, 40, 60, 60} {
+		now++
+		w.set(now, id, shutdown, failed, "exit 1")
+		id, crashes = w.add(now, 1, "n1", ready, ready), crashes.Add(w.state.Node("n1"))
+		w.put(now, workload.WithTaskLabel(w.state.Task(id), restartdelay.Label, crashes.String()))
+		if now += delay; n >= 2 {
+			w.wantSince(w.want(now-1, health.Down, "crash-loop: , next attempt at "+at(now).UTC().Format(time.RFC3339)+": exit 1"), 1)
+		}
+		w.set(now, id, running, running, "")
+	}
+	w.want(now+29, health.Degraded, "crash-loop: 7 exits in 2m26s: exit 1")
+	w.want(now+30, health.Healthy) // as soon as without the backoff
 }
 
 func TestEndedLeasesAreNoCrashLoop(t *testing.T) {

@@ -281,7 +281,7 @@ func (e *evaluation) unservedSince(s *slot) time.Time {
 			return since
 		}
 		since = cmp.Or(stopped, model.StatusTime(t))
-		brief := since.Sub(created(t)) < shortLived+t.GetSpec().GetRestart().GetDelay().AsDuration()
+		brief := since.Sub(created(t)) < shortLived+delayBefore(t)
 		if t.GetStatus().GetState() != api.TaskState_REJECTED && (!brief || !workload.Crashed(t) || !s.crashedBefore(t)) {
 			return since
 		}

@@ -30,6 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/netspec"
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/core/reach"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/runs"
 	"github.com/skep-dev/skep/internal/core/secretenv"
@@ -228,7 +229,8 @@ func internal() []Label {
 	add([]Object{Task}, workload.MoveToLabel, workload.MovesLabel, workload.MoveFailedLabel, workload.CanaryTaskLabel)
 	add([]Object{Task}, workload.OptionalOverlapLabel)
 	add([]Object{Task}, workload.FailedLabel, workload.StopReasonLabel, workload.FailedNodesLabel, workload.FailuresLabel)
-	add([]Object{Engine}, nodespec.CannotStartLabel)
+	add([]Object{Task}, restartdelay.Label)
+	add([]Object{Engine}, restartdelay.BootLabel, nodespec.CannotStartLabel)
 	add([]Object{Node}, nodespec.DrainLabel)
 	add([]Object{Service, Container, Volume}, Import)
 	add([]Object{Service}, ImportStopped, ImportSocket, ImportTrial, Adopted, AdoptedImage)

@@ -17,10 +17,11 @@ import (
 
 // createReplacement creates the replacement of a task.
 func (w *work) createReplacement(s *slot, i *item) {
-	t := w.create(s).Task
+	fresh := w.create(s)
 	if w.ranBefore(s, i) && w.unproven() {
-		inherit(t, i)
+		inherit(fresh.Task, i)
 	}
+	w.countCrash(i, fresh)
 }
 
 // ranBefore reports whether a task is of an older revision that has run in its slot, and could run again.

@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 )
 
 // Grace returns how long a task may take to stop before it is killed.
@@ -99,13 +100,16 @@ func (w *work) attempts(s *slot, i *item) uint64 {
 	}
 	var count uint64
 	var before *item
+	extra := backoffs(s.tasks) // of t and the later tasks
 	for _, t := range s.tasks {
+		at := w.createdAtSkewAdjusted(t).Add(extra)
+		extra -= restartdelay.Before(t.Task).Extra()
 		if t.gone || !sameRevision(t, i) || workload.MoveFailed(t.Task) != "" {
 			continue
 		}
 		// The first task is not a restart, and nor is one that follows a voluntary stop or repeats a start.
 		isRestart := before != nil && workload.StopReasonOf(before.Task) == "" && workload.Moves(t.Task) != before.GetId() && !t.repeatsStart()
-		if isRestart && !w.createdAtSkewAdjusted(t).Before(since) {
+		if isRestart && !at.Before(since) {
 			count++
 		}
 		before = t

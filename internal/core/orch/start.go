@@ -106,7 +106,7 @@ func (w *work) startable(s *slot, i *item) bool {
 // delayOver reports whether a task's restart delay is over, or does not apply.
 func (w *work) delayOver(s *slot, i *item) bool {
 	before := s.before(i)
-	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()))
+	return before == nil || !w.endedBefore(before, i) || w.due(w.changed(before).Add(w.restartDelay()+w.backoff(i)))
 }
 
 // conflictingTasks returns the other tasks of i's slot that have not terminated. They include tasks that are being

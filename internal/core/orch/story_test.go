@@ -19,6 +19,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/sim/golden"
 )
@@ -298,6 +299,10 @@ func (s *story) node(id string, args []string) {
 					s.rebooted = append(s.rebooted, t.GetId())
 				}
 			}
+		case key == "boot":
+			s.editNode(id, func(n *api.Node) {
+				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{Labels: map[string]string{restartdelay.BootLabel: value}}}
+			})
 		case arg == "docker":
 			s.editNode(id, func(n *api.Node) {
 				n.Description = &api.NodeDescription{Engine: &api.EngineDescription{EngineVersion: "29.0.0"}}

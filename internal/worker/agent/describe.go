@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/imagespec"
+	"github.com/skep-dev/skep/internal/core/restartdelay"
 	"github.com/skep-dev/skep/internal/platform/plugin"
 	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
@@ -38,6 +39,9 @@ func Describe(
 	}
 	if info.UserNamespaces {
 		labels[containeropt.UserNSLabel] = "true"
+	}
+	if info.BootID != "" {
+		labels[restartdelay.BootLabel] = info.BootID
 	}
 	return &api.NodeDescription{
 		Hostname: hostname,

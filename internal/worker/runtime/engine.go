@@ -49,6 +49,7 @@ type Info struct {
 	Architecture      string // as uname prints it, x86_64
 	KernelVersion     string
 	OperatingSystem   string
+	BootID            string // changes when the host reboots; empty if it is unknown
 	Warnings          []string
 	// Protections are the security features, from nodespec.Protections, that confine containers by default.
 	Protections []string

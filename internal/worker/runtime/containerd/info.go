@@ -34,7 +34,7 @@ func (e *Engine) Info(ctx context.Context) (runtime.Info, error) {
 		ContainerdVersion: v.Version, RuntimeName: oci.Name, RuntimeVersion: oci.Version, StorageDriver: snapshotter,
 		LogDriver:     cmp.Or(e.settings.Load().Log.Type, docker.DefaultLogDriver),
 		CgroupVersion: "2", CgroupDriver: "cgroupfs", NCPU: cpus(), MemTotal: memTotal(), Architecture: unameArch(),
-		OperatingSystem: operatingSystem(), Warnings: []string{}, CDIDevices: e.cdiDevices(),
+		OperatingSystem: operatingSystem(), Warnings: []string{}, CDIDevices: e.cdiDevices(), BootID: strings.TrimSpace(e.bootID),
 	}
 	for _, text := range oci.Warnings { // no problem, since another runtime works
 		out.Warnings = append(out.Warnings, "WARNING: "+text)
