@@ -83,7 +83,8 @@ printf '%s\n' 'passwd: files' 'group: files' 'hosts: files dns' >base/etc/nsswit
 	for sapi in apache2 cli; do install -D -m 0644 "$files/php.ini" etc/php/8.2/$sapi/php.ini; done
 )
 
-find mariadb/usr/bin ! -type d ! -name mariadb ! -name mariadb-dump ! -name mariadb-install-db ! -name my_print_defaults -delete
+find mariadb/usr/bin ! -type d ! -name mariadb ! -name mariadb-admin ! -name mariadb-dump \
+	! -name mariadb-install-db ! -name my_print_defaults -delete
 mkdir -p mariadb/{etc/mysql,var/lib/mysql}
 printf '%s\n' '[mariadbd]' skip-name-resolve character-set-server=utf8mb4 >mariadb/etc/mysql/my.cnf
 

@@ -85,6 +85,12 @@ func reached6(task *api.Task) bool {
 	})
 }
 
+// TCP returns the part of the expectation that concerns TCP.
+func (l Listeners) TCP() Listeners {
+	l.ports = slices.DeleteFunc(slices.Clone(l.ports), func(p Port) bool { return p.Protocol != tcp })
+	return l
+}
+
 // None reports whether nothing is expected.
 func (l Listeners) None() bool { return len(l.ports) == 0 }
 

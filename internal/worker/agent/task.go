@@ -525,6 +525,8 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 	if err != nil {
 		return nil, err
 	}
+	checked, stop := m.startEarlyChecks(ctx, task, id)
+	defer stop()
 	route := &routeWait{m: m, task: task}
 	slow := backoff.New(backoff.Policy{First: 50 * time.Millisecond, Max: time.Second})
 	fast := backoff.New(backoff.Policy{First: listenPollFirst, Max: listenPollMax})
@@ -564,6 +566,7 @@ func (m *managed) up(ctx context.Context, task *api.Task, id string) (*container
 		}
 		select {
 		case <-exit:
+		case <-checked:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		case <-time.After(poll.Next()):

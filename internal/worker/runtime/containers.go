@@ -128,6 +128,13 @@ type Inspector interface {
 	Events(ctx context.Context) (<-chan events.Message, <-chan error)
 }
 
+// EarlyChecker is implemented by an engine that can run a health check ahead of its schedule.
+type EarlyChecker interface {
+	// CheckEarly runs the health check of a container whose health is starting, unless a check is running. A success makes
+	// it healthy. A failure is not recorded, and the regular checks keep their schedule.
+	CheckEarly(ctx context.Context, ref string) (passed bool, err error)
+}
+
 // ExitDetector is implemented by an engine that reports a container as running until it has cleaned up after its exit.
 type ExitDetector interface {
 	// Exited reports whether the main process of a started container has exited, even if Inspect does not show that yet.

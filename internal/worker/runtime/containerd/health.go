@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/skep-dev/skep/internal/worker/runtime"
 	"github.com/skep-dev/skep/internal/worker/runtime/docker"
 )
 
@@ -67,7 +68,9 @@ func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check,
 		if release(); paused {
 			continue
 		}
+		c.checking.Lock()
 		result := e.probe(ctx, c, check)
+		c.checking.Unlock()
 		if ctx.Err() != nil {
 			return
 		}
@@ -77,6 +80,28 @@ func (e *Engine) checkHealth(ctx context.Context, c *record, check docker.Check,
 		}
 		e.applyProbeResult(ctx, c, check, result, time.Since(started))
 	}
+}
+
+var _ runtime.EarlyChecker = (*Engine)(nil)
+
+// CheckEarly implements runtime.EarlyChecker.
+func (e *Engine) CheckEarly(ctx context.Context, ref string) (bool, error) {
+	c, err := e.find(ref)
+	if err != nil || !c.checking.TryLock() {
+		return false, err
+	}
+	defer c.checking.Unlock()
+	s := e.view(c)
+	check, ok := docker.HealthCheck(s.Config.Healthcheck)
+	if !ok || s.Status != container.StateRunning || s.Health == nil || s.Health.Status != container.Starting {
+		return false, nil
+	}
+	result := e.probe(ctx, c, check)
+	if result.ExitCode != 0 {
+		return false, ctx.Err()
+	}
+	e.applyProbeResult(ctx, c, check, result, 0) // the uptime only matters for a failure
+	return true, nil
 }
 
 func (e *Engine) applyProbeResult(

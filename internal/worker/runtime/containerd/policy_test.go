@@ -17,6 +17,22 @@ import (
 	"github.com/skep-dev/skep/internal/worker/runtime"
 )
 
+func TestCheckEarly(t *testing.T) {
+	b := newBench(t, nil).withBusybox(t)
+	id := b.run(t, &container.Config{
+		Cmd: []string{"sleep", "1000"},
+		Healthcheck: &container.HealthConfig{
+			Test: []string{"CMD-SHELL", "test -e /tmp/ok || { touch /tmp/ok; exit 1; }"}, Interval: time.Hour, Retries: 1,
+		},
+	}, nil)
+	for _, want := range []container.HealthStatus{container.Starting, container.Healthy} {
+		passed, err := b.CheckEarly(t.Context(), id)
+		if h := b.state(t, id).Health; err != nil || passed != (want == container.Healthy) || h.Status != want || h.FailingStreak != 0 {
+			t.Errorf("passed: %t, %v, %+v; want %s", passed, err, h, want)
+		}
+	}
+}
+
 func TestHealth(t *testing.T) {
 	slow.Skip(t)
 	b := newBench(t, nil).withBusybox(t)

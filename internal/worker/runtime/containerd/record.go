@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -90,6 +91,7 @@ type record struct {
 	retry    *backoff.Backoff   // delays of restarts; nil before the first run of this process
 	began    time.Time          // start of the current run, on the monotonic clock
 	watching context.CancelFunc // ends health checks
+	checking sync.Mutex         // held while a health check runs
 
 	execStarts *semaphore.Weighted // an exec holds one unit while it starts, and Freeze holds all
 	freezes    atomic.Uint64       // counts the calls of Freeze

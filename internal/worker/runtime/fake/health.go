@@ -1,6 +1,7 @@
 package fake
 
 import (
+	"context"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -36,20 +37,45 @@ func (e *Engine) probeLater(c *record, check docker.Check) {
 		if c.epoch != epoch || !c.running() {
 			return
 		}
-		now := time.Now()
-		up := now.Sub(c.startedAt)
-		result := container.HealthcheckResult{Start: now, End: now}
-		if up < c.script.HealthyAfter || c.script.UnhealthyAfter >= 0 && up >= c.script.UnhealthyAfter {
-			result.ExitCode, result.Output = 1, "scripted failure"
-		}
-		before := c.health.Status
-		next := check.Judge(*c.health, result, up)
-		c.health = &next
-		if next.Status != before {
-			e.emit(c, events.ActionHealthStatus+events.Action(": "+next.Status))
-		}
+		e.judge(c, check, c.probeResult())
 		e.probeLater(c, check)
 	})
+}
+
+// probeResult returns what the script makes of a health check now.
+func (c *record) probeResult() container.HealthcheckResult {
+	now := time.Now()
+	up := now.Sub(c.startedAt)
+	result := container.HealthcheckResult{Start: now, End: now}
+	if up < c.script.HealthyAfter || c.script.UnhealthyAfter >= 0 && up >= c.script.UnhealthyAfter {
+		result.ExitCode, result.Output = 1, "scripted failure"
+	}
+	return result
+}
+
+func (e *Engine) judge(c *record, check docker.Check, result container.HealthcheckResult) {
+	before := c.health.Status
+	next := check.Judge(*c.health, result, result.End.Sub(c.startedAt))
+	c.health = &next
+	if next.Status != before {
+		e.emit(c, events.ActionHealthStatus+events.Action(": "+next.Status))
+	}
+}
+
+// CheckEarly implements runtime.EarlyChecker.
+func (e *Engine) CheckEarly(_ context.Context, ref string) (bool, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c, err := e.find(ref)
+	if err != nil || !c.running() || c.health == nil || c.health.Status != container.Starting {
+		return false, err
+	}
+	check, _ := docker.HealthCheck(c.config.Healthcheck)
+	result := c.probeResult()
+	if result.ExitCode == 0 {
+		e.judge(c, check, result)
+	}
+	return result.ExitCode == 0, nil
 }
 
 func copyHealth(h *container.Health) *container.Health {
