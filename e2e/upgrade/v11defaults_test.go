@@ -92,7 +92,8 @@ func (s *oldSite) upgraded(t *testing.T) {
 		t.Errorf("status still has the note:\n%s", out)
 	}
 	s.wantUnchanged(t, deploy)
-	s.wantUnchanged(t, func() { s.deployWithOldClient(t) })
+	s.wantUnchanged(t, func() { s.deployWithOldClient(t) }) // which removes the label
+	s.wantUnchanged(t, deploy)
 	s.p.Must(t, "", "rollback site_web") // to a revision without the label
 	s.wantOrder(t, true)
 	s.release(t, "3", true)

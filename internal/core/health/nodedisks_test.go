@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/imagecopies"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -27,7 +28,7 @@ func TestRepairIsANote(t *testing.T) {
 	}
 }
 
-func TestAutoPruneIsOffered(t *testing.T) {
+func TestNewDefaultsAreOffered(t *testing.T) {
 	w := newWorld(t, nil)
 	w.add(0, 1, "n1", running, running)
 	w.node(1, "n2", func(n *api.Node) {
@@ -41,7 +42,8 @@ func TestAutoPruneIsOffered(t *testing.T) {
 		inNote, problem bool
 	}{
 		{"before the level", func(*store.Tx) error { return nil }, false, false},
-		{"upgraded", func(tx *store.Tx) error { return tx.RaiseLevel(random, feature.LevelSafeguards, "") }, true, true},
+		{"upgraded", func(tx *store.Tx) error { return tx.RaiseLevel(random, feature.LevelRecovery, "") }, true, true},
+		{"kept", func(tx *store.Tx) error { return releasedefaults.Set(tx, random, releasedefaults.Base) }, false, true},
 		{"off", func(tx *store.Tx) error { return imagecopies.SetAutoPrune(tx, random, false) }, false, true},
 		{"on", func(tx *store.Tx) error { return imagecopies.SetAutoPrune(tx, random, true) }, false, false},
 	} {

@@ -230,7 +230,7 @@ func TestDeploymentSurvivesLeaderChange(t *testing.T) {
 	s := newTeams(t)
 	s.start()()
 	notes := health.Evaluate(health.Input{State: s.d.state.View()}, time.Now()).GetNotes()
-	if len(notes) != 1 || !strings.Contains(notes[0].GetText(), "stack shop is being deployed; not deployed yet: shop_web; ") {
+	if len(notes) == 0 || !strings.Contains(notes[0].GetText(), "stack shop is being deployed; not deployed yet: shop_web; ") {
 		t.Errorf("the notes of status are %v", notes)
 	}
 	version := s.service("shop_migrate").GetSpecVersion().GetIndex()

@@ -8,7 +8,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/overlap"
-	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
@@ -39,11 +38,10 @@ func (t *stackTrial) noteOverlap(step *skepv1.PlannedStep, updated *api.Service)
 	}
 }
 
-// noteDefaults shows that a service which is otherwise unchanged gets other defaults. A client before 1.2 sends none, and
-// leaves those of such a service alone.
-func (t *stackTrial) noteDefaults(step *skepv1.PlannedStep, old, spec *api.ServiceSpec) {
+// noteDefaults shows that a service which is otherwise unchanged gets other defaults.
+func noteDefaults(step *skepv1.PlannedStep, old, spec *api.ServiceSpec) {
 	was, is := old.GetAnnotations().GetLabels()[workload.DefaultsLabel], spec.GetAnnotations().GetLabels()[workload.DefaultsLabel]
-	if isFromOldClient := is == "" && releasedefaults.Adopted(t.before); was != is && !isFromOldClient {
+	if was != is {
 		step.Action, step.Changes = specdiff.PlanUpdate, []*skepv1.SettingChange{{What: "label " + workload.DefaultsLabel, From: was, To: is}}
 	}
 }

@@ -399,7 +399,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 		if r := rollout.CurrentOf(t.before, old); r.GetPaused() {
 			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}
-		t.noteDefaults(step, old.GetSpec(), spec)
+		noteDefaults(step, old.GetSpec(), spec)
 		return
 	}
 	t.compare(step, old, made.GetService())
