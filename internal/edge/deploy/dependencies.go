@@ -2,16 +2,15 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -61,10 +60,11 @@ func (p *Deployment) next(left []compose.Service) int {
 }
 
 // watch follows the rollout of a service that was deployed.
-func (p *Deployment) watch(key string, g goal) *watch {
+func (p *Deployment) watch(key string, g verdict.Goal) *watch {
 	w, ready := newWatch(p.ids[key], g), p.ready[key]
-	w.changed, w.begun, w.request.Id, w.request.ServiceVersion = !ready.skipped, ready.began, ready.rollout, ready.version
-	w.ownsRollback = w.changed && ready.rollout == 0 && ready.version == 0
+	w.request.Id, w.request.ServiceVersion = ready.rollout, ready.version
+	w.Changed, w.Begun, w.ServiceVersion = !ready.skipped, ready.began, ready.version
+	w.OwnsRollback = w.Changed && ready.rollout == 0 && ready.version == 0
 	return w
 }
 
@@ -72,7 +72,7 @@ func (p *Deployment) watch(key string, g goal) *watch {
 func (p *Deployment) watches() []*watch {
 	list := make([]*watch, len(p.order))
 	for i, key := range p.order {
-		list[i] = p.watch(key, verdict)
+		list[i] = p.watch(key, verdict.Success)
 	}
 	return list
 }
@@ -80,10 +80,6 @@ func (p *Deployment) watches() []*watch {
 func (p *Deployment) has(key string) bool {
 	return slices.ContainsFunc(p.stack.Services, func(s compose.Service) bool { return s.Key == key })
 }
-
-// unschedulableTimeout is how long a deployment waits for an unschedulable service. A node may be about to join, or the
-// containers of a previous stack about to release their ports.
-const unschedulableTimeout = 30 * time.Second
 
 // awaitDependencies waits until the dependencies of s are running, or complete if s requires that.
 func (p *Deployment) awaitDependencies(ctx context.Context, s compose.Service) error {
@@ -110,15 +106,15 @@ type awaited struct {
 	ended bool
 }
 
-// await waits for a service once, however many others depend on it. After errStalled, only those that tolerate a stall
+// await waits for a service once, however many others depend on it. After a stall, only those that tolerate one
 // do not wait again.
-func (p *Deployment) await(ctx context.Context, what awaited, s *stall) error {
-	toleratesStall := s != nil && s.limit > 0
-	if err, known := p.awaited[what]; known && (toleratesStall || !errors.Is(err, errStalled)) {
+func (p *Deployment) await(ctx context.Context, what awaited, s *verdict.Stall) error {
+	toleratesStall := s != nil && s.Limit > 0
+	if err, known := p.awaited[what]; known && (toleratesStall || !verdictOf(err).IsStall) {
 		return err
 	}
 	w, err := p.follow(ctx, what, s)
-	for err != nil && w.lacksResources && slices.ContainsFunc(p.obsolete, reserves) {
+	for err != nil && w.Last.GetInsufficientResources() && slices.ContainsFunc(p.obsolete, reserves) {
 		if err := p.makeRoom(ctx); err != nil {
 			return err
 		}
@@ -129,15 +125,15 @@ func (p *Deployment) await(ctx context.Context, what awaited, s *stall) error {
 }
 
 // follow waits for a dependency.
-func (p *Deployment) follow(ctx context.Context, what awaited, s *stall) (*watch, error) {
+func (p *Deployment) follow(ctx context.Context, what awaited, s *verdict.Stall) (*watch, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
-	g := started
+	g := verdict.Started
 	if what.ended {
-		g = completed
+		g = verdict.Completed
 	}
 	w := p.watch(what.key, g)
-	w.stall = s
+	w.Stall = s
 	return w, follow(ctx, p.newFeed(), []*watch{w}, p.newProgress())
 }
 

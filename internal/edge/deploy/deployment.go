@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/edge/projectfiles"
@@ -286,7 +287,7 @@ func (p *Deployment) Wait(ctx context.Context) error {
 func (p *Deployment) AwaitStart(ctx context.Context) error {
 	var list []*watch
 	for _, key := range p.order {
-		list = append(list, p.watch(key, started))
+		list = append(list, p.watch(key, verdict.Started))
 	}
 	return follow(ctx, p.newFeed(), list, p.newProgress())
 }
@@ -306,8 +307,8 @@ func (p *Deployment) Rollouts(ctx context.Context) map[string]*skepv1.Rollout {
 	}
 	out := map[string]*skepv1.Rollout{}
 	for i, w := range p.waited {
-		if w.result != nil {
-			out[p.order[i]] = w.result
+		if w.Last.GetRollout() != nil {
+			out[p.order[i]] = w.Last.GetRollout()
 		}
 	}
 	return out

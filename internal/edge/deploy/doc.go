@@ -3,5 +3,6 @@
 //
 // It acts only through the Docker Engine API and the Skep API, with the permissions of the clients that it is given. A
 // Deployment owns the state of one run and is not safe for concurrent use. Parsing compose files is left to
-// edge/compose, the definition of a service's progress to core/health, and presentation to the caller.
+// edge/compose, the definition of a service's progress to core/health, the outcome of a wait to core/verdict, and
+// presentation to the caller.
 package deploy

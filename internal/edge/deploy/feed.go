@@ -75,7 +75,7 @@ func (f *feed) poll(ctx context.Context, watches []*watch) (readings []reading, 
 		took[i] = time.Since(began)
 	})
 	for i, w := range watches {
-		f.succeeded, longest = f.succeeded && readings[i].err == nil && !w.legacy, max(longest, took[i])
+		f.succeeded, longest = f.succeeded && readings[i].err == nil && !w.Legacy, max(longest, took[i])
 	}
 	return readings, longest
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/verdict"
 )
 
 // TestWaitStreams checks that a wait polls only before a stream, survives its loss, and polls an older manager.
@@ -54,7 +55,7 @@ func TestWaitStreams(t *testing.T) {
 				}
 				return response.Result(), nil
 			}))
-			err := follow(t.Context(), &feed{skep: skep, canStream: true}, watchesOf([]string{"web"}, verdict), func([]string) {})
+			err := follow(t.Context(), &feed{skep: skep, canStream: true}, watchesOf([]string{"web"}, verdict.Success), func([]string) {})
 			if err != nil || time.Since(start) != takes || requests["rollout"] != c.polls || requests["rollouts"] != c.streams {
 				t.Errorf("%s: the wait ended after %v with %v, and sent %v", name, time.Since(start), err, requests)
 			}
@@ -85,15 +86,15 @@ func TestTasksThatHaveStayedUp(t *testing.T) {
 		"a changed service": {stayedUp: true, changed: true},
 		"after an outage":   {stayedUp: true, outage: true},
 	} {
-		w := newWatch("web", verdict)
-		if w.changed = c.changed; c.outage {
-			w.loseContact()
+		w := newWatch("web", verdict.Success)
+		if w.Changed = c.changed; c.outage {
+			w.Watch = verdict.AfterOutage(w.Watch)
 		}
 		err := w.observe(&skepv1.RolloutProgress{
 			Wanted: 1, Running: 1, StayedUp: c.stayedUp, Monitor: durationpb.New(time.Minute), Rollout: &skepv1.Rollout{Phase: rollout.Succeeded},
 		}, time.Now())
-		if err != nil || w.done != c.done {
-			t.Errorf("%s: done is %v, with %v", name, w.done, err)
+		if err != nil || w.Verdict.IsReached() != c.done {
+			t.Errorf("%s: done is %v, with %v", name, w.Verdict.IsReached(), err)
 		}
 	}
 }

@@ -40,10 +40,10 @@ func (w *watch) readLegacy(ctx context.Context, d *client.Client) (*skepv1.Rollo
 		upToDate[t.ID] = true
 	}
 	p := convert.RolloutProgress(s.Service, current.Items, slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return upToDate[t.ID] }))
-	w.ownsRollback = w.changed || w.sawUpdate // in case the next leader stores rollouts
+	w.OwnsRollback = w.Changed || w.sawUpdate // in case the next leader stores rollouts
 	if r := p.GetRollout(); !rollout.IsRollback(r) {
 		w.sawUpdate = w.sawUpdate || rollout.Replacing(r)
-	} else if w.ownsRollback {
+	} else if w.OwnsRollback {
 		r.Kind = rollout.AutomaticRollback // the status of a completed rollback does not say who began it
 		p.Rollout, p.Next = &skepv1.Rollout{Phase: rollout.Failed}, r
 	}

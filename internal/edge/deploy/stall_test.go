@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
@@ -38,14 +39,14 @@ func TestDependencyThatNeedsItsDependent(t *testing.T) {
 		"health is required": {variable: "A=app:80", required: true, stopped: never, want: -1},
 		"dependent exists":   {variable: "A=app:80", existing: "digest", stopped: never, want: -1},
 	} {
-		p, w := afterProxy(c.variable), newWatch("id", started)
+		p, w := afterProxy(c.variable), newWatch("id", verdict.Started)
 		app := p.stack.Services[1]
 		if p.ready["app"].replaces = c.existing; c.required {
 			app.Optional = nil
 		}
-		w.stall = p.newStall(app, "proxy")
+		w.Stall = p.newStall(app, "proxy")
 		got, err := secondsUntilFailure(w, stoppedEvery(c.stopped))
-		if said := fmt.Sprint(w.progress, err); got != c.want || strings.Contains(said, advice) != (c.existing == "") {
+		if said := fmt.Sprint(w.Progress, err); got != c.want || strings.Contains(said, advice) != (c.existing == "") {
 			t.Errorf("%s: the wait ends after %d s, want %d: %s", name, got, c.want, said)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/verdict"
 )
 
 // secondsUntilFailure shows a watch a service of one replica each second. It returns -1 if the wait lasts until its timeout.
@@ -55,7 +56,7 @@ func TestWaitEndsAfterFailedStarts(t *testing.T) {
 		"time for three starts":       {stoppedEvery(20), 60},
 		"time for two starts":         {stoppedEvery(105), 210},
 	} {
-		got, err := secondsUntilFailure(newWatch("id", verdict), c.change)
+		got, err := secondsUntilFailure(newWatch("id", verdict.Success), c.change)
 		if got != c.want || err != nil && !strings.Contains(err.Error(), "the advice") {
 			t.Errorf("%s: the wait ends after %d s, want %d: %v", name, got, c.want, err)
 		}

@@ -9,6 +9,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -17,14 +18,15 @@ import (
 // It returns false for a service that needs an update after all.
 func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *readyService) (left bool, err error) {
 	name := s.Spec.Name
-	w := newWatch(s.ID, verdict)
+	w := newWatch(s.ID, verdict.Success)
 	failure := w.poll(ctx, p.docker, p.skep)
-	if w.result == nil {
+	r := w.Last.GetRollout()
+	if r == nil {
 		return false, failure
 	}
-	paused, rolledBack := w.result.GetPaused(), rollout.RolledBack(w.result)
+	paused, rolledBack := r.GetPaused(), rollout.RolledBack(r)
 	switch {
-	case paused && w.progress.verb == "complete" && w.progress.running == w.progress.want:
+	case paused && w.Progress.Verb == "complete" && w.Progress.Running == w.Progress.Want:
 		return false, nil // versions before 0.6.0 paused the update of a migration that succeeded
 	case !paused && s.JobStatus == nil:
 		failure = nil // the wait reports it
@@ -49,7 +51,7 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	default:
 		p.report("unchanged service %s", name)
 	}
-	ready.skipped, ready.rollout, ready.version = true, w.result.GetId(), 0
+	ready.skipped, ready.rollout, ready.version = true, r.GetId(), 0
 	return true, nil
 }
 

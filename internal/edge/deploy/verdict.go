@@ -14,25 +14,38 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
 
 // This file turns the errors of a deployment into the states of its summary.
 
-var (
-	errTimedOut = errors.New("timed out before all services ran")
-	errReplaced = errors.New("another update or rollback has replaced this deployment")
-)
+// verdictError passes the verdict of a wait to a caller that also has other errors.
+type verdictError struct{ verdict.Verdict }
+
+// Error returns the reason.
+func (e verdictError) Error() string { return e.Reason }
+
+// errorOf returns nil unless a verdict is that the goal cannot be reached.
+func errorOf(v verdict.Verdict) error {
+	if !v.IsMissed() {
+		return nil
+	}
+	return verdictError{v}
+}
+
+// verdictOf returns the verdict in an error, or the zero value.
+func verdictOf(err error) verdict.Verdict {
+	e, _ := errors.AsType[verdictError](err)
+	return e.Verdict
+}
 
 // buildError is the error of a build.
 type buildError struct{ error }
 
 // Unwrap returns the cause.
 func (e buildError) Unwrap() error { return e.error }
-
-// userPauseError is the error of a rollout that a user has paused.
-type userPauseError struct{ error }
 
 // Outcome has what a wait has found besides its error.
 type Outcome struct {
@@ -60,12 +73,12 @@ func WaitForRecord(
 	err := p.Wait(ctx)
 	outcome, hasOwnFailure := Outcome{Warnings: warning.Texts(p.warned)}, false
 	for i, w := range p.waited {
-		outcome.HasCanaries = outcome.HasCanaries || rollout.HasCanaries(w.result)
-		if now := w.progress; err == nil && now.running < now.want && !rollout.HasCanaries(w.result) {
+		outcome.HasCanaries = outcome.HasCanaries || rollout.HasCanaries(w.Last.GetRollout())
+		if now := w.Progress; err == nil && now.Running < now.Want && !rollout.HasCanaries(w.Last.GetRollout()) {
 			const text = "warning: service %s has only %d of %d tasks after its rollout: see `skep explain %[1]s`"
-			outcome.Warnings = append(outcome.Warnings, fmt.Sprintf(text, now.name, now.running, now.want))
+			outcome.Warnings = append(outcome.Warnings, fmt.Sprintf(text, now.Name, now.Running, now.Want))
 		}
-		hasOwnFailure = hasOwnFailure || w.failed && !p.ready[p.order[i]].skipped
+		hasOwnFailure = hasOwnFailure || w.Verdict.IsMissed() && !p.ready[p.order[i]].skipped
 	}
 	if err != nil {
 		outcome.IsFailureElsewhere = !hasOwnFailure
@@ -76,7 +89,7 @@ func WaitForRecord(
 
 // WaitOnLeader is Wait with the leader's in-process clients.
 func WaitOnLeader(ctx context.Context, docker *client.Client, skep *skepclient.Client, ids []string) error {
-	return follow(ctx, &feed{docker: docker, skep: skep}, watchesOf(ids, verdict), func([]string) {})
+	return follow(ctx, &feed{docker: docker, skep: skep}, watchesOf(ids, verdict.Success), func([]string) {})
 }
 
 // checkRoutes returns Routes.Refusal for services of which only the names are known.
@@ -97,24 +110,18 @@ func (p *Deployment) checkRoutes(ctx context.Context) error {
 func StateOf(err error) deployments.State {
 	response, _ := errors.AsType[*skepclient.Error](err)
 	isRemoved := errdefs.IsNotFound(err) || response != nil && response.StatusCode == http.StatusNotFound
-	_, isPausedByUser := errors.AsType[userPauseError](err)
 	switch {
 	case err == nil:
 		return deployments.Deployed
-	case isPausedByUser:
-		return deployments.Stopped
-	case errors.Is(err, errReplaced), isRemoved:
+	case verdictOf(err).IsMissed():
+		return verdictOf(err).State
+	case isRemoved:
 		return deployments.Replaced
-	case errors.Is(err, errTimedOut):
-		return deployments.TimedOut
 	case Transient(err):
 		return deployments.Interrupted
 	}
 	return deployments.Failed
 }
-
-// IsTimeout reports whether a wait has ended without a result.
-func IsTimeout(err error) bool { return errors.Is(err, errTimedOut) }
 
 // StateBeforeChanges returns the verdict for the error of a deployment that has changed no service.
 func StateBeforeChanges(err error, isUnattended bool) deployments.State {

@@ -22,13 +22,14 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/edge/dockerapi/convert"
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
 // observeLegacy shows a watch what Docker's API returns, as an older leader does.
 func observeLegacy(w *watch, s swarm.Service, current, former []swarm.Task, now time.Time) error {
-	w.legacy = true
+	w.Legacy = true
 	return w.observe(convert.RolloutProgress(s, current, former), now)
 }
 
@@ -65,16 +66,17 @@ func TestDependencies(t *testing.T) {
 		},
 		"no node for it": {policy: "any", tasks: []swarm.Task{task("pending", nowhere, time.Hour)}, later: time.Second},
 		"no node for it since a while": {
-			policy: "any", tasks: []swarm.Task{task("pending", nowhere, time.Hour)}, later: unschedulableTimeout, fails: "service db: " + nowhere,
+			policy: "any", tasks: []swarm.Task{task("pending", nowhere, time.Hour)}, later: verdict.UnschedulableTimeout,
+			fails: "service db: " + nowhere,
 		},
 	} {
 		s := swarm.Service{Spec: swarm.ServiceSpec{
 			Annotations: swarm.Annotations{Name: "db"}, Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{}},
 			TaskTemplate: swarm.TaskSpec{RestartPolicy: &swarm.RestartPolicy{Condition: c.policy}},
 		}}
-		w := newWatch("id", started)
+		w := newWatch("id", verdict.Started)
 		if c.ended {
-			w.goal = completed
+			w.Goal = verdict.Completed
 		}
 		err := observeLegacy(w, s, c.tasks, nil, now)
 		if err == nil && c.later > 0 {
@@ -83,8 +85,8 @@ func TestDependencies(t *testing.T) {
 		if (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
 			t.Errorf("%s: %v, want an error with %q", name, err, c.fails)
 		}
-		if w.done != c.done {
-			t.Errorf("%s: done is %v, %v", name, w.done, w.progress)
+		if w.Verdict.IsReached() != c.done {
+			t.Errorf("%s: done is %v, %v", name, w.Verdict.IsReached(), w.Progress)
 		}
 	}
 }
@@ -119,7 +121,7 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		goal    goal
+		goal    verdict.Goal
 		resumed bool
 		polls   []*skepv1.RolloutProgress
 		want    string // the last line, or the error
@@ -161,7 +163,7 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 			want:  "service web: the update is paused: failure or early termination of task t1; last failure: exit 3",
 		},
 		"is paused, and scaled": {
-			goal: replicas, want: "web: 2/2 running (staying up)",
+			goal: verdict.Replicas, want: "web: 2/2 running (staying up)",
 			polls: []*skepv1.RolloutProgress{at(rollout.Rolling, func(p *skepv1.RolloutProgress) { p.Rollout.Paused, p.Running, p.Old = true, 0, 2 })},
 		},
 		"keeps crashing": {
@@ -182,18 +184,19 @@ func TestWaitFollowsOneRollout(t *testing.T) {
 		},
 	} {
 		w, got := newWatch("id", c.goal), ""
-		w.ownsRollback = c.resumed
+		w.OwnsRollback = c.resumed
 		for _, p := range c.polls {
 			if err := w.observe(p, time.Now()); err != nil {
 				got = err.Error()
 				break
 			}
-			got = w.progress.String()
+			got = w.Progress.String()
 		}
-		if done := strings.Contains(c.want, "converged") || strings.Contains(c.want, "succeeded"); got != c.want || w.done != done {
-			t.Errorf("a rollout that %s: %q and done is %t, want %q", name, got, w.done, c.want)
+		done := strings.Contains(c.want, "converged") || strings.Contains(c.want, "succeeded")
+		if got != c.want || w.Verdict.IsReached() != done {
+			t.Errorf("a rollout that %s: %q and done is %t, want %q", name, got, w.Verdict.IsReached(), c.want)
 		}
-		if c.goal == verdict && w.request.GetId() != 4 {
+		if c.goal == verdict.Success && w.request.GetId() != 4 {
 			t.Errorf("a rollout that %s: the next poll asks for rollout %d", name, w.request.GetId())
 		}
 	}
@@ -224,7 +227,7 @@ func TestOutageIsNotTimeUp(t *testing.T) {
 				_, err := response.WriteString(protojson.Format(p))
 				return response.Result(), err
 			}))
-			err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, replicas), func([]string) {})
+			err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, verdict.Replicas), func([]string) {})
 			if took := time.Since(start); err != nil || took < end+monitor || took > end+monitor+time.Second {
 				t.Errorf("%s: the wait ended after %v with %v, want %v", outage, took, err, end+monitor)
 			}
@@ -246,7 +249,7 @@ func TestWaitBeginsInOutage(t *testing.T) {
 			}))
 			return response.Result(), err
 		}))
-		if err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, replicas), func([]string) {}); err != nil {
+		if err := follow(t.Context(), &feed{skep: skep}, watchesOf([]string{"web"}, verdict.Replicas), func([]string) {}); err != nil {
 			t.Error(err)
 		}
 	})
@@ -280,8 +283,8 @@ func TestWaitWithOlderLeader(t *testing.T) {
 				t.Fatal(err)
 			}
 			var shown []string
-			err = follow(t.Context(), &feed{docker: d, skep: skepclient.NewWithTransport("test", transport), canStream: true}, watchesOf([]string{"web"}, verdict),
-				func(lines []string) { shown = lines })
+			err = follow(t.Context(), &feed{docker: d, skep: skepclient.NewWithTransport("test", transport), canStream: true},
+				watchesOf([]string{"web"}, verdict.Success), func(lines []string) { shown = lines })
 			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) || time.Since(start) < time.Minute || shown[1] != legacyNote {
 				t.Errorf("%s: the wait ended after %v with %v and showed %q", last, time.Since(start), err, shown)
 			}

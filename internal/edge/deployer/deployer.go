@@ -122,7 +122,7 @@ func (d Deployer) attempt(ctx context.Context, id string, last bool) error {
 			return deployments.Succeed(tx, rand.Reader, record)
 		case deployments.Remaining(record) < p.remaining && !last:
 			return errors.New("a write took effect that this attempt did not know of, such as one of the previous leader")
-		case deploy.IsTimeout(failure):
+		case deploy.StateOf(failure) == deployments.TimedOut:
 			deployments.Stop(tx, record, deployments.TimedOut)
 		case deploy.Transient(failure), d.hasLostAccess(record):
 			deployments.Stop(tx, record, deployments.Interrupted)
