@@ -19,7 +19,7 @@ type DeploymentRequest struct {
 	Keep  []string `json:",omitempty"`
 	// Overwrite replaces services whatever specs they have.
 	Overwrite bool `json:",omitempty"`
-	// Timeout limits each wait for a dependency. Zero means five minutes.
+	// Timeout limits each wait for a dependency. Zero means five minutes, plus the time that old tasks take to stop.
 	Timeout time.Duration `json:",omitempty"`
 	// Message is one line that the history of the stack records, such as a commit. It needs Skep 0.22.0 on all managers.
 	Message string `json:",omitempty"`

@@ -207,7 +207,7 @@ func TestStopWaitsForLostNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		downAt int
 		want   string
-	}{"lost meanwhile": {1003, "node n2 may still route to it"}, "down before": {900, "ready"}} {
+	}{"lost meanwhile": {1003, "may still route to it and does not respond"}, "down before": {900, "previous task to stop"}} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, nil)
 			old := model.Clone(w.state.Task(w.add(0, 1, "n1", running, running)))
@@ -216,8 +216,13 @@ func TestStopWaitsForLostNode(t *testing.T) {
 			old.DesiredState, old.Networks = shutdown, []*api.NetworkAttachment{{}}
 			w.put(1000, old)
 			w.node(c.downAt, "n2", inState(api.NodeStatus_DOWN))
-			if got := health.ProgressOf(w.state, w.state.Service("s"), at(1005)).GetWaiting(); !strings.Contains(got, c.want) {
+			if got := health.ProgressOf(w.state, w.state.Service("s"), at(1005)).GetWaiting(); !strings.HasSuffix(got, c.want) {
 				t.Errorf("the wait shows %q, want %q", got, c.want)
+			}
+			for second, want := range map[int]bool{1005: true, 1100: false} { // a task that outlives its grace period is stuck
+				if got := health.ProgressOf(w.state, w.state.Service("s"), at(second)).GetAwaitsStop(); got != want {
+					t.Errorf("at %d s, the wait for the stop is %t", second, got)
+				}
 			}
 		})
 	}

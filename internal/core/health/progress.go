@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -74,11 +75,12 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 	}
 	if slowest != nil {
 		r.Waiting = model.StateName(slowest.GetStatus().GetState())
+		isPrepared := slowest.GetStatus().GetState() == api.TaskState_READY && slowest.GetDesiredState() == api.TaskState_READY
 		if err := slowest.GetStatus().GetErr(); err != "" {
 			r.Waiting += ": " + err
 		} else if message := slowest.GetStatus().GetMessage(); strings.HasPrefix(message, r.Waiting+": ") { // image pull progress
 			r.Waiting = message
-		} else if old := slowestSlot.last(stopping); old != nil && e.delaysStop(old) != nil {
+		} else if old := slowestSlot.last(stopping); old != nil && (e.delaysStop(old) != nil || isPrepared) {
 			r.Waiting = e.progress(slowestSlot, slowest)
 		}
 	}
@@ -86,6 +88,10 @@ func ProgressOf(state *store.Snapshot, record *api.Service, now time.Time) *skep
 		started := t.GetStatus().GetState() >= api.TaskState_STARTING && !ended(t)
 		if started && t.GetDesiredState() == api.TaskState_REMOVE && !isDown(state.Node(t.GetNodeId())) {
 			r.Stopping++
+		}
+		isOld := t.GetDesiredState() == api.TaskState_REMOVE || !e.current(record, t)
+		if isOld && stopping(t) && !isDown(state.Node(t.GetNodeId())) {
+			r.AwaitsStop = r.GetAwaitsStop() || now.Sub(timeOf(t.GetMeta().GetUpdatedAt())) < orch.Grace(t)+orch.StopTimeout
 		}
 	}
 	slices.SortStableFunc(exits, func(a, b *api.Task) int { return created(a).Compare(created(b)) })

@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// stopTimeout is how long a replacement waits for its predecessor to stop, beyond the grace period. After that, the
+	// StopTimeout is how long a replacement waits for its predecessor to stop, beyond the grace period. After that, the
 	// node is assumed to have failed to stop it.
-	stopTimeout = time.Minute
+	StopTimeout = time.Minute
 	// sharedStorageDelay is how long a node is down before a task that writes to storage is started elsewhere,
 	// besides the restart delay. Docker declares a node down up to 11 s later than Skep does, and applications on
 	// shared storage are tuned to that.
@@ -75,7 +75,7 @@ func (w *work) fitsQuota(i *item) bool {
 			since, wait, passing = later(since, w.stoppingSince(own)), max(wait, Grace(own.Task)), passing+1
 		}
 	}
-	if passing == 0 || w.due(since.Add(wait+stopTimeout)) {
+	if passing == 0 || w.due(since.Add(wait+StopTimeout)) {
 		return true
 	}
 	w.note(i.GetId(), "waits for tasks of its stack to stop, because starting now would exceed the stack's limit")
@@ -95,7 +95,7 @@ func (w *work) startable(s *slot, i *item) bool {
 		switch {
 		case t == i || !t.mayRun() || w.nodeLost(t):
 		case t.heldBack() || t.live() && w.startsFirst(i):
-		case t.live() || !w.due(w.stoppingSince(t).Add(Grace(t.Task)+stopTimeout)):
+		case t.live() || !w.due(w.stoppingSince(t).Add(Grace(t.Task)+StopTimeout)):
 			w.note(i.GetId(), "waits for task %s to stop", t.GetId())
 			return false
 		}

@@ -53,12 +53,14 @@ type Watch struct {
 	since struct{ up, canariesReady, unschedulable, needsChoice, starting time.Time }
 	// sawUnfinished is set once the rollout was seen without its verdict, and sawOutage once the managers did not respond.
 	sawUnfinished, sawOutage bool
+	// isStale is set from an outage until the next observation.
+	isStale bool
 }
 
 // AfterOutage returns a watch after the managers did not respond. They may not know yet what became of the tasks
 // meanwhile, so the time for which those have run starts again.
 func AfterOutage(w Watch) Watch {
-	w.sawOutage, w.Verdict = true, Verdict{}
+	w.sawOutage, w.isStale, w.Verdict = true, true, Verdict{}
 	w.startOver()
 	return w
 }
@@ -68,7 +70,7 @@ func (w *Watch) startOver() { w.since.up, w.since.canariesReady = time.Time{}, t
 // Judge returns a watch after another observation, and leaves its arguments as they are. deadline is that of the wait, or
 // zero. A goal that was reached can be lost again.
 func Judge(w Watch, p *skepv1.RolloutProgress, deadline, now time.Time) Watch {
-	w.Last, w.Progress = p, progressOf(p, w.Goal)
+	w.Last, w.Progress, w.isStale = p, progressOf(p, w.Goal), false
 	j := judgment{Watch: w, deadline: deadline, now: now}
 	v := j.decide()
 	j.Verdict = v

@@ -126,15 +126,13 @@ func (p *Deployment) await(ctx context.Context, what awaited, s *verdict.Stall) 
 
 // follow waits for a dependency.
 func (p *Deployment) follow(ctx context.Context, what awaited, s *verdict.Stall) (*watch, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
-	defer cancel()
 	g := verdict.Started
 	if what.ended {
 		g = verdict.Completed
 	}
 	w := p.watch(what.key, g)
 	w.Stall = s
-	return w, follow(ctx, p.newFeed(), []*watch{w}, p.newProgress())
+	return w, followWithin(ctx, p.o.Timeout, p.newFeed(), []*watch{w}, p.newProgress())
 }
 
 // runsOnce reports whether another service waits for the completion of one that is not a job.

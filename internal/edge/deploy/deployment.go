@@ -77,7 +77,7 @@ type Options struct {
 	Adopt *Adoption
 	// Waits is set if the caller will call Wait. Prepare then fails if no node has the source of a bind mount.
 	Waits bool
-	// Timeout limits each wait for services. Zero means DefaultTimeout.
+	// Timeout limits each wait for services. Zero means DefaultTimeout, plus the time that old tasks take to stop.
 	Timeout time.Duration
 	// Message is recorded with the revisions of the deployment, if RecordsMessage reports that the swarm can do so.
 	Message string
@@ -120,6 +120,8 @@ type Deployment struct {
 	// leaderDeploys is set if the plan found that the leader can run the deployment, and recordsMessage if it keeps its
 	// message.
 	leaderDeploys, recordsMessage bool
+	// summaryID is set once the leader has the deployment, and will store its verdict in that summary.
+	summaryID string
 	// awaited holds the results of waiting for services that others depend on.
 	awaited map[awaited]error
 	// waited are the watches of Wait, in the order of deployment.
@@ -159,7 +161,7 @@ type Deployment struct {
 
 // New returns the deployment of a stack through two clients of the same manager.
 func New(docker *client.Client, skep *skepclient.Client, stack *compose.Stack, o Options) *Deployment {
-	o.Resolve, o.Timeout = cmp.Or(o.Resolve, ResolveAuto), cmp.Or(o.Timeout, DefaultTimeout)
+	o.Resolve = cmp.Or(o.Resolve, ResolveAuto)
 	o.Out, o.Err = cmp.Or(o.Out, io.Discard), cmp.Or(o.Err, io.Discard)
 	if o.NewProgress == nil {
 		o.NewProgress = func() Progress { return func([]string) {} }
@@ -274,13 +276,15 @@ func (p *Deployment) objects(ctx context.Context) error {
 	return p.volumes(ctx)
 }
 
-// Wait waits until the rollouts of all deployed services have succeeded.
+// Wait waits until the rollouts of all deployed services have succeeded. It returns the leader's verdict if there will be
+// one, and otherwise its own.
 func (p *Deployment) Wait(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
-	defer cancel()
 	p.waited = p.watches()
 	defer p.warnOfTasks()
-	return p.afterNewSecrets(follow(ctx, p.newFeed(), p.waited, p.newProgress()))
+	if p.IsJudgedByLeader() {
+		return p.afterNewSecrets(p.awaitSummary(ctx, p.waited))
+	}
+	return p.afterNewSecrets(followWithin(ctx, p.o.Timeout, p.newFeed(), p.waited, p.newProgress()))
 }
 
 // AwaitStart waits until the deployed services have their tasks, without the monitor period.

@@ -24,6 +24,8 @@ type feed struct {
 	// concurrency is that of Options. canStream is unset for a client that buffers responses, and for an older manager.
 	concurrency int
 	canStream   bool
+	// deadline is that of followWithin; zero for none.
+	deadline time.Time
 
 	// polled is the start of the last poll, and succeeded is set if that found all rollouts.
 	polled    time.Time

@@ -3,16 +3,15 @@ package deploy
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -52,6 +51,9 @@ func (p *Deployment) Run(ctx context.Context, planID string) error {
 		// The user sees the failure, so status need not report it.
 		_, _ = p.skep.CancelDeploymentByID(ctx, p.stack.Name, started.GetId())
 	}
+	if p.summaryID = started.GetSummaryId(); f.record.GetError() != "" && p.o.Waits && p.IsJudgedByLeader() {
+		err = p.awaitSummary(ctx, nil) // a rollback may follow
+	}
 	return p.afterNewSecrets(err)
 }
 
@@ -81,7 +83,6 @@ func (f *follower) follow(ctx context.Context) error {
 	}
 	for contact := time.Now(); f.record.GetEnded() == nil; {
 		resp, err := f.skep.Deployment(ctx, f.request)
-		response, _ := errors.AsType[*skepclient.Error](err)
 		switch {
 		case err == nil:
 			contact, f.request.Version = time.Now(), resp.GetVersion()
@@ -89,9 +90,9 @@ func (f *follower) follow(ctx context.Context) error {
 			continue
 		case NotSupported(err):
 			return err
-		case response != nil && !Transient(err) && response.StatusCode != http.StatusGatewayTimeout:
+		case !mayPass(err):
 			return fmt.Errorf("follow the deployment of stack %s: %w", f.stack.Name, err)
-		case time.Since(contact) > f.o.Timeout:
+		case time.Since(contact) > cmp.Or(f.o.Timeout, DefaultTimeout):
 			return fmt.Errorf("follow the deployment of stack %s: %w\nit continues if the swarm has a leader: deploy again to join it",
 				f.stack.Name, err)
 		}
@@ -102,7 +103,7 @@ func (f *follower) follow(ctx context.Context) error {
 		}
 	}
 	if text := f.record.GetError(); text != "" {
-		return errors.New(text)
+		return errorOf(verdict.Verdict{State: cmp.Or(f.record.GetStopped(), deployments.Failed), Reason: text})
 	}
 	return nil
 }

@@ -180,16 +180,14 @@ func (r *Recorder) Progress(show Progress) Progress {
 }
 
 // Finish sends the rest of the log and the client's outcome, which counts only if the leader has not received the
-// deployment. With awaitVerdict, it waits briefly for the leader's own. It returns the summary, or nil if that is
-// unknown.
-func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason string, awaitVerdict bool) *skepv1.DeploymentSummary {
+// deployment. It returns the summary, or nil if that is unknown.
+func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason string) *skepv1.DeploymentSummary {
 	r.stop()
 	<-r.stopped
 	timeout := reportTimeout
 	if ctx.Err() != nil {
-		timeout, awaitVerdict = interruptedTimeout, false
+		timeout = interruptedTimeout
 	}
-	waiting := ctx
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	if reason != "" {
@@ -201,13 +199,10 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 	for !r.isRefused {
 		req := new(skepv1.ReportDeploymentRequest)
 		if r.unsent() <= maxChunkBytes {
-			req.State, req.Error, req.AwaitVerdict = state, reason, awaitVerdict
+			req.State, req.Error = state, reason
 		}
 		summary, err := r.report(ctx, req)
 		if err == nil && r.unsent() == 0 && req.GetState() == state {
-			if awaitVerdict && r.record.Commit != nil {
-				return r.awaitRollback(waiting, summary)
-			}
 			return summary
 		}
 		if ctx.Err() != nil || err != nil && backoff.Sleep(ctx, reportInterval) != nil {
@@ -215,20 +210,4 @@ func (r *Recorder) Finish(ctx context.Context, state deployments.State, reason s
 		}
 	}
 	return nil
-}
-
-// awaitRollback returns a summary once the leader has ended the rollback that it has started, if any.
-func (r *Recorder) awaitRollback(ctx context.Context, summary *skepv1.DeploymentSummary) *skepv1.DeploymentSummary {
-	isRollingBack := func() bool { return deployments.IsOpen(summary) && len(summary.GetRolledBack()) > 0 }
-	if isRollingBack() {
-		_, _ = fmt.Fprintln(r, deployments.RollbackText(summary)) // it never fails
-	}
-	for isRollingBack() && !r.isRefused && ctx.Err() == nil {
-		next, err := r.report(ctx, &skepv1.ReportDeploymentRequest{AwaitVerdict: true})
-		if err != nil {
-			_ = backoff.Sleep(ctx, reportInterval) // the loop checks ctx
-		}
-		summary = cmp.Or(next, summary)
-	}
-	return summary
 }

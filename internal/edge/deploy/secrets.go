@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/edge/compose"
 	"github.com/skep-dev/skep/internal/platform/parallel"
@@ -169,9 +170,9 @@ func (p *Deployment) config(ctx context.Context, c compose.Config) storedFile {
 	}
 }
 
-// afterNewSecrets adds to the error of a deployment which secrets it has changed.
+// afterNewSecrets adds to the error of a deployment which secrets it has changed. A timeout says nothing about them.
 func (p *Deployment) afterNewSecrets(err error) error {
-	if err == nil || len(p.newSecrets) == 0 {
+	if err == nil || len(p.newSecrets) == 0 || StateOf(err) == deployments.TimedOut {
 		return err
 	}
 	return fmt.Errorf("%w\nthis deployment gave %s a new value: if it is wrong, restore the file or variable, and deploy again",

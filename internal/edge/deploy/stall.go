@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -20,7 +21,7 @@ func (p *Deployment) newStall(s compose.Service, dependency string) *verdict.Sta
 	if !p.missing(s) || slices.Contains(s.AfterEnd, dependency) {
 		return nil
 	}
-	needed, limit := s.Key, p.o.Timeout/2
+	needed, limit := s.Key, cmp.Or(p.o.Timeout, DefaultTimeout)/2
 	if i := slices.IndexFunc(p.stack.Services, func(other compose.Service) bool { return p.needs(dependency, other) }); i >= 0 {
 		needed, limit = p.stack.Services[i].Key, min(limit, verdict.StallTimeout)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -40,6 +41,11 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), submitTimeout)
 	defer cancel()
 	req := p.submission(planID)
+	if req.Timeout == 0 { // a leader of 1.1 would give an automatic rollback no time at all
+		if old, err := p.managerBelow(ctx, feature.LevelRecovery); old != "" || err != nil {
+			req.Timeout = DefaultTimeout
+		}
+	}
 	if p.o.SummaryID != nil {
 		req.SummaryID = p.o.SummaryID()
 	}
@@ -55,7 +61,7 @@ func (p *Deployment) Submit(ctx context.Context, planID string) (*skepv1.StartDe
 }
 
 func (p *Deployment) submission(planID string) skepclient.DeploymentRequest {
-	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(1, p.o.Timeout)}
+	req := skepclient.DeploymentRequest{Prune: p.o.Prune, Keep: p.stack.Inactive, Overwrite: planID == "", Timeout: max(0, p.o.Timeout)}
 	req.ProtectJobs = p.isCautious()
 	if p.recordsMessage {
 		req.Message = p.o.Message

@@ -1,6 +1,7 @@
 package deploy
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,6 +19,7 @@ import (
 
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/verdict"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
@@ -43,6 +45,11 @@ func Wait(ctx context.Context, d *client.Client, ids []string, show Progress) er
 	return follow(ctx, feedOf(d), watchesOf(ids, verdict.Success), show)
 }
 
+// WaitWithin is Wait with a timeout as in Options.
+func WaitWithin(ctx context.Context, d *client.Client, ids []string, timeout time.Duration, show Progress) error {
+	return followWithin(ctx, timeout, feedOf(d), watchesOf(ids, verdict.Success), show)
+}
+
 // Target is a rollout to wait for. Zero selects the service's current one.
 type Target struct {
 	ServiceID string
@@ -51,12 +58,16 @@ type Target struct {
 
 // WaitFor is like Wait for particular rollouts. It also fails if one was rolled back before the wait began.
 func WaitFor(ctx context.Context, d *client.Client, targets []Target, show Progress) error {
+	return follow(ctx, feedOf(d), watchesFor(targets), show)
+}
+
+func watchesFor(targets []Target) []*watch {
 	watches := make([]*watch, len(targets))
 	for i, t := range targets {
 		watches[i] = newWatch(t.ServiceID, verdict.Success)
 		watches[i].request.Id = t.RolloutID
 	}
-	return follow(ctx, feedOf(d), watches, show)
+	return watches
 }
 
 // WaitForReplicas waits until services have the wanted number of tasks, of any revision, and have kept it for their
@@ -73,9 +84,28 @@ func watchesOf(ids []string, g verdict.Goal) []*watch {
 	return watches
 }
 
+// followWithin is follow with a timeout as in Options.
+func followWithin(ctx context.Context, timeout time.Duration, from *feed, watches []*watch, show Progress) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	limit := verdict.Limit{Deadline: time.Now().Add(cmp.Or(timeout, DefaultTimeout))}
+	expiry := time.AfterFunc(time.Until(limit.Deadline), func() { cancel(context.DeadlineExceeded) })
+	defer expiry.Stop()
+	from.deadline = limit.Deadline
+	return follow(ctx, from, watches, func(lines []string) {
+		if timeout == 0 {
+			limit = verdict.Extend(limit, judged(watches), time.Now())
+			from.deadline = limit.Deadline
+			expiry.Reset(time.Until(limit.Deadline))
+		}
+		show(lines)
+	})
+}
+
 // follow evaluates watches until all are done.
 func follow(ctx context.Context, from *feed, watches []*watch, show Progress) error {
 	defer from.close()
+	end, _ := ctx.Deadline()
 	for {
 		readings, slow := from.next(ctx, watches)
 		if readings == nil {
@@ -83,11 +113,11 @@ func follow(ctx context.Context, from *feed, watches []*watch, show Progress) er
 		}
 		var lines []string
 		for i, w := range watches {
-			if w.deadline, _ = ctx.Deadline(); slow && ctx.Err() == nil {
+			if w.deadline = model.Earlier(end, from.deadline); slow && ctx.Err() == nil {
 				w.Watch = verdict.AfterOutage(w.Watch)
 			}
 			switch err := w.evaluate(ctx, readings[i]); {
-			case err != nil && errors.Is(ctx.Err(), context.Canceled):
+			case err != nil && ctx.Err() != nil && !hasExpired(ctx):
 				return timeoutError(ctx, watches)
 			case err != nil && w.Progress.Name == "":
 				return err
@@ -124,10 +154,14 @@ func (p *Deployment) warnOfTasks() {
 
 // timeoutError reports what has not converged at the timeout.
 func timeoutError(ctx context.Context, watches []*watch) error {
-	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if !hasExpired(ctx) {
 		return fmt.Errorf("%w: %w", ErrInterrupted, context.Cause(ctx))
 	}
 	return errorOf(verdict.TimedOut(judged(watches)))
+}
+
+func hasExpired(ctx context.Context) bool {
+	return errors.Is(context.Cause(ctx), context.DeadlineExceeded)
 }
 
 func oneLine(s string) string {
@@ -148,4 +182,10 @@ func Transient(err error) bool {
 		return !untrusted && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 	}
 	return errdefs.IsUnavailable(err) || errdefs.IsInternal(err) || client.IsErrConnectionFailed(err) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// mayPass reports whether a wait for the leader's result goes on after an error: all do, except a manager's refusal.
+func mayPass(err error) bool {
+	response, _ := errors.AsType[*skepclient.Error](err)
+	return response == nil || Transient(err) || response.StatusCode == http.StatusGatewayTimeout
 }

@@ -32,7 +32,6 @@ func newWatch(serviceID string, g verdict.Goal) *watch {
 
 // poll reads the rollout once. An error means that the service cannot reach the goal.
 func (w *watch) poll(ctx context.Context, d *client.Client, skep *skepclient.Client) error {
-	w.deadline, _ = ctx.Deadline()
 	return w.evaluate(ctx, w.read(ctx, d, skep))
 }
 

@@ -182,7 +182,7 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		}
 	}
 	mask := variables.NewMask(variables.Records().Get(d.State.View(), p.stack).GetValues(), p.stack)
-	v.reason = mask.Text(v.reason)
+	v.reason = mask.Error(errors.New(v.reason)).Error() // with the note that explains the names
 	if err := d.writeLog(ctx, p, mask.Text(v.log())); err != nil {
 		return err
 	}

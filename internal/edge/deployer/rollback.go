@@ -69,7 +69,5 @@ func (d Deployer) awaitRollbacks(ctx context.Context, run *skepv1.Deployment, na
 	} else {
 		ctx = authz.WithDeployment(ctx, run)
 	}
-	ctx, cancel := context.WithTimeout(ctx, run.GetOptions().GetTimeout().AsDuration())
-	defer cancel()
-	return deploy.WaitOnLeader(ctx, docker, skep, ids)
+	return deploy.WaitOnLeader(ctx, docker, skep, ids, run.GetOptions().GetTimeout().AsDuration())
 }

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// verdictWait is how long a client that has its own result waits for the leader's, which watches the same rollouts.
+	// verdictWait is how long a client of 1.1, which judges the rollouts itself, waits for the leader's verdict.
 	verdictWait = 3 * time.Second
 	// logTimeout bounds the read of a log from another manager.
 	logTimeout = 5 * time.Second

@@ -56,7 +56,8 @@ Services with the key build need skep allow builds --stack STACK. Variables come
   skep git add blog https://git.example.com/acme/sites.git --token-file token.txt --path blog --watch themes`,
 		Args: cmdutil.Args(2, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
-			source.Stack, source.Url, source.Every, source.Timeout = given[0], given[1], durationpb.New(every), durationpb.New(timeout)
+			source.Stack, source.Url, source.Every = given[0], given[1], durationpb.New(every)
+			source.Timeout = durationpb.New(cmdutil.ExplicitTimeout(c, timeout))
 			req := &skepv1.PutGitRequest{Source: source}
 			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
 				return err

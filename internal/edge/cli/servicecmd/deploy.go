@@ -94,8 +94,9 @@ code for each warning.
 With --wait, the command shows the progress until the rollouts of all services have succeeded: their tasks
 have run for update_config.monitor, 5 seconds by default. It fails with the reason if an update pauses,
 rolls back or is replaced by another, if three tasks of a service fail, if a dependency fails or has no
-node for 30 seconds, if a task waits for you to choose its data, or after --timeout. A failure does not
-cancel updates that have begun.
+node for 30 seconds, if a task waits for you to choose its data, or after --timeout. The default timeout
+does not count the time that old tasks take to stop. The result is the one that skep deployments shows,
+after any automatic rollback. A failure does not cancel updates that have begun.
 
 For a service with skep.canary, --wait succeeds once the canaries are ready, unless their automatic
 promotion is due at least a minute before the timeout.`,
@@ -122,6 +123,7 @@ promotion is due at least a minute before the timeout.`,
 		RunE: func(c *cobra.Command, given []string) error {
 			o.compose.Files, o.compose.Env = given, a.Environ()
 			o.NoCopyFiles = c.Flags().Changed("copy-files") && !o.CopyFiles
+			o.Timeout = cmdutil.ExplicitTimeout(c, o.Timeout)
 			return runDeploy(c.Context(), a, o)
 		},
 	}

@@ -2,7 +2,6 @@ package servicecmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -45,8 +44,8 @@ func (r *deployRun) withRecording(ctx context.Context, o deploy.Options) deploy.
 	return o
 }
 
-// finishRecording reports the command's error, which may be nil. It returns that error with what the leader has made of
-// the deployment, so that a command that waits never succeeds against the summary.
+// finishRecording reports the command's error, which may be nil. It returns that error, and adds why nothing was rolled
+// back if the leader has not had the deployment.
 func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 	if r.recorder == nil {
 		return err
@@ -75,11 +74,8 @@ func (r *deployRun) finishRecording(ctx context.Context, err error) error {
 		reason, r.output = strings.ReplaceAll(reason, r.o.Checkout+"/", ""), r.recorder.LastLines(gitsource.MaxOutput)
 	}
 	r.recorder.SetWarnings(result.WarningDetails)
-	summary := r.recorder.Finish(ctx, state, reason, r.o.Waits)
-	if err == nil && r.o.Waits && deployments.IsFailure(summary.GetState()) {
-		err = errors.New(summary.GetError())
-	}
-	if text := deployments.RollbackText(summary); err != nil && text != "" && summary.GetCommit() != nil {
+	summary := r.recorder.Finish(ctx, state, reason)
+	if text := deployments.RollbackText(summary); err != nil && text != "" && summary.GetDeploymentId() == "" {
 		return fmt.Errorf("%w\n%s", err, text)
 	}
 	return err

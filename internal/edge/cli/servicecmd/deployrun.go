@@ -171,7 +171,7 @@ func (r *deployRun) apply(ctx context.Context) error {
 		return r.dep.ExplainMixed(ctx, err)
 	}
 	routes := deploy.RoutesOf(ctx, skepclient.New(r.docker), r.stack)
-	if r.o.Waits && routes.Refusal != nil {
+	if r.o.Waits && !r.dep.IsJudgedByLeader() && routes.Refusal != nil {
 		return routes.Refusal
 	}
 	if !r.a.JSON {

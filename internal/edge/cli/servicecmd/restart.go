@@ -1,9 +1,11 @@
 package servicecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
@@ -42,13 +44,8 @@ command changes nothing.`,
 			case c.Flags().Changed("data-root"):
 				return errors.New("--data-root is for restarting a node's daemon, which takes no name: leave out one of them")
 			}
-			timeout := deploy.DefaultTimeout
-			if c.Flags().Changed("timeout") {
-				timeout, _ = c.Flags().GetDuration("timeout") // it has been parsed
-			}
-			ctx, cancel := context.WithTimeout(c.Context(), timeout)
-			defer cancel()
-			return restartServices(ctx, a, names, detach)
+			timeout, _ := c.Flags().GetDuration("timeout") // it has been parsed
+			return restartServices(c.Context(), a, names, detach, cmdutil.ExplicitTimeout(c, timeout))
 		},
 	}
 	c.Flags().AddFlagSet(daemon.Flags())
@@ -60,7 +57,10 @@ command changes nothing.`,
 }
 
 // restartServices begins a rollout of each service, unless one of them cannot be restarted.
-func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach bool) error {
+func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach bool, timeout time.Duration) error {
+	waiting := ctx
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(timeout, deploy.DefaultTimeout))
+	defer cancel()
 	d, err := a.Manager(ctx)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func restartServices(ctx context.Context, a *cmdutil.App, names []string, detach
 		a.Infof("restarting service %s", names[i])
 	}
 	if !detach {
-		if err := deploy.Wait(ctx, d, ids, a.Live().Show); err != nil {
+		if err := deploy.WaitWithin(waiting, d, ids, timeout, a.Live().Show); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,13 @@
+package deployments
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/skep-dev/skep/api/skepv1"
+)
+
+// Explain returns the text of the error with which a client reports a deployment that has not succeeded.
+func Explain(d *skepv1.DeploymentSummary) string {
+	return strings.TrimSpace(cmp.Or(d.GetError(), "the deployment has ended as "+StateText(d)) + "\n" + RollbackText(d))
+}
