@@ -16,6 +16,7 @@ func TestFromV11(t *testing.T) {
 	u.LoadImages(t)
 	backups := newOldBackups(t, u)
 	scenarios := []v1Scenario{
+		newOldMigration(t, u), // first, because status reports it until it is removed
 		backups,
 		newOldSite(t, u),
 		newOldProject(t, u), // last, because it removes m3

@@ -1,7 +1,12 @@
 package deployments
 
 import (
+	"slices"
+	"strconv"
+
 	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -42,4 +47,47 @@ func isAtWork(s *store.Snapshot, service *api.Service) bool {
 	}
 	hasReplicas := service.GetSpec().GetReplicated().GetReplicas() > 0 || service.GetSpec().GetReplicatedJob().GetTotalCompletions() > 0
 	return hasReplicas && !rollout.Finished(current) && !current.GetPaused() && current.GetWaiting() == nil
+}
+
+// AbandonJobs ends the attempts of the jobs and migrations of a failed deployment that have failed themselves, and
+// returns their names. Each attempt may apply a part of its changes again. Those with max_attempts make all of these.
+func AbandonJobs(tx *store.Tx, run *skepv1.Deployment) (names []string, err error) {
+	if !tx.Snapshot().Allows(feature.LevelRecovery) {
+		return nil, nil
+	}
+	for _, deployed := range run.GetServices() {
+		service := tx.Snapshot().Service(deployed.GetServiceId())
+		spec := service.GetSpec()
+		if service == nil || !workload.RunsToCompletion(spec) || workload.HasRuns(spec) || spec.GetTask().GetRestart().GetMaxAttempts() > 0 {
+			continue
+		}
+		record := rollout.Of(tx.Snapshot(), service)
+		if r := rollout.Current(record); r.GetId() == deployed.GetRolloutId() && hasFailedSlot(tx.Snapshot(), service, r) {
+			rollout.Abandon(r)
+			if err := rollout.Save(tx, model.Clone(service), record); err != nil { // its update status stays
+				return nil, err
+			}
+			names = append(names, model.NameOf(service))
+		}
+	}
+	return names, nil
+}
+
+// hasFailedSlot reports whether a task of a service's current run has failed, and none has completed in its place.
+func hasFailedSlot(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) bool {
+	var failed, completed []string
+	for t := range s.TasksByService(service.GetId()) {
+		slot := strconv.FormatUint(t.GetSlot(), 10)
+		if service.GetSpec().GetGlobal() != nil || service.GetSpec().GetGlobalJob() != nil {
+			slot = t.GetNodeId()
+		}
+		switch state := t.GetStatus().GetState(); {
+		case !rollout.Owns(r, t), t.GetJobIteration().GetIndex() != service.GetJobStatus().GetJobIteration().GetIndex():
+		case state == api.TaskState_COMPLETE:
+			completed = append(completed, slot)
+		case state == api.TaskState_FAILED, state == api.TaskState_REJECTED:
+			failed = append(failed, slot)
+		}
+	}
+	return slices.ContainsFunc(failed, func(slot string) bool { return !slices.Contains(completed, slot) })
 }

@@ -190,7 +190,7 @@ func Levels() []LevelSpec {
 			model.RestoreHoldKind,
 			model.RecoveryKind,
 		}, Settings: []protoreflect.FullName{
-			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release",
+			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release", "skep.v1.Rollout.abandoned",
 			"skep.v1.StackVariables.previous", "skep.v1.SetVariablesRequest.restore",
 			"skep.v1.RestoreVolumeRequest.replace", "skep.v1.RestoreVolumeRequest.path",
 		}},

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
+	"github.com/skep-dev/skep/internal/core/rollout"
 )
 
 // slotState is the outcome of a slot's tasks.
@@ -185,12 +186,14 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	policy := newest.GetSpec().GetRestart()
 	never := model.RestartCondition(newest.GetSpec()) == api.RestartPolicy_NONE
 	// The orchestrator shuts a task down and creates its replacement in one step, so no replacement is coming.
-	abandoned := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
+	exhausted := s.last(wanted) == nil && (never || policy.GetMaxAttempts() > 0) && (hasFailed(newest) || succeeded(newest) || !isGlobal(v))
 	s.state, s.task, s.since = failing, cmp.Or(next, newest), e.unservedSince(past)
 	switch {
 	case volumespec.UsedFormerMount(newest) && e.current(v, newest):
 		s.state, s.reason = gaveUp, e.endOf(newest)
-	case (abandoned || never && hasFailed(newest)) && e.current(v, newest):
+	case s.last(wanted) == nil && workload.RunsToCompletion(v.GetSpec()) && rollout.CurrentOf(e.State, v).GetAbandoned():
+		s.state, s.reason = gaveUp, e.endOf(newest)+"; "+rollout.AbandonedText(model.NameOf(v))
+	case (exhausted || never && hasFailed(newest)) && e.current(v, newest):
 		s.state, s.reason = gaveUp, e.endOf(newest)+"; the restart policy allows no further attempt"
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())

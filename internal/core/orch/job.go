@@ -34,6 +34,8 @@ func (w *work) replicatedJob() {
 			completed++
 		case slices.ContainsFunc(s.tasks, wantedJobTask):
 			running++
+		case w.rollout.GetAbandoned():
+			w.note(w.ServiceID, "slot %d failed, and so did its deployment", s.number)
 		default:
 			// The restart policy allows no more attempts. The task keeps its slot.
 			w.note(w.ServiceID, "slot %d failed, and the restart policy allows no further attempt", s.number)
@@ -43,7 +45,7 @@ func (w *work) replicatedJob() {
 	if most == 0 {
 		most = 1
 	}
-	if running >= most || completed+running >= spec.GetTotalCompletions() {
+	if running >= most || completed+running >= spec.GetTotalCompletions() || w.rollout.GetAbandoned() {
 		return
 	}
 	n := min(most-running, spec.GetTotalCompletions()-completed-running)

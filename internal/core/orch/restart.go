@@ -60,6 +60,9 @@ func (w *work) restartDelay() time.Duration {
 
 // restartable reports whether the restart policy replaces a task after it terminates.
 func (w *work) restartable(s *slot, i *item) bool {
+	if w.rollout.GetAbandoned() {
+		return false
+	}
 	if workload.Evicted(i.Task) || i.retried() {
 		return true
 	}
@@ -81,6 +84,20 @@ func (w *work) restartable(s *slot, i *item) bool {
 	}
 	most := i.GetSpec().GetRestart().GetMaxAttempts()
 	return most == 0 || workload.StopReasonOf(i.Task) != "" || w.attempts(s, i) < most
+}
+
+// dropAbandonedAttempts removes the tasks of an abandoned rollout that wait for their restart delay.
+func (w *work) dropAbandonedAttempts() {
+	if !w.rollout.GetAbandoned() {
+		return
+	}
+	for _, s := range w.slots(w.service.GetSpec().GetGlobal() != nil || w.service.GetSpec().GetGlobalJob() != nil) {
+		for _, i := range s.live() {
+			if before := s.before(i); i.heldBack() && !i.stopped() && before != nil && before.failedOrRejected() {
+				w.desire(i, api.TaskState_REMOVE)
+			}
+		}
+	}
 }
 
 // attempts counts a slot's restarts at the task's revision within the policy's window, excluding restart delays. The

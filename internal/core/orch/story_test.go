@@ -134,6 +134,8 @@ func (s *story) run(words []string) {
 		s.logEvent("service updating: %s", rollout.Message(s.rollout()))
 	case "pause":
 		s.command(func(r *skepv1.Rollout) bool { return rollout.Pause(r, "ann") })
+	case "abandon":
+		s.command(func(r *skepv1.Rollout) bool { rollout.Abandon(r); return true })
 	case "resume":
 		s.command(rollout.Resume)
 	case "force":

@@ -152,3 +152,8 @@ func Reason(c *skepv1.RolloutCause) string {
 		return "due to a failure"
 	}
 }
+
+// AbandonedText says why a service whose rollout is abandoned does not run, and how to change that.
+func AbandonedText(service string) string {
+	return "it has stopped, because its deployment has failed: deploy again, or run `skep restart " + service + "`"
+}

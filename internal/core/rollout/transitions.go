@@ -86,9 +86,10 @@ func Supersede(record *Record, s Start) *skepv1.Rollout {
 	return r
 }
 
-// Amend notes a write that keeps the template, such as scaling. specVersion is that of the spec after it.
+// Amend notes a write that keeps the template, such as scaling. specVersion is that of the spec after it. It
+// runs an abandoned job again.
 func Amend(r *skepv1.Rollout, specVersion uint64) {
-	r.LastSpecVersion = specVersion
+	r.LastSpecVersion, r.Abandoned = specVersion, false
 	r.Dismissed = r.GetReplaced() != nil
 }
 
@@ -183,6 +184,9 @@ func CountFailure(r *skepv1.Rollout) { r.Failures++ }
 // PauseForFailure pauses a rollout because of its last failure.
 func PauseForFailure(r *skepv1.Rollout) { Pause(r, "") }
 
+// Abandon ends the attempts of a job or a migration. A task that runs may still succeed.
+func Abandon(r *skepv1.Rollout) { r.Abandoned = true }
+
 // SetSlotFailed adds a slot to the failed slots of a rollout, or removes it.
 func SetSlotFailed(r *skepv1.Rollout, slot *skepv1.RolloutSlot, failed bool) {
 	at := slices.IndexFunc(r.GetFailedSlots(), func(o *skepv1.RolloutSlot) bool { return proto.Equal(o, slot) })
@@ -225,6 +229,6 @@ func MarkStable(r *skepv1.Rollout) { r.Stable = true }
 // Succeed gives a rollout that has no task left to replace its verdict.
 func Succeed(r *skepv1.Rollout) {
 	if enter(r, Succeeded) {
-		r.Stable, r.Cause, r.Waiting = true, nil, nil
+		r.Stable, r.Cause, r.Waiting, r.Abandoned = true, nil, nil, false
 	}
 }

@@ -43,6 +43,8 @@ func (j *judgment) byTasks() Verdict {
 		return j.fail("service %s: %s", gaveUp.GetText())
 	case last != nil && (j.exits.failures >= failuresAllowed || gaveUp != nil):
 		return j.fail(seeLogs, last.GetText())
+	case gaveUp != nil && p.GetRollout().GetAbandoned():
+		return j.fail("service %s: %s\n%s", gaveUp.GetText(), rollout.AbandonedText(p.GetServiceName()))
 	case gaveUp != nil:
 		return j.fail("service %s: %s\nits restart policy allows no other attempt: `skep restart %[1]s` makes one", gaveUp.GetText())
 	case j.Goal != Completed && j.neverComesUp():

@@ -34,6 +34,8 @@ type readyService struct {
 	unresolved bool
 	// unchanged is set if the plan found that before has this spec, and skipped if the deployment then left it alone.
 	unchanged, skipped bool
+	// restarts is set if it is unchanged, but needs a new rollout, as with `skep restart`.
+	restarts bool
 	// reason says why the update replaces its tasks, according to the plan; "" if it replaces none.
 	reason string
 	// rollout is the ID of the rollout to wait for, and began is set if the deployment began it. If the ID is unknown, version
@@ -203,7 +205,9 @@ func (p *Deployment) service(ctx context.Context, s compose.Service) (string, er
 				return err
 			}
 		}
-		spec.TaskTemplate.ForceUpdate = have.Service.Spec.TaskTemplate.ForceUpdate
+		if spec.TaskTemplate.ForceUpdate = have.Service.Spec.TaskTemplate.ForceUpdate; ready.restarts {
+			spec.TaskTemplate.ForceUpdate++
+		}
 		o := client.ServiceUpdateOptions{Version: have.Service.Version, Spec: spec, EncodedRegistryAuth: ready.auth}
 		if ready.auth == "" {
 			o.RegistryAuthFrom = swarm.RegistryAuthFromSpec

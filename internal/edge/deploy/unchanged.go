@@ -15,7 +15,7 @@ import (
 
 // skipUnchanged handles a service that already has the spec of the files: it only refreshes its registry credentials and
 // its defaults. An update would resume a paused release and run a job again. It fails if the service's last release did.
-// It returns false for a service that needs an update after all.
+// It returns false for a service that needs an update after all, such as a job that has stopped with its deployment.
 func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *readyService) (left bool, err error) {
 	name := s.Spec.Name
 	w := newWatch(s.ID, verdict.Success)
@@ -26,6 +26,9 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 	}
 	paused, rolledBack := r.GetPaused(), rollout.RolledBack(r)
 	switch {
+	case r.GetAbandoned() && w.Last.GetGaveUp() != nil:
+		ready.restarts, ready.reason = true, "runs again: its last deployment has failed"
+		return false, nil
 	case paused && w.Progress.Verb == "complete" && w.Progress.Running == w.Progress.Want:
 		return false, nil // versions before 0.6.0 paused the update of a migration that succeeded
 	case !paused && s.JobStatus == nil:

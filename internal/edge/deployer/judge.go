@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/core/variables"
@@ -174,8 +175,13 @@ func (d Deployer) awaitRollouts(ctx context.Context, run *skepv1.Deployment) ver
 	return v
 }
 
-// conclude stores a verdict. After a failure, it first rolls back.
+// conclude stores a verdict. After a failure, it first stops the migrations, and rolls back.
 func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) {
+	if v.state == deployments.Failed || v.state == deployments.TimedOut {
+		if v, err = d.stopJobs(ctx, p, v); err != nil {
+			return err
+		}
+	}
 	if v.state == deployments.Failed {
 		if v, err = d.rollBack(ctx, p, v); err != nil {
 			return err
@@ -201,6 +207,21 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		deployments.End(tx, summary, v.state, v.reason)
 		return nil
 	})
+}
+
+// stopJobs ends the attempts of a deployment's failed jobs, and adds that to its verdict. A later leader can repeat it.
+func (d Deployer) stopJobs(ctx context.Context, p phase, v verdict) (verdict, error) {
+	var names []string
+	err := d.change(ctx, p, func(tx *store.Tx, _ *skepv1.DeploymentSummary) (err error) {
+		names, err = deployments.AbandonJobs(tx, v.run)
+		return err
+	})
+	for _, name := range names {
+		if text := rollout.AbandonedText(name); !strings.Contains(v.reason, text) {
+			v.reason += "\nservice " + name + ": " + text
+		}
+	}
+	return v, err
 }
 
 // change edits the summary of a phase, and fails with errSettled if that phase has ended.

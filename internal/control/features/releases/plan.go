@@ -396,7 +396,9 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	}
 	// A stack's unchanged services are left alone. A single service is updated, which runs a job again.
 	if step.Unchanged = history.Same(old.GetSpec(), made.GetService().GetSpec()); step.GetUnchanged() && t.stack != "" {
-		if r := rollout.CurrentOf(t.before, old); r.GetPaused() {
+		if r := rollout.CurrentOf(t.before, old); r.GetAbandoned() {
+			step.Note = "it is unchanged, but runs again, because its last deployment has failed"
+		} else if r.GetPaused() {
 			step.Note = "it is unchanged and stays paused: " + rollout.Message(r)
 		}
 		noteDefaults(step, old.GetSpec(), spec)
