@@ -94,8 +94,15 @@ func (c *Client) ServiceHistory(ctx context.Context, req *skepv1.ListRevisionsRe
 
 // RollBackService returns a service to a revision; without a number, to the last one that ran.
 func (c *Client) RollBackService(ctx context.Context, req *skepv1.ReturnToRequest) (*skepv1.ReturnToResponse, error) {
-	query := params(map[string]any{"revision": req.GetNumber(), "version": req.GetServiceVersion(), "dry-run": req.GetDryRun()})
+	query := params(map[string]any{
+		"revision": req.GetNumber(), "version": req.GetServiceVersion(), "dry-run": req.GetDryRun(),
+		"secrets": req.GetOptions().GetSecrets(), "timeout": timeoutOf(req.GetOptions()),
+	})
 	return call[skepv1.ReturnToResponse](ctx, c, post("/services/"+url.PathEscape(req.GetServiceId())+"/return", query, nil))
+}
+
+func timeoutOf(o *skepv1.RollbackOptions) uint64 {
+	return uint64(max(0, o.GetTimeout().AsDuration().Milliseconds()))
 }
 
 // StackHistory lists the revisions of a stack.
@@ -105,6 +112,9 @@ func (c *Client) StackHistory(ctx context.Context, stack string) (*skepv1.ListSt
 
 // RollBackStack returns a stack to a revision; without a number, to the last one that ran.
 func (c *Client) RollBackStack(ctx context.Context, req *skepv1.ReturnStackToRequest) (*skepv1.ReturnStackToResponse, error) {
-	query := params(map[string]any{"revision": req.GetNumber(), "plan": req.GetPlanId(), "dry-run": req.GetDryRun()})
+	query := params(map[string]any{
+		"revision": req.GetNumber(), "plan": req.GetPlanId(), "dry-run": req.GetDryRun(),
+		"secrets": req.GetOptions().GetSecrets(), "jobs": req.GetOptions().GetJobs(), "timeout": timeoutOf(req.GetOptions()),
+	})
 	return call[skepv1.ReturnStackToResponse](ctx, c, post("/stacks/"+url.PathEscape(req.GetStack())+"/return", query, nil))
 }

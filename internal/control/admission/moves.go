@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/core/affinity"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
@@ -93,8 +94,12 @@ func moveWarnings(s *store.Snapshot, spec *api.ServiceSpec) []string {
 		list = append(list, fmt.Sprintf("service %s: %s=%d lets none of its %d tasks stop, so `skep drain` cannot move them: "+
 			"set the update order to start-first, or add replicas", a.GetName(), workload.MinReadyLabel, least, spec.GetReplicated().GetReplicas()))
 	}
-	if a.GetLabels()[workload.RollbackLabel] != "" && a.GetLabels()[workload.CanaryLabel] == "" &&
-		spec.GetUpdate().GetFailureAction() != api.UpdateConfig_ROLLBACK {
+	rollsBack := a.GetLabels()[workload.CanaryLabel] != "" || spec.GetUpdate().GetFailureAction() == api.UpdateConfig_ROLLBACK
+	switch value := a.GetLabels()[workload.RollbackLabel]; {
+	case value == history.RollbackRerun && !workload.RunsToCompletion(spec) && model.RestartCondition(spec.GetTask()) == api.RestartPolicy_ANY:
+		list = append(list, fmt.Sprintf("service %s: label %s=%s has no effect on a service that is no job or migration: remove it",
+			a.GetName(), workload.RollbackLabel, value))
+	case value == history.RollbackStack && !rollsBack:
 		list = append(list, fmt.Sprintf("service %s: label %s has no effect without an automatic rollback: "+
 			"set the update's failure action to rollback", a.GetName(), workload.RollbackLabel))
 	}

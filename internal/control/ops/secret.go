@@ -161,7 +161,7 @@ func updateSecret(tx *store.Tx, old, updated *api.Secret, newID string, withData
 	}
 	known := past.Deployed != ""
 	if withData {
-		past.Deployed = versions.ValueDigest(updated)
+		past.Deployed = history.ValueDigest(updated)
 	}
 	if !v.FollowsFile(old, updated) {
 		if err := onlyLabels(old.GetSpec(), updated.GetSpec()); err != nil {

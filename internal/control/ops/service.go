@@ -14,7 +14,6 @@ import (
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/volumespec"
-	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/teams"
@@ -37,36 +36,43 @@ func (o *Ops) CreateService(ctx context.Context, req *api.CreateServiceRequest) 
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	service := &api.Service{Id: id, Spec: spec, SpecVersion: new(api.Version)}
-	err = o.update(ctx, func(tx *store.Tx) error {
-		if name := spec.GetAnnotations().GetName(); tx.Snapshot().IDByName(model.Services, name) != "" {
-			return model.Errorf(model.Exists, "name conflicts with an existing object: service %s already exists", name)
-		}
-		if err := admission.CheckService(tx.Snapshot(), spec, id); err != nil {
-			return err
-		}
-		if err := admission.Complete(ctx, tx.Snapshot(), nil, spec); err != nil {
-			return err
-		}
-		if model.IsJob(spec) {
-			service.JobStatus = &api.JobStatus{JobIteration: new(api.Version), LastExecution: timestamppb.New(tx.Now())}
-		}
-		if err := volumes.CheckNew(tx.Snapshot(), spec); err != nil {
-			return err
-		}
-		if err := tx.Create(service); err != nil {
-			return err
-		}
-		record := rollout.New()
-		if s := tx.Snapshot(); s.Allows(feature.LevelSafeguards) {
-			record.CreatedLevel = uint32(s.Level())
-		}
-		return rollout.Save(tx, service, record)
+	var service *api.Service
+	err = o.update(ctx, func(tx *store.Tx) (err error) {
+		service, err = createService(ctx, tx, id, spec)
+		return err
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return &api.CreateServiceResponse{Service: service}, nil
+}
+
+// createService stores a service with a valid spec, which it takes over.
+func createService(ctx context.Context, tx *store.Tx, id string, spec *api.ServiceSpec) (*api.Service, error) {
+	if name := spec.GetAnnotations().GetName(); tx.Snapshot().IDByName(model.Services, name) != "" {
+		return nil, model.Errorf(model.Exists, "name conflicts with an existing object: service %s already exists", name)
+	}
+	if err := admission.CheckService(tx.Snapshot(), spec, id); err != nil {
+		return nil, err
+	}
+	if err := admission.Complete(ctx, tx.Snapshot(), nil, spec); err != nil {
+		return nil, err
+	}
+	service := &api.Service{Id: id, Spec: spec, SpecVersion: new(api.Version)}
+	if model.IsJob(spec) {
+		service.JobStatus = &api.JobStatus{JobIteration: new(api.Version), LastExecution: timestamppb.New(tx.Now())}
+	}
+	if err := volumes.CheckNew(tx.Snapshot(), spec); err != nil {
+		return nil, err
+	}
+	if err := tx.Create(service); err != nil {
+		return nil, err
+	}
+	record := rollout.New()
+	if s := tx.Snapshot(); s.Allows(feature.LevelSafeguards) {
+		record.CreatedLevel = uint32(s.Level())
+	}
+	return service, rollout.Save(tx, service, record)
 }
 
 // GetService returns a service. With InsertDefaults, unset fields of its spec are filled in
@@ -115,49 +121,52 @@ func (o *Ops) UpdateService(ctx context.Context, req *api.UpdateServiceRequest) 
 		ctx = admission.RollingBack(ctx)
 	}
 	var updated *api.Service
-	err := o.update(ctx, func(tx *store.Tx) error {
-		old := tx.Snapshot().Service(req.GetServiceId())
-		if old == nil {
-			return model.NotFoundError("service", req.GetServiceId())
-		}
-		spec, version := autoscale.Keep(old.GetSpec(), spec), versions.Rebase(tx.Snapshot(), old, req.GetServiceVersion())
-		if err := admission.CheckService(tx.Snapshot(), spec, old.GetId()); err != nil {
-			return err
-		}
-		if err := admission.Complete(ctx, tx.Snapshot(), old.GetSpec(), spec); err != nil {
-			return err
-		}
-		if err := checkUnchanged(old.GetSpec(), spec); err != nil {
-			return err
-		}
-		if version.GetIndex() != old.GetMeta().GetVersion().GetIndex() {
-			return model.ErrSequence
-		}
-		updated = model.Clone(old)
-		switch {
-		case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
-			if err := versions.RollBack(tx, updated, nil); err != nil {
-				return err
-			}
-		case versions.Redundant(tx.Snapshot(), old, spec):
-			updated.Spec = spec // it may have new registry credentials
-			return tx.Update(updated)
-		default:
-			write := versions.Write{Spec: spec, Read: req.GetServiceVersion(), Restores: admission.IsRestoring(ctx)}
-			if err := versions.ReplaceSpec(tx, updated, write); err != nil {
-				return err
-			}
-		}
-		if status := updated.GetJobStatus(); model.IsJob(updated.GetSpec()) && !workload.HasRuns(updated.GetSpec()) && status != nil {
-			status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}
-			status.LastExecution = timestamppb.New(tx.Now())
-		}
-		return tx.Update(updated)
+	err := o.update(ctx, func(tx *store.Tx) (err error) {
+		updated, err = updateService(ctx, tx, req, spec)
+		return err
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return &api.UpdateServiceResponse{Service: updated}, nil
+}
+
+// updateService applies a request. spec is a valid copy of the request's, which it takes over.
+func updateService(ctx context.Context, tx *store.Tx, req *api.UpdateServiceRequest, spec *api.ServiceSpec) (*api.Service, error) {
+	old := tx.Snapshot().Service(req.GetServiceId())
+	if old == nil {
+		return nil, model.NotFoundError("service", req.GetServiceId())
+	}
+	spec = autoscale.Keep(old.GetSpec(), spec)
+	if err := admission.CheckService(tx.Snapshot(), spec, old.GetId()); err != nil {
+		return nil, err
+	}
+	if err := admission.Complete(ctx, tx.Snapshot(), old.GetSpec(), spec); err != nil {
+		return nil, err
+	}
+	if err := checkUnchanged(old.GetSpec(), spec); err != nil {
+		return nil, err
+	}
+	if versions.Rebase(tx.Snapshot(), old, req.GetServiceVersion()).GetIndex() != old.GetMeta().GetVersion().GetIndex() {
+		return nil, model.ErrSequence
+	}
+	updated := model.Clone(old)
+	switch {
+	case req.GetRollback() == api.UpdateServiceRequest_PREVIOUS:
+		if err := versions.RollBack(tx, updated, nil); err != nil {
+			return nil, err
+		}
+	case versions.Redundant(tx.Snapshot(), old, spec):
+		updated.Spec = spec // it may have new registry credentials
+		return updated, tx.Update(updated)
+	default:
+		write := versions.Write{Spec: spec, Read: req.GetServiceVersion(), Restores: admission.IsRestoring(ctx)}
+		if err := versions.ReplaceSpec(tx, updated, write); err != nil {
+			return nil, err
+		}
+	}
+	versions.RunAgain(tx, updated)
+	return updated, tx.Update(updated)
 }
 
 // checkUnchanged rejects an update of a service's immutable fields.

@@ -1,5 +1,5 @@
 // Package stackrollback runs on the leader, and rolls the services of a stack back after one with the label
-// skep.rollback=stack has failed its update, or after a failed commit. Packages core/history and core/deployments decide
+// skep.rollback=stack has failed its update, or after a failed commit. Packages core/history and core/rollback decide
 // which. The only state here is when each stack with that label last changed, which a new leader measures again.
 package stackrollback
 
@@ -17,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
@@ -94,16 +95,21 @@ func returnCompanions(ctx context.Context, tx *store.Tx, stack string) error {
 	if err := history.EndRollback(tx, stack, ""); err != nil {
 		return err
 	}
-	return rollBackAll(ctx, tx, others, "the update of service "+model.NameOf(failed)+" failed")
+	var back []rollback.Return
+	for _, service := range others {
+		back = append(back, rollback.Return{Service: service})
+	}
+	return rollBackAll(ctx, tx, back, "the update of service "+model.NameOf(failed)+" failed")
 }
 
 // rollBackAll returns services to their previous specs, and ends the transaction.
-func rollBackAll(ctx context.Context, tx *store.Tx, services []*api.Service, why string) error {
-	for _, service := range services {
-		service = model.Clone(service)
-		if err := versions.RollBack(tx, service, &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}); err != nil {
+func rollBackAll(ctx context.Context, tx *store.Tx, back []rollback.Return, why string) error {
+	for _, r := range back {
+		service, cause := model.Clone(r.Service), &skepv1.RolloutCause{Code: skepv1.RolloutCause_CODE_STACK, Detail: why}
+		if err := versions.RollBack(tx, service, cause, r.Secrets...); err != nil {
 			return err
 		}
+		versions.RunAgain(tx, service)
 		if err := tx.Update(service); err != nil {
 			return err
 		}

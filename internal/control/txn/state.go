@@ -38,6 +38,11 @@ func (s State) Update(ctx context.Context, fn func(*store.Tx) error) error {
 
 // Commit is Update, and also returns the unrestricted state after the transaction.
 func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Snapshot, error) {
+	return s.CommitWith(ctx, fn, func(*store.Tx) error { return nil })
+}
+
+// CommitWith is Commit with a last step, which is not restricted to the caller's scope and sees the new revisions.
+func (s State) CommitWith(ctx context.Context, fn, last func(*store.Tx) error) (*store.Snapshot, error) {
 	return s.all.Update(ctx, func(tx *store.Tx) error {
 		visibility, err := scope.Of(ctx, tx.Snapshot())
 		if err != nil {
@@ -51,7 +56,10 @@ func (s State) Commit(ctx context.Context, fn func(*store.Tx) error) (*store.Sna
 		if err != nil {
 			return err
 		}
-		return Admit(ctx, tx, wire.PrincipalOf(ctx).GetWho())
+		if err := Admit(ctx, tx, wire.PrincipalOf(ctx).GetWho()); err != nil {
+			return err
+		}
+		return last(tx)
 	})
 }
 

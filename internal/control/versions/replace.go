@@ -1,6 +1,8 @@
 package versions
 
 import (
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/admission"
@@ -13,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 )
@@ -61,7 +64,7 @@ func ReplaceSpec(tx *store.Tx, s *api.Service, w Write) error {
 		start.Kind, start.SkipCanary, start.Stable = rollout.Restore, canaries, hasRun(tx.Snapshot(), s)
 	}
 	rollout.Supersede(record, start)
-	if keepsPrevious && !onlyRotated(tx.Snapshot(), s.GetPreviousSpec(), w.Spec) {
+	if keepsPrevious && !rollback.OnlyRotated(tx.Snapshot(), s.GetPreviousSpec(), w.Spec) {
 		untried := failedValues
 		if rollout.Verdict(current) != rollout.VerdictFailed { // otherwise another failure says nothing about a new value
 			untried = append(untried, history.NewValues(old, w.Spec)...)
@@ -117,7 +120,7 @@ func displacesPrevious(record *rollout.Record, s *api.Service, keepsTemplate boo
 // secrets were.
 func hasRun(s *store.Snapshot, service *api.Service) bool {
 	for _, r := range history.WithVerdicts(s, s.Service(service.GetId())) {
-		if !r.Incomplete && onlyRotated(s, r.Spec, service.GetSpec()) {
+		if !r.Incomplete && rollback.OnlyRotated(s, r.Spec, service.GetSpec()) {
 			return true
 		}
 	}
@@ -148,8 +151,9 @@ func Redundant(state *store.Snapshot, s *api.Service, spec *api.ServiceSpec) boo
 	return !r.GetPaused() && rollout.State(r) != api.UpdateStatus_ROLLBACK_COMPLETED
 }
 
-// RollBack exchanges the service's spec with its previous one. trigger is nil if a user asks for that.
-func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error {
+// RollBack exchanges the service's spec with its previous one. trigger is nil if a user asks for that. The
+// secrets that are named return to their previous values too.
+func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause, secrets ...string) error {
 	if s.GetPreviousSpec() == nil {
 		return model.Errorf(model.Precondition, "service %s does not have a previous spec", s.GetId())
 	}
@@ -161,8 +165,8 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 		return model.Errorf(model.Precondition, "service %s has already been rolled back from revision %d, whose update did not complete: "+
 			"`skep rollback %[1]s %[2]d` tries that revision again, and `skep history %[1]s` lists the others", model.NameOf(s), failed)
 	}
-	if !failedRotation(tx.Snapshot(), s) {
-		RefreshPrevious(tx.Snapshot(), s)
+	if !rollback.FailedRotation(tx.Snapshot(), s) {
+		RefreshPrevious(tx.Snapshot(), s, secrets...)
 	}
 	if err := admission.CheckService(tx.Snapshot(), s.GetPreviousSpec(), s.GetId()); err != nil {
 		return err
@@ -179,4 +183,12 @@ func RollBack(tx *store.Tx, s *api.Service, trigger *skepv1.RolloutCause) error 
 	record.Previous = verdict
 	rollout.Supersede(record, start)
 	return rollout.Save(tx, s, record)
+}
+
+// RunAgain begins another iteration of a service that is a job without a schedule.
+func RunAgain(tx *store.Tx, s *api.Service) {
+	if status := s.GetJobStatus(); model.IsJob(s.GetSpec()) && !workload.HasRuns(s.GetSpec()) && status != nil {
+		status.JobIteration = &api.Version{Index: status.GetJobIteration().GetIndex() + 1}
+		status.LastExecution = timestamppb.New(tx.Now())
+	}
 }

@@ -1,12 +1,11 @@
 package versions
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"slices"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/stackname"
@@ -22,23 +21,14 @@ type SecretHistory struct {
 	replaced []string
 }
 
-const (
-	deployedIndex = "skep.deployed"
-	// maxReplaced bounds the values that are remembered, besides the deployed one.
-	maxReplaced = 256
-)
-
-// ValueDigest returns the digest of a secret's value.
-func ValueDigest(secret *api.Secret) string {
-	sum := sha256.Sum256(slices.Concat([]byte(model.NameOf(secret)+"\x00"), secret.GetSpec().GetData()))
-	return hex.EncodeToString(sum[:16])
-}
+// maxReplaced bounds the values that are remembered, besides the deployed one.
+const maxReplaced = 256
 
 // HistoryOf returns a secret's history. If there was never another version, the current value is the deployed one.
 func HistoryOf(s *store.Snapshot, secret *api.Secret) (p SecretHistory) {
 	for _, entry := range secret.GetSpec().GetAnnotations().GetIndices() {
 		switch entry.GetKey() {
-		case deployedIndex:
+		case history.DeployedIndex:
 			p.Deployed = entry.GetVal()
 		case secretspec.ReplacedIndex:
 			p.replaced = append(p.replaced, entry.GetVal())
@@ -50,7 +40,7 @@ func HistoryOf(s *store.Snapshot, secret *api.Secret) (p SecretHistory) {
 	// Skep before 0.7.0 recorded no digests, so derive them from the former values.
 	former := Secrets().Former(s, model.NameOf(secret))
 	if len(former) == 0 && Secrets().Labelled(secret) <= 1 {
-		p.Deployed = ValueDigest(secret)
+		p.Deployed = history.ValueDigest(secret)
 	}
 	for _, o := range former {
 		value := &api.Secret{Spec: &api.SecretSpec{Annotations: secret.GetSpec().GetAnnotations(), Data: SpecOf(o).GetData()}}
@@ -61,7 +51,7 @@ func HistoryOf(s *store.Snapshot, secret *api.Secret) (p SecretHistory) {
 
 // Replace adds a value that a rotation replaces.
 func (p SecretHistory) Replace(secret *api.Secret) SecretHistory {
-	digest := ValueDigest(secret)
+	digest := history.ValueDigest(secret)
 	p.replaced = append(slices.DeleteFunc(slices.Clone(p.replaced), func(d string) bool { return d == digest }), digest)
 	p.replaced = p.replaced[max(0, len(p.replaced)-maxReplaced):]
 	return p
@@ -69,7 +59,7 @@ func (p SecretHistory) Replace(secret *api.Secret) SecretHistory {
 
 // Had reports whether a value is one that was deployed last, or that a rotation has replaced.
 func (p SecretHistory) Had(secret *api.Secret) bool {
-	digest := ValueDigest(secret)
+	digest := history.ValueDigest(secret)
 	return digest == p.Deployed || slices.Contains(p.replaced, digest)
 }
 
@@ -79,8 +69,8 @@ func (p SecretHistory) Store(s *store.Snapshot, secret *api.Secret) {
 	if a.Indices = nil; !s.Allows(feature.LevelHosts) || stackname.FromLabel(a) == "" {
 		return // older managers would not keep it, and only stacks have files
 	}
-	a.Indices = append(a.Indices, &api.IndexEntry{Key: deployedIndex, Val: p.Deployed})
-	own := ValueDigest(secret)
+	a.Indices = append(a.Indices, &api.IndexEntry{Key: history.DeployedIndex, Val: p.Deployed})
+	own := history.ValueDigest(secret)
 	for _, digest := range p.replaced {
 		if digest != own {
 			a.Indices = append(a.Indices, &api.IndexEntry{Key: secretspec.ReplacedIndex, Val: digest})

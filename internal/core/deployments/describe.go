@@ -42,11 +42,15 @@ func ChangedNothing(d *skepv1.DeploymentSummary) bool {
 	return d.GetState() == Deployed && d.GetRevision() == 0 && d.GetDeploymentId() != "" && !d.GetJoined() && !d.GetEndsFailure()
 }
 
-// StateText returns the state of a deployment in one or two words.
+// StateText returns the state of a deployment in a few words.
 func StateText(d *skepv1.DeploymentSummary) string {
 	switch {
 	case ChangedNothing(d):
 		return "unchanged"
+	case d.GetUndoneService() != "":
+		return StateName(d.GetState()) + ", partly undone"
+	case d.GetUndoneBy() != "":
+		return StateName(d.GetState()) + ", undone"
 	case d.GetState() == Deployed && d.GetHasCanaries():
 		return "canaries ready"
 	}
@@ -77,7 +81,26 @@ func RollbackLabel(d *skepv1.DeploymentSummary) string {
 	case IsOpen(d):
 		return "rolling back"
 	}
+	if len(d.GetBroken()) > 0 && !slices.ContainsFunc(d.GetRolledBack(), func(name string) bool { return slices.Contains(d.GetBroken(), name) }) {
+		return "rolled back only"
+	}
 	return "the rollback has not succeeded"
+}
+
+// BrokenText says which services a failed deployment has left broken, and how to return. It is "" if that is unknown, or
+// if a rollback has followed.
+func BrokenText(d *skepv1.DeploymentSummary) string {
+	if len(d.GetBroken()) == 0 || d.GetUndoneBy() != "" {
+		return ""
+	}
+	text := "service " + d.GetBroken()[0] + " is still broken"
+	if len(d.GetBroken()) > 1 {
+		text = "services " + strings.Join(d.GetBroken(), ", ") + " are still broken"
+	}
+	if d.GetAdvice() == "" {
+		return text + ": deploy a fix"
+	}
+	return text + ": to return, run `" + d.GetAdvice() + "`"
 }
 
 // RollbackText says which services have been rolled back after a failure, and which have not. It is "" if neither applies.
@@ -110,8 +133,10 @@ func Headline(d *skepv1.DeploymentSummary, now time.Time) string {
 	} else if n > 1 {
 		text += fmt.Sprintf(", with %d warnings", n)
 	}
-	if rollback := RollbackText(d); rollback != "" {
-		text += "; " + rollback
+	for _, more := range []string{BrokenText(d), RollbackText(d)} {
+		if more != "" {
+			text += "; " + more
+		}
 	}
 	return text
 }

@@ -79,11 +79,15 @@ func Cancel(tx *store.Tx, random io.Reader, d *skepv1.Deployment, reason string)
 		Stop(tx, d, Stopped)
 	}
 	Fail(tx, d, reason)
-	list := append(ended().Get(tx.Snapshot(), d.GetStack()).GetDeployments(), d)
-	if err := ended().Put(tx, random, d.GetStack(), &skepv1.EndedDeployments{Deployments: list[max(0, len(list)-keptEnded):]}); err != nil {
+	if err := keepResult(tx, random, d); err != nil {
 		return err
 	}
 	return tx.Remove(model.Resources, Records().Resource(tx.Snapshot(), d.GetStack()).GetId())
+}
+
+func keepResult(tx *store.Tx, random io.Reader, d *skepv1.Deployment) error {
+	list := append(ended().Get(tx.Snapshot(), d.GetStack()).GetDeployments(), d)
+	return ended().Put(tx, random, d.GetStack(), &skepv1.EndedDeployments{Deployments: list[max(0, len(list)-keptEnded):]})
 }
 
 // Canceled returns the reason for Cancel. how says what a user did.

@@ -9,5 +9,9 @@ import (
 
 // Explain returns the text of the error with which a client reports a deployment that has not succeeded.
 func Explain(d *skepv1.DeploymentSummary) string {
-	return strings.TrimSpace(cmp.Or(d.GetError(), "the deployment has ended as "+StateText(d)) + "\n" + RollbackText(d))
+	text := cmp.Or(d.GetError(), "the deployment has ended as "+StateText(d))
+	if broken := BrokenText(d); broken != "" {
+		text = broken + ". Cause: " + text
+	}
+	return strings.TrimSpace(text + "\n" + RollbackText(d))
 }

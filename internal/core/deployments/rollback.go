@@ -1,48 +1,84 @@
 package deployments
 
 import (
+	"fmt"
+	"io"
 	"slices"
 
-	"github.com/skep-dev/skep/api"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/history"
-	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// RollbackOf divides the services that still have the specs of a failed deployment into those that may return to their
-// previous specs, and those that must not.
-func RollbackOf(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) (back []*api.Service, kept []*skepv1.KeptService) {
-	for _, change := range history.ChangesOf(s, d.GetStack(), Revisions(d)) {
-		if reason := whyKept(change, run); reason != "" {
-			kept = append(kept, &skepv1.KeptService{Name: change.Name, Reason: reason})
-		} else {
-			back = append(back, change.Service)
+// Rollback describes a user's rollback, for its records.
+type Rollback struct {
+	// Run has the stack, the user, the timeout, the messages and the services to wait for.
+	Run    *skepv1.Deployment
+	Target *skepv1.RollbackTarget
+	// Message is that of the target.
+	Message string
+	Kept    []*skepv1.KeptService
+	// Undone are the revisions of the stack that it undoes, and Restored is the one that returns.
+	Undone   []uint64
+	Restored uint64
+}
+
+// RecordRollback stores a rollback, whose services the transaction has written, as a deployment that waits for its
+// rollouts. It returns the ID of the summary, or "" if the swarm cannot keep it.
+func RecordRollback(tx *store.Tx, random io.Reader, r Rollback) (string, error) {
+	run, stack := r.Run, r.Run.GetStack()
+	revision := history.RevisionOfRollback(tx, stack)
+	if revision == 0 || run.GetPerson() == nil || !tx.Snapshot().Allows(feature.LevelRecovery) {
+		return "", nil
+	}
+	id, err := model.NewID(random)
+	if err != nil {
+		return "", err
+	}
+	for _, d := range Summaries(tx.Snapshot(), stack) {
+		r.mark(d, id)
+		if err := PutSummary(tx, random, d); err != nil {
+			return "", err
 		}
 	}
-	return back, kept
-}
-
-// whyKept returns why a service is not rolled back, or "".
-func whyKept(change history.Change, run *skepv1.Deployment) string {
-	spec, previous := change.Service.GetSpec(), change.Service.GetPreviousSpec()
-	switch {
-	case change.Service == nil:
-		return "it was removed"
-	case workload.RunsToCompletion(spec) || workload.RunsOnce(previous):
-		return "it is a job or a migration"
-	case change.IsNew || previous == nil:
-		return "it is new"
-	case writesData(spec) || writesData(previous): // the new version may have converted it
-		return "it writes data"
-	case serviceOf(run, change.Name).GetHasFailureAction():
-		return "it has a failure_action"
+	run.Id, run.Started = id, timestamppb.New(tx.Now())
+	Fail(tx, run, "") // which only ends it
+	if err := keepResult(tx, random, run); err != nil {
+		return "", err
 	}
-	return ""
+	d, err := newSummary(tx, random, stack, id, run.GetPerson().GetWho())
+	if err != nil {
+		return "", err
+	}
+	d.State, d.DeploymentId, d.Revision, d.Rollback, d.Kept, d.Message = Deploying, id, revision, r.Target, r.Kept, r.title()
+	return id, PutSummary(tx, random, d)
 }
 
-func writesData(spec *api.ServiceSpec) bool {
-	return slices.ContainsFunc(spec.GetTask().GetContainer().GetMounts(), func(m *api.Mount) bool {
-		return !m.GetReadonly() && m.GetType() != api.Mount_TMPFS
-	})
+// mark notes in the summary of an earlier deployment that the rollback with an ID has undone it, or has restored it.
+func (r Rollback) mark(d *skepv1.DeploymentSummary, id string) {
+	service := r.Target.GetService()
+	isUndone := slices.ContainsFunc(Revisions(d), func(n uint64) bool { return slices.Contains(r.Undone, n) })
+	switch {
+	case slices.Contains(Revisions(d), r.Restored):
+		if service == "" || service == d.GetUndoneService() {
+			d.UndoneBy, d.UndoneService = "", ""
+		}
+	case isUndone && (d.GetUndoneBy() == "" || d.GetUndoneService() != ""):
+		d.UndoneBy, d.UndoneService = id, service
+	}
+}
+
+func (r Rollback) title() string {
+	title := "rollback"
+	if service := r.Target.GetService(); service != "" {
+		title += " of " + service
+	}
+	if title += fmt.Sprintf(" to revision %d", r.Target.GetRevision()); r.Message != "" {
+		title += " (" + r.Message + ")"
+	}
+	return title
 }

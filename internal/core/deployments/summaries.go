@@ -146,6 +146,9 @@ func fit(d *skepv1.DeploymentSummary) {
 	for excess() > 0 && len(d.GetKept()) > 1 {
 		d.Kept = d.GetKept()[:len(d.GetKept())-1]
 	}
+	for excess() > 0 && len(d.GetBroken()) > 1 {
+		d.Broken = d.GetBroken()[:len(d.GetBroken())-1]
+	}
 	for _, text := range []*string{&d.Message, &d.Error} {
 		*text = shorten(*text, len(*text)-excess())
 	}

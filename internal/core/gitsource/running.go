@@ -104,7 +104,7 @@ func runningAfterChanges(s *store.Snapshot, r *skepv1.GitRecord, summaries []*sk
 		}
 		return summaries[at]
 	}
-	isByHand := func(d *skepv1.DeploymentSummary) bool { return d.GetCommit() == nil }
+	isByHand := func(d *skepv1.DeploymentSummary) bool { return d.GetCommit() == nil && d.GetRollback() == nil }
 	all := history.OfStack(s, stack)
 	deployed := slices.DeleteFunc(slices.Clone(all), func(revision history.StackRevision) bool {
 		return !isCompleteDeployment(revision) && summaryOf(revision, isByHand) == nil

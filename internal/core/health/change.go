@@ -15,6 +15,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
@@ -73,15 +74,19 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		all := history.ChangesWithConfigs(e.State, list[from].Spec, list[to].Spec)
 		return slices.DeleteFunc(all, func(c specdiff.SpecChange) bool { return !canCause(c) })
 	}
+	differ := func(from, to int) bool {
+		hasNewValues := len(history.DeployedValues(e.State, list[from].Spec, list[to].Spec)) > 0
+		return len(changes(from, to)) > 0 || hasNewValues && canCause(specdiff.SpecChange{What: "secrets"})
+	}
 	suspect := 0
-	for suspect+1 < len(list) && len(changes(suspect+1, suspect)) == 0 {
+	for suspect+1 < len(list) && !differ(suspect+1, suspect) {
 		suspect++
 	}
 	good := suspect + 1 // the last revision that ran before
 	for good < len(list) && list[good].Incomplete {
 		good++
 	}
-	if good >= len(list) || len(changes(good, 0)) == 0 { // the service never ran, or is back at what did
+	if good >= len(list) || !differ(good, 0) { // the service never ran, or is back at what did
 		return nil
 	}
 	since, began := timeOf(p.GetSince()), timeOf(list[good-1].At)
@@ -90,8 +95,10 @@ func (e *evaluation) suspect(v *service, p *skepv1.Problem) *skepv1.ProblemChang
 		return nil
 	}
 	r := list[suspect]
+	advice := rollback.Advise(e.State, rollback.Request{Service: v.record, Revision: r.Number})
 	change := &skepv1.ProblemChange{
-		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, Message: r.Message, RollbackTo: list[good].Number,
+		Service: v.GetName(), Revision: r.Number, Time: r.At, Who: r.Who, Message: r.Message,
+		RollbackTo: advice.Revision, RollbackSecrets: advice.Secrets,
 	}
 	for _, c := range changes(suspect+1, suspect) {
 		change.Changes = append(change.Changes, history.Summary(c))

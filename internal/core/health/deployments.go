@@ -8,6 +8,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/stackname"
 )
@@ -36,7 +37,11 @@ func deploymentProblems(e *evaluation) []*skepv1.Problem {
 		if title := deployments.Title(deployments.LastSuccess(e.State, stack)); title != "" {
 			text += ". The last successful deployment was " + title
 		}
-		return &skepv1.Problem{Text: text + ". Deploy the stack again, or roll it back", Command: "skep deploy --name " + stack}
+		text += ". Deploy the stack again"
+		if e.lastSubmitted(stack).GetRevision() != 0 || !deployments.HasSummaries(e.State) {
+			text += orRun(rollback.Advise(e.State, rollback.Request{Stack: stack}).Command())
+		}
+		return &skepv1.Problem{Text: text, Command: "skep deploy --name " + stack}
 	})
 }
 

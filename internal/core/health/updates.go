@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/reason"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/volumes"
 )
@@ -41,7 +42,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 	if rollout.State(r) == api.UpdateStatus_UNKNOWN {
 		return
 	}
-	v.UpdateState, u.advice = strings.ToLower(rollout.State(r).String()), "deploy a fix, or run `skep rollback SERVICE`"
+	v.UpdateState = strings.ToLower(rollout.State(r).String())
 	cause := v.cause()
 	u.failure, u.since = cause.GetError(), timeOf(cause.GetAt())
 	if t := e.State.Task(cause.GetTaskId()); t != nil && u.failure == "" && ended(t) { // older leaders stored no error
@@ -50,16 +51,35 @@ func (e *evaluation) judgeUpdate(v *service) {
 	switch {
 	case r.GetPaused():
 		u.code, u.text = problemcode.UpdatePaused, "the "+rollout.Noun(r)+" is paused: "+cmp.Or(u.failure, cause.GetDetail(), rollout.Message(r))
-		if !rollout.PausedByFailure(r) {
-			u.advice = "run `skep resume SERVICE` or `skep rollback SERVICE`"
-		} else if t := e.State.Task(cause.GetTaskId()); workload.RejectedByNode(t) {
+		if t := e.State.Task(cause.GetTaskId()); workload.RejectedByNode(t) {
 			u.advice = rejectionAdvice(e.State.Node(t.GetNodeId()))
+		} else if rollout.PausedByFailure(r) {
+			u.advice = "deploy a fix" + orRun(cmp.Or(e.rollbackCommand(v), "skep resume SERVICE"))
+		} else {
+			u.advice = "run `skep resume SERVICE`" + orRun(e.rollbackCommand(v))
 		}
 	case rollout.Replacing(r):
 		e.judgeWaiting(v)
 	case cmp.Or(u.failure, cause.GetDetail()) != "":
 		u.text = rolledBackText + cmp.Or(u.failure, cause.GetDetail())
 	}
+}
+
+// rollbackCommand returns the command that undoes the unfinished rollout of a service, or "" if none would.
+func (e *evaluation) rollbackCommand(v *service) string {
+	req := rollback.Request{Service: v.record}
+	if _, err := rollback.For(e.State, req); err == nil && !rollout.Returns(v.rollout) { // which that command could undo
+		return "skep rollback SERVICE"
+	}
+	return rollback.Advise(e.State, req).Command()
+}
+
+// orRun continues some advice with a command, which may be "".
+func orRun(command string) string {
+	if command == "" {
+		return ""
+	}
+	return ", or run `" + command + "`"
 }
 
 // rejectionAdvice returns the next step for an update that is paused because a node could not start tasks.
@@ -85,13 +105,13 @@ func (e *evaluation) judgeWaiting(v *service) {
 	why, since, task := e.blocked(v)
 	if reason.OfTask(task).Has(reason.NodeDown) {
 		u.advice = "it continues when a node that is down returns: see `skep nodes`"
-	} else if task != nil && volumes.Locate(e.State, task).Undecided != "" { // the text names the choice
-		u.advice = ""
+	} else if task != nil && volumes.Locate(e.State, task).Undecided == "" { // otherwise the text names the choice
+		u.advice = "deploy a fix" + orRun(e.rollbackCommand(v))
 	}
 	if why == "" && e.lasted(timeOf(waiting.GetSince()), Grace) {
 		switch waiting.GetCode() { //nolint:exhaustive // the others are no problem, or the tasks show it
 		case skepv1.RolloutWait_CODE_CANARY_QUOTA:
-			why, u.advice = waiting.GetText(), "raise the limit, or run `skep rollback SERVICE`"
+			why, u.advice = waiting.GetText(), "raise the limit"+orRun(e.rollbackCommand(v))
 		case skepv1.RolloutWait_CODE_AVAILABILITY, skepv1.RolloutWait_CODE_FAILED_SLOTS:
 			why, u.advice = waiting.GetText(), ""
 		}

@@ -62,5 +62,10 @@ func RevisionOfDeployment(tx *store.Tx, stack, digest string) uint64 {
 	return record.GetDeploymentRevision()
 }
 
+// RevisionOfRollback is RevisionOfDeployment for a user's rollback.
+func RevisionOfRollback(tx *store.Tx, stack string) uint64 {
+	return RevisionOfDeployment(tx, stack, rollbackDigest)
+}
+
 // SameUser reports whether two authors are one user, or tasks of one service.
 func SameUser(a, b string) bool { return userOf(a) == userOf(b) }

@@ -62,6 +62,19 @@ type Revision struct {
 	removed bool   // this revision records the service's removal
 }
 
+// StackNumber returns the revision of its stack that a revision belongs to, or zero.
+func (r Revision) StackNumber() uint64 { return r.stack }
+
+// AsStack returns a revision in the form of those of stacks, with its own number.
+func (r Revision) AsStack() StackRevision {
+	return StackRevision{
+		Number: r.Number, At: r.At, Who: r.Who, Message: r.Message, Specs: []*api.ServiceSpec{r.Spec}, Incomplete: r.Incomplete,
+		IsRollback: r.isRollback(),
+	}
+}
+
+func (r Revision) isRollback() bool { return r.Restores || r.Who == AutomaticRollback }
+
 // place returns the resource for a revision number, and its name. The resources form a ring buffer of size Kept.
 func place(s *store.Snapshot, serviceID string, number uint64) (r *api.Resource, name string) {
 	name = model.RevisionKind + "/" + serviceID + "/" + strconv.FormatUint(number%Kept, 10)

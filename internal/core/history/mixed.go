@@ -57,7 +57,7 @@ func Mixed(s *store.Snapshot, stack string) (rolledBack, updated []string) {
 			continue
 		}
 		switch {
-		case !sameTemplate(revisions[0].Spec, revisions[before].Spec):
+		case !SameTasks(revisions[0].Spec, revisions[before].Spec):
 			updated = append(updated, model.NameOf(service))
 		case slices.ContainsFunc(revisions[:before], func(r Revision) bool { return r.Who == AutomaticRollback }):
 			rolledBack = append(rolledBack, model.NameOf(service))
@@ -69,8 +69,8 @@ func Mixed(s *store.Snapshot, stack string) (rolledBack, updated []string) {
 	return slices.Sorted(slices.Values(rolledBack)), slices.Sorted(slices.Values(updated))
 }
 
-// sameTemplate reports whether two revisions run the same tasks, apart from restarts.
-func sameTemplate(a, b *api.ServiceSpec) bool {
+// SameTasks reports whether two revisions run the same tasks, apart from restarts.
+func SameTasks(a, b *api.ServiceSpec) bool {
 	x, y := proto.CloneOf(specdiff.Normal(a).GetTask()), specdiff.Normal(b).GetTask()
 	x.ForceUpdate = y.GetForceUpdate()
 	return proto.Equal(x, y)

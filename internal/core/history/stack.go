@@ -41,6 +41,8 @@ type StackRevision struct {
 	Specs   []*api.ServiceSpec // sorted by name, without registry credentials
 	// Incomplete is set if one of Specs never ran, or its deployment has not deployed all services.
 	Incomplete bool
+	// IsRollback is set if a user or the swarm has returned services to earlier revisions.
+	IsRollback bool
 }
 
 // OfStack returns the revisions of a stack for which the specs of all services are still retained, newest first.
@@ -61,6 +63,7 @@ func OfStack(s *store.Snapshot, stack string) []StackRevision {
 			if n := numbers[r.stack]; n == nil || r.At.AsTime().After(n.At.AsTime()) {
 				numbers[r.stack] = &StackRevision{
 					Number: r.stack, At: r.At, Who: r.Who, Message: r.Message, Incomplete: slices.Contains(record.GetPartial(), r.stack),
+					IsRollback: r.isRollback(),
 				}
 			}
 		}

@@ -15,6 +15,9 @@ import (
 // RollbackStack is the value of workload.RollbackLabel that extends an automatic rollback to the service's stack.
 const RollbackStack = "stack"
 
+// RollbackRerun is the value of workload.RollbackLabel for a job whose earlier version runs when its stack is rolled back.
+const RollbackRerun = "rerun"
+
 // markRollback notes that the other services of a stack revision are to follow the rollback of one.
 func markRollback(tx *store.Tx, failed *api.Service, revision uint64) error {
 	stack := stackOf(failed.GetSpec())

@@ -136,7 +136,7 @@ func All() []Label {
 		{workload.WithLabel, service, "list of services", checkAffinity},
 		{workload.ApartLabel, service, "list of services", checkAffinity},
 		{workload.CanaryLabel, service, "`N`, `N%` or `all`, then optionally `promote=TIME` and `share=N%`", checkCanary},
-		{workload.RollbackLabel, service, "`stack`", checkRollback},
+		{workload.RollbackLabel, service, "`stack`, `rerun`", checkRollback},
 		{workload.FollowLabel, service, "cron expression, such as `0 4 * * *`", checkFollow},
 		{containeropt.RelabelLabel, service, "list of `TARGET:z` or `TARGET:Z`", checkRelabel},
 		{volumespec.CopiesLabel, []Object{Volume}, "`shared`, `separate`", checkCopies},
@@ -270,9 +270,9 @@ func checkCanary(_, value, _ string) error {
 }
 
 func checkRollback(key, value, _ string) error {
-	if value != history.RollbackStack {
-		return fmt.Errorf("label %s=%s: its only value is %s; to roll back only this service, remove the label",
-			key, value, history.RollbackStack)
+	if value != history.RollbackStack && value != history.RollbackRerun {
+		return fmt.Errorf("label %s=%s must be %s, or %s for a job; to roll back only this service, remove the label",
+			key, value, history.RollbackStack, history.RollbackRerun)
 	}
 	return nil
 }

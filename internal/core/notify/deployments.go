@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/rollout"
@@ -42,6 +43,9 @@ func Deployments(s *store.Snapshot, now time.Time) (list []Finding) {
 			continue
 		}
 		code := "deployment-" + strings.ReplaceAll(deployments.StateName(d.GetState()), " ", "-")
+		if d.GetRollback() != nil && d.GetState() == deployments.Deployed {
+			code = rollbackCode
+		}
 		f := Finding{
 			Code: code, Event: true, Urgent: true, Text: truncate(deployments.Headline(d, now), maxText),
 			Subjects: map[string]string{fmt.Sprintf("%s/%s/%s", code, d.GetStack(), d.GetId()): "stack " + d.GetStack()},
@@ -129,6 +133,15 @@ func absorbed(problems []*skepv1.Problem) (list []Finding) {
 func isOfDeployment(s *store.Snapshot, service *api.Service, r *skepv1.Rollout) bool {
 	started := cmp.Or(r.GetStarted(), service.GetMeta().GetUpdatedAt())
 	return r.GetKind() == rollout.AutomaticRollback && isDuringDeployment(s, service, started.AsTime())
+}
+
+// hasRecord reports whether a revision that restores an earlier one belongs to a rollback or a deployment with a verdict.
+func hasRecord(s *store.Snapshot, service *api.Service, r history.Revision) bool {
+	if r.Who == history.AutomaticRollback {
+		return isDuringDeployment(s, service, r.At.AsTime())
+	}
+	return slices.ContainsFunc(deployments.Summaries(s, stackname.FromLabel(service.GetSpec().GetAnnotations())),
+		func(d *skepv1.DeploymentSummary) bool { return d.GetRollback() != nil && d.GetStarted().AsTime().Equal(r.At.AsTime()) })
 }
 
 // isDuringDeployment reports whether a deployment was changing a service's stack at a time.

@@ -121,7 +121,7 @@ func Events(s *store.Snapshot) []Finding {
 				Code: rollbackCode, Subjects: eventKey(rollbackCode, service, int64(revision.Number)), Command: "skep history " + name,
 				Text:  "service " + name + ": returned to an earlier revision by " + model.CallerName(cmp.Or(revision.Who, "a user")),
 				Event: true, Urgent: true,
-				OfDeployment: revision.Who == history.AutomaticRollback && isDuringDeployment(s, service, revision.At.AsTime()),
+				OfDeployment: hasRecord(s, service, revision),
 			})
 		}
 	}

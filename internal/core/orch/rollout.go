@@ -150,11 +150,11 @@ func (w *work) cause(code skepv1.RolloutCause_Code, i *item, detail string) *ske
 	return c
 }
 
-// canRollBack reports whether the previous spec is a target for an automatic rollback: it has not failed, the user has
-// not just rolled back from it, and the stack's quota has room for it.
+// canRollBack reports whether the previous spec is a target for an automatic rollback: it has not failed, the current
+// rollout is no rollback itself, and the stack's quota has room for it.
 func (w *work) canRollBack() bool {
 	previous := w.service.GetPreviousSpec()
-	if previous == nil || rollout.Reverts(w.rollout) || w.rollouts.GetPrevious() == rollout.VerdictFailed {
+	if previous == nil || rollout.Returns(w.rollout) || w.rollouts.GetPrevious() == rollout.VerdictFailed {
 		return false
 	}
 	most := w.mostOf(previous)

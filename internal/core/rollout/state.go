@@ -55,6 +55,9 @@ func IsRollback(r *skepv1.Rollout) bool {
 	return r.GetKind() == Rollback || r.GetKind() == AutomaticRollback
 }
 
+// Returns reports whether a rollout is a rollback of any kind.
+func Returns(r *skepv1.Rollout) bool { return IsRollback(r) || r.GetKind() == Restore }
+
 // Reverts reports whether a rollout leaves a revision for one that came before it and has not failed.
 func Reverts(r *skepv1.Rollout) bool { return IsRollback(r) || r.GetKind() == Restore && r.GetStable() }
 

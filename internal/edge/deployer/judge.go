@@ -16,6 +16,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -205,6 +206,7 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		summary.HasCanaries = v.outcome.HasCanaries
 		deployments.AddWarnings(summary, warnings)
 		deployments.End(tx, summary, v.state, v.reason)
+		rollback.NoteBroken(tx.Snapshot(), summary)
 		return nil
 	})
 }

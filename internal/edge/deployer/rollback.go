@@ -2,16 +2,21 @@ package deployer
 
 import (
 	"context"
+	"iter"
+	"slices"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/stackrollback"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/authz"
 	"github.com/skep-dev/skep/internal/edge/deploy"
+	"github.com/skep-dev/skep/internal/platform/parallel"
 )
 
 // This file rolls back a failed deployment before its verdict, which says whether that has worked.
@@ -21,6 +26,7 @@ import (
 func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, error) {
 	var refusal error
 	var names []string
+	var touched []*api.Service
 	start := func(tx *store.Tx, summary *skepv1.DeploymentSummary) error {
 		if !v.outcome.IsFailureElsewhere && rollsBack(tx.Snapshot(), summary) {
 			if err := stackrollback.Undo(ctx, tx, summary, v.run, refusal); err != nil {
@@ -29,7 +35,7 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 			}
 		}
 		names = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
-		summary.RolledBack = names
+		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary)
 		return nil
 	}
 	err := d.change(ctx, p, start)
@@ -39,11 +45,12 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	if err != nil || len(names) == 0 {
 		return v, err
 	}
-	switch err := d.awaitRollbacks(ctx, v.run, names); deploy.StateOf(err) {
-	case deployments.Deployed, deployments.Replaced:
-		v.state = deployments.RolledBack
-	default:
-		v.reason += "\nthe rollback has not succeeded either: " + err.Error()
+	v.state = deployments.RolledBack
+	for name, err := range d.awaitRecovery(ctx, v.run, touched) {
+		v.state = deployments.Failed
+		if slices.Contains(names, name) {
+			v.reason += "\nthe rollback has not succeeded either: " + err.Error()
+		}
 	}
 	return v, ctx.Err()
 }
@@ -53,21 +60,26 @@ func rollsBack(s *store.Snapshot, d *skepv1.DeploymentSummary) bool {
 	return d.GetCommit() != nil && gitsource.Records().Get(s, d.GetStack()).GetRollsBack() && deployments.IsNewest(s, d)
 }
 
-func (d Deployer) awaitRollbacks(ctx context.Context, run *skepv1.Deployment, names []string) error {
-	docker, skep, err := d.clients(run)
-	if err != nil {
-		return err
-	}
-	var ids []string
-	for _, name := range names {
-		if id := d.State.View().IDByName(model.Services, name); id != "" {
-			ids = append(ids, id)
-		}
-	}
+// awaitRecovery waits until each service runs or has failed, and yields the names and errors of the latter. One that was not
+// rolled back may have failed too, or be about to.
+func (d Deployer) awaitRecovery(ctx context.Context, run *skepv1.Deployment, services []*api.Service) iter.Seq2[string, error] {
 	if d.hasLostAccess(run) {
 		ctx = authz.WithPeer(ctx, "the leader")
 	} else {
 		ctx = authz.WithDeployment(ctx, run)
 	}
-	return deploy.WaitOnLeader(ctx, docker, skep, ids, run.GetOptions().GetTimeout().AsDuration())
+	errs := make([]error, len(services))
+	parallel.ForEach(len(services), services, func(i int, service *api.Service) {
+		docker, skep, err := d.clients(run)
+		if errs[i] = err; err == nil {
+			errs[i] = deploy.WaitOnLeader(ctx, docker, skep, []string{service.GetId()}, run.GetOptions().GetTimeout().AsDuration())
+		}
+	})
+	return func(yield func(string, error) bool) {
+		for i, err := range errs {
+			if err != nil && deploy.StateOf(err) != deployments.Replaced && !yield(model.NameOf(services[i]), err) {
+				return
+			}
+		}
+	}
 }

@@ -1,17 +1,22 @@
 package skepapi
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/users"
 	"github.com/skep-dev/skep/internal/edge/authz"
@@ -54,7 +59,9 @@ func (a *API) historyEndpoints() []Endpoint {
 			Summary: "rolled back service",
 			Doc:     "Rolls a service back to a revision, if its images still exist.",
 			Query: []Param{
-				{"revision", Integer, "The revision; by default the last one that ran."},
+				{"revision", Integer, "The revision; by default the last one that ran, and differs in more than a restart."},
+				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
+				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},
 				{"version", Integer, "Fail unless the service still has this version."},
 				{"dry-run", Boolean, "With `true`, only return the plan."},
 			},
@@ -70,7 +77,10 @@ func (a *API) historyEndpoints() []Endpoint {
 			Summary: "rolled back stack",
 			Doc:     "Rolls a stack back to a revision, if its plan passes and its images still exist.",
 			Query: []Param{
-				{"revision", Integer, "The revision; by default the last one that ran."},
+				{"revision", Integer, "The revision; by default the last one that ran, and differs in more than a restart."},
+				{"secrets", Boolean, "With `true`, also restore the values of secrets."},
+				{"timeout", Integer, "The milliseconds after which the verdict is a timeout; by default five minutes."},
+				{"jobs", Boolean, "With `true`, also restore the jobs and migrations, which runs them."},
 				{"plan", String, "Fail unless the plan still has this ID."},
 				{"dry-run", Boolean, "With `true`, only return the plan."},
 			},
@@ -138,10 +148,13 @@ func (a *API) rollBackService(
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number, "version": &req.ServiceVersion}); err != nil {
 		return nil, err
 	}
+	if req.Options, err = rollbackOptions(r); err != nil {
+		return nil, err
+	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
 	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnTo(ctx, req)
-	if err != nil {
+	if err = cmp.Or(err, rollback.CheckSupport(req.GetOptions(), resp.GetDetails())); err != nil {
 		return nil, err
 	}
 	refused := planRefusal(resp.GetPlan()) != nil // the rollback itself returns that error, with its status
@@ -160,14 +173,18 @@ func (a *API) rollBackService(
 func (a *API) rollBackStack(
 	ctx context.Context, leader grpc.ClientConnInterface, r *http.Request, _ *noBody,
 ) (*skepv1.ReturnStackToResponse, error) {
-	req := &skepv1.ReturnStackToRequest{Stack: r.PathValue("name"), PlanId: r.URL.Query().Get("plan"), DryRun: true}
+	options, err := rollbackOptions(r)
+	if err != nil {
+		return nil, err
+	}
+	req := &skepv1.ReturnStackToRequest{Stack: r.PathValue("name"), PlanId: r.URL.Query().Get("plan"), DryRun: true, Options: options}
 	if err := readNumbers(r, map[string]*uint64{"revision": &req.Number}); err != nil {
 		return nil, err
 	}
 	history, dryRun := skepv1.NewHistoryClient(leader), r.URL.Query().Get("dry-run") == "true"
 	authz.SetDryRun(r, dryRun)
 	resp, err := history.ReturnStackTo(ctx, req)
-	if err != nil {
+	if err = cmp.Or(err, rollback.CheckSupport(req.GetOptions(), resp.GetDetails())); err != nil {
 		return nil, err
 	}
 	a.Images.CheckPlan(ctx, api.NewControlClient(leader), resp.GetPlan(), !dryRun)
@@ -180,6 +197,16 @@ func (a *API) rollBackStack(
 	}
 	req.Number, req.DryRun = resp.GetNumber(), false
 	return history.ReturnStackTo(ctx, req)
+}
+
+func rollbackOptions(r *http.Request) (*skepv1.RollbackOptions, error) {
+	options := &skepv1.RollbackOptions{Secrets: httpapi.Bool(r, "secrets"), Jobs: httpapi.Bool(r, "jobs")}
+	var millis uint64
+	if err := readNumbers(r, map[string]*uint64{"timeout": &millis}); err != nil || millis == 0 {
+		return options, err
+	}
+	options.Timeout = durationpb.New(time.Duration(min(millis, math.MaxInt32)) * time.Millisecond)
+	return options, nil
 }
 
 // planRefusal returns the error for the first refused step of a plan, or nil.

@@ -48,7 +48,7 @@ func deploymentBadge(d *skepv1.DeploymentSummary) span {
 		state = Down
 	case d.GetState() == deployments.Held:
 		state = Warning
-	case d.GetState() == deployments.Deployed:
+	case d.GetState() == deployments.Deployed && d.GetUndoneBy() == "":
 		state = OK
 	}
 	return badge(state, capitalized(deployments.StateText(d)))
@@ -178,6 +178,9 @@ func (v *view) outcomeNotice(d *skepv1.DeploymentSummary) []notice {
 		return nil
 	}
 	n := notice{State: deploymentBadge(d).State, Title: outcomeTitle(d.GetState())}
+	if broken := deployments.BrokenText(d); broken != "" {
+		n.Lines = append(n.Lines, prose(capitalized(broken)))
+	}
 	isExplainedByWarnings := d.GetState() == deployments.Held && len(d.GetWarnings()) > 0
 	if d.GetError() != "" && !isExplainedByWarnings {
 		n.Lines = append(n.Lines, cell{output(d.GetError())})

@@ -5,14 +5,13 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
 // addLikelyCause adds the change behind a problem, and the button that undoes it. Services and stacks number their
-// revisions separately, so a stack's page names only those of the stack.
+// revisions separately, so a stack's page names none of the service's.
 func (v *view) addLikelyCause(p *problem, c *skepv1.ProblemChange) {
 	revisions := history.Of(v.s, v.serviceNamed(c.GetService()).GetId())
 	message, changes := numbered(revisions, c.GetRevision()).Message, strings.Join(c.GetChanges(), "; ")
@@ -34,15 +33,14 @@ func (v *view) addLikelyCause(p *problem, c *skepv1.ProblemChange) {
 		return
 	}
 	to := strconv.FormatUint(c.GetRollbackTo(), 10)
-	back := v.button("back", "service", c.GetService(), "revision", to)
-	if v.page.ID != "stack" {
-		p.Toolbar = append(p.Toolbar, back.as("Roll back to revision "+to, "problem"))
-	} else if n := v.stackRevisionWith(numbered(revisions, c.GetRollbackTo()).Spec); n != "" {
-		back = v.button("stackback", "stack", v.name(), "revision", n)
-		p.Toolbar = append(p.Toolbar, back.as("Roll back to revision "+n, c.GetService()))
-	} else {
-		p.Toolbar = append(p.Toolbar, back.as("Roll back "+c.GetService(), "problem"))
+	form, label := []string{"service", c.GetService(), "revision", to}, "Roll back to revision "+to
+	if c.GetRollbackSecrets() {
+		form = append(form, secretsField, "on")
 	}
+	if v.page.ID == "stack" {
+		label = "Roll back " + c.GetService()
+	}
+	p.Toolbar = append(p.Toolbar, v.button("back", form...).as(label, "problem"))
 }
 
 // numbered returns the revision with a number, or the zero value.
@@ -51,16 +49,4 @@ func numbered(list []history.Revision, number uint64) history.Revision {
 		return list[at]
 	}
 	return history.Revision{}
-}
-
-// stackRevisionWith returns the number of the newest complete revision of the page's stack that has a service's spec,
-// or "".
-func (v *view) stackRevisionWith(spec *api.ServiceSpec) string {
-	isSame := func(other *api.ServiceSpec) bool { return spec != nil && history.Same(spec, other) }
-	for _, r := range history.OfStack(v.s, v.name()) {
-		if !r.Incomplete && slices.ContainsFunc(r.Specs, isSame) {
-			return strconv.FormatUint(r.Number, 10)
-		}
-	}
-	return ""
 }

@@ -9,7 +9,31 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/rollback"
 )
+
+// The checkboxes of a rollback.
+const secretsField, jobsField = "secrets", "jobs"
+
+// rollbackOptions adds the checkboxes of a rollback to its plan, and returns their values.
+func (p *plan) rollbackOptions(form url.Values, isStack bool) *skepv1.RollbackOptions {
+	secrets := field{Name: secretsField, Label: "Also restore the values of secrets (--secrets)", Type: "checkbox", Value: form.Get(secretsField)}
+	jobs := field{Name: jobsField, Label: "Also run the earlier jobs and migrations (--jobs)", Type: "checkbox", Value: form.Get(jobsField)}
+	if p.Fields = []field{secrets}; isStack {
+		p.Fields = append(p.Fields, jobs)
+	}
+	return &skepv1.RollbackOptions{Secrets: secrets.checked(), Jobs: isStack && jobs.checked()}
+}
+
+// nameTarget says where a rollback leads.
+func (p *plan) nameTarget(name string, number uint64, options *skepv1.RollbackOptions, details *skepv1.RollbackDetails) {
+	if p.Command = (rollback.Advice{Name: name, Revision: number, Secrets: options.GetSecrets()}).Command(); options.GetJobs() {
+		p.Command += " --jobs"
+	}
+	if details.GetMessage() != "" {
+		p.Notes = []cell{{text("That revision is "), strong(details.GetMessage())}}
+	}
+}
 
 // planBack returns a service to one of its revisions.
 func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
@@ -17,18 +41,19 @@ func planBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	number, err := revisionOf(form)
-	if err != nil {
+	req := &skepv1.ReturnToRequest{ServiceId: s.ID, DryRun: true, Options: p.rollbackOptions(form, false)}
+	if req.Number, err = revisionOf(form); err != nil {
 		return p, err
 	}
-	answer, err := c.skep.RollBackService(ctx, &skepv1.ReturnToRequest{ServiceId: s.ID, Number: number, DryRun: true})
+	answer, err := c.skep.RollBackService(ctx, req)
 	if err != nil {
 		return p, err
 	}
 	p.Title = fmt.Sprintf("Roll back to revision %d of %s", answer.GetNumber(), s.Spec.Name)
-	p.Command = fmt.Sprintf("skep rollback %s %d", s.Spec.Name, answer.GetNumber())
+	p.nameTarget(s.Spec.Name, answer.GetNumber(), req.GetOptions(), answer.GetDetails())
 	p.show(answer.GetPlan(), func(ctx context.Context) (string, error) {
-		_, err := c.skep.RollBackService(ctx, &skepv1.ReturnToRequest{ServiceId: s.ID, Number: number, ServiceVersion: s.Version.Index})
+		req.DryRun, req.ServiceVersion = false, s.Version.Index
+		_, err := c.skep.RollBackService(ctx, req)
 		return "", err
 	})
 	return p, nil
@@ -47,18 +72,21 @@ func revisionOf(form url.Values) (uint64, error) {
 func planStackBack(ctx context.Context, c *caller, form url.Values) (*plan, error) {
 	stack := form.Get("stack")
 	p := &plan{Title: "Roll back " + stack, Back: "stack?name=" + url.QueryEscape(stack)}
+	options := p.rollbackOptions(form, true)
 	number, err := revisionOf(form)
 	if err != nil {
 		return p, err
 	}
-	answer, err := c.skep.RollBackStack(ctx, &skepv1.ReturnStackToRequest{Stack: stack, Number: number, DryRun: true})
+	req := &skepv1.ReturnStackToRequest{Stack: stack, Number: number, DryRun: true, Options: options}
+	answer, err := c.skep.RollBackStack(ctx, req)
 	if err != nil {
 		return p, err
 	}
 	p.Title = fmt.Sprintf("Roll back to revision %d of stack %s", answer.GetNumber(), stack)
-	p.Command = fmt.Sprintf("skep rollback %s %d", stack, answer.GetNumber())
+	p.nameTarget(stack, answer.GetNumber(), options, answer.GetDetails())
 	p.show(answer.GetPlan(), func(ctx context.Context) (string, error) {
-		_, err := c.skep.RollBackStack(ctx, &skepv1.ReturnStackToRequest{Stack: stack, Number: number, PlanId: answer.GetPlan().GetId()})
+		req.DryRun, req.PlanId = false, answer.GetPlan().GetId()
+		_, err := c.skep.RollBackStack(ctx, req)
 		return "", err
 	})
 	return p, nil

@@ -159,22 +159,17 @@ func (d *Deployments) GetDeployment(ctx context.Context, req *skepv1.GetDeployme
 
 // CancelDeployment implements skepv1.DeploymentsServer.
 func (d *Deployments) CancelDeployment(ctx context.Context, req *skepv1.CancelDeploymentRequest) (*skepv1.CancelDeploymentResponse, error) {
-	if err := d.cancel(ctx, req, "stopped it"); err != nil {
-		return nil, err
-	}
-	return new(skepv1.CancelDeploymentResponse), nil
-}
-
-// cancel cancels a deployment. how says what the caller did.
-func (d *Deployments) cancel(ctx context.Context, req *skepv1.CancelDeploymentRequest, how string) error {
 	_, err := d.update(ctx, req.GetStack(), func(tx *store.Tx) error {
 		record := deployments.Records().Get(tx.Snapshot(), req.GetStack())
 		if req.GetId() != "" && req.GetId() != record.GetId() {
 			return nil
 		}
-		return deployments.Cancel(tx, d.random, record, deployments.Canceled(cmp.Or(wire.PrincipalOf(ctx).GetWho(), "a user"), how))
+		return deployments.Cancel(tx, d.random, record, deployments.Canceled(cmp.Or(wire.PrincipalOf(ctx).GetWho(), "a user"), "stopped it"))
 	})
-	return err
+	if err != nil {
+		return nil, err
+	}
+	return new(skepv1.CancelDeploymentResponse), nil
 }
 
 // update runs an unrestricted transaction if a stack is in the caller's scope.

@@ -4,17 +4,13 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/control/admission"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -79,85 +75,4 @@ func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.Sett
 		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
 	return append(list, versions.Changes(s, from, to)...)
-}
-
-// lastThatRan chooses the target of a rollback among n revisions, which are ordered newest first: the first one after
-// current that ran and would change something, else the first that ran, else -1.
-func lastThatRan(current, n int, ran, changes func(i int) bool) int {
-	same := -1
-	for i := current + 1; i < n; i++ {
-		switch {
-		case !ran(i):
-		case changes(i):
-			return i
-		case same < 0:
-			same = i
-		}
-	}
-	return same
-}
-
-// ReturnTo implements skepv1.HistoryServer.
-func (h *History) ReturnTo(ctx context.Context, req *skepv1.ReturnToRequest) (*skepv1.ReturnToResponse, error) {
-	service, s, err := txn.Read[*api.Service](ctx, h.ops.State(), model.Services, req.GetServiceId())
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	name := service.GetSpec().GetAnnotations().GetName()
-	list := history.WithVerdicts(s, service)
-	number := req.GetNumber()
-	if number == 0 {
-		before := lastThatRan(history.Current(service, list), len(list),
-			func(i int) bool { return !list[i].Incomplete },
-			func(i int) bool { return !history.Same(versions.Restored(s, list[i].Spec), service.GetSpec()) })
-		if before < 0 && len(list) == history.Kept && service.GetPreviousSpec() != nil {
-			return nil, wire.ToStatus(model.Errorf(model.Precondition,
-				"none of the earlier revisions of service %s that the swarm remembers has run: "+
-					"`docker service rollback %[1]s` returns to the last version that did", name))
-		}
-		if before < 0 {
-			return nil, wire.ToStatus(model.Errorf(model.Precondition,
-				"the swarm remembers nothing of service %s that ran before its current revision: "+
-					"`skep history %s` lists the revisions", name, name))
-		}
-		number = list[before].Number
-	}
-	wanted, err := numbered(service, list, number)
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	spec := versions.Restored(s, wanted.Spec)
-	encoded, err := proto.Marshal(spec)
-	if err != nil {
-		return nil, wire.ToStatus(err)
-	}
-	resp := &skepv1.ReturnToResponse{Number: wanted.Number, Changes: settingChanges(s, service.GetSpec(), spec)}
-	if req.GetDryRun() {
-		resp.Plan, err = h.Plans.plan(ctx, &skepv1.PlanStackRequest{Services: [][]byte{encoded}}, true)
-		return resp, err
-	}
-	if history.Same(spec, service.GetSpec()) && !model.IsJob(spec) && !rollout.CurrentOf(s, service).GetPaused() {
-		return resp, nil // a write would hide the last rollback and its cause
-	}
-	if c := spec.GetTask().GetContainer(); c != nil {
-		c.PullOptions = service.GetSpec().GetTask().GetContainer().GetPullOptions()
-	}
-	version := service.GetMeta().GetVersion()
-	if req.GetServiceVersion() != 0 {
-		version = &api.Version{Index: req.GetServiceVersion()}
-	}
-	if resp.RolloutId, err = h.restore(ctx, service.GetId(), version, spec); err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// restore gives a service an earlier spec, and returns the ID of the rollout that this begins or continues.
-func (h *History) restore(ctx context.Context, serviceID string, version *api.Version, spec *api.ServiceSpec) (uint64, error) {
-	if _, err := h.ops.UpdateService(admission.Restoring(admission.SkipImageAccess(ctx)),
-		&api.UpdateServiceRequest{ServiceId: serviceID, ServiceVersion: version, Spec: spec}); err != nil {
-		return 0, err
-	}
-	s := h.ops.State().Unscoped().View()
-	return rollout.After(rollout.Of(s, s.Service(serviceID)), version.GetIndex()).GetId(), nil
 }

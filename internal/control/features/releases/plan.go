@@ -379,7 +379,7 @@ func (t *stackTrial) service(asked *api.ServiceSpec) {
 	if c := spec.GetTask().GetContainer(); c != nil {
 		c.PullOptions = old.GetSpec().GetTask().GetContainer().GetPullOptions()
 	}
-	if spec.GetTask() != nil && t.stack != "" { // Compose files do not set it
+	if spec.GetTask() != nil && t.stack != "" && !t.rollback { // Compose files do not set it
 		spec.Task.ForceUpdate = old.GetSpec().GetTask().GetForceUpdate()
 	}
 	made, err := t.UpdateService(t.ctx,

@@ -6,145 +6,195 @@ import (
 	"slices"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/deploy"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
 
+// rollbackRun is one `skep rollback`.
+type rollbackRun struct {
+	a      *cmdutil.App
+	docker *client.Client
+
+	name    string
+	isStack bool
+	// revision is zero until a plan has chosen the target, unless the user has.
+	revision     uint64
+	options      *skepv1.RollbackOptions
+	plan, detach bool
+	timeout      time.Duration
+}
+
+// rollbackAnswer is the response for a service or a stack.
+type rollbackAnswer interface {
+	GetNumber() uint64
+	GetPlan() *skepv1.StackPlan
+	GetDetails() *skepv1.RollbackDetails
+}
+
 func rollbackCommand(a *cmdutil.App) *cobra.Command {
-	var plan, detach bool
-	var timeout time.Duration
+	r := rollbackRun{a: a, options: new(skepv1.RollbackOptions)}
 	c := &cobra.Command{
 		Use:   "rollback SERVICE|STACK [REVISION]",
 		Short: "Roll back a service or stack to an earlier revision",
-		Long: `Roll a service back to a revision listed by skep history, and wait until its tasks are running. The
-default is the last revision that ran before the current one. The image, settings and number of tasks are
-restored; rotated secrets keep their current value, unless the rotation itself failed. Tasks are replaced
-as in any update. The command fails if the image is no longer on any node or in the registry.
+		Long: `Roll a service or a stack back to a revision listed by skep history, and wait for the verdict. The default
+is the newest earlier revision that succeeded and differs in more than a restart. A rollback that would
+change nothing fails, unless you name a revision that already runs. It restores no data.
 
-A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. Configs
-get their previous content; networks and secrets are unchanged. If the swarm rejects any part, nothing is
-changed. A migration that the revisions have changed runs again in its earlier version; to avoid that, roll
-back single services.`,
-		Example: `  skep rollback shop_web --plan
+The image, settings, configs and number of tasks return. Secrets keep their current values, unless their own
+rollout has failed or you give --secrets. The command fails if an image is no longer on any node or in the
+registry.
+
+A stack is rolled back as a whole: services added later are removed, and removed ones are recreated. If the
+swarm rejects any part, nothing is changed. With the defaults of 1.2, jobs and migrations stay, and so does
+a protected service of which only the tag has moved. The output names everything that stays.`,
+		Example: `  skep rollback shop --plan
   skep rollback shop_web 4
-  skep rollback shop 2`,
+  skep rollback shop --secrets`,
 		Args: cmdutil.Args(1, 2),
-		RunE: func(c *cobra.Command, given []string) error {
-			var revision uint64 // zero selects the previous one
-			if len(given) == 2 {
-				var err error
-				if revision, err = parseRevision(given[0], given[1]); err != nil {
+		RunE: func(c *cobra.Command, given []string) (err error) {
+			if r.name = given[0]; len(given) == 2 {
+				if r.revision, err = parseRevision(given[0], given[1]); err != nil {
 					return err
 				}
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), timeout)
-			defer cancel()
-			if stack, err := isStack(ctx, a, given[0]); stack || err != nil {
-				if err != nil {
-					return err
-				}
-				return rollBackStack(ctx, a, &skepv1.ReturnStackToRequest{Stack: given[0], Number: revision, DryRun: plan}, plan || detach)
+			if c.Flags().Changed("timeout") {
+				r.options.Timeout = durationpb.New(max(time.Millisecond, r.timeout))
 			}
-			return rollBack(ctx, a, &skepv1.ReturnToRequest{ServiceId: given[0], Number: revision, DryRun: plan}, plan || detach)
+			return r.run(c.Context())
 		},
 	}
-	c.Flags().BoolVar(&plan, "plan", false, "show what would change, and change nothing")
-	c.Flags().BoolVarP(&detach, "detach", "d", false, "do not wait until the tasks run")
-	c.Flags().DurationVar(&timeout, "timeout", 5*time.Minute, "give up waiting after this time")
+	c.Flags().BoolVar(&r.plan, "plan", false, "show what would change, and change nothing")
+	c.Flags().BoolVar(&r.options.Secrets, "secrets", false, "also restore the values that secrets had")
+	c.Flags().BoolVar(&r.options.Jobs, "jobs", false, "also restore the jobs and migrations of a stack, which runs them")
+	c.Flags().BoolVarP(&r.detach, "detach", "d", false, "do not wait until the tasks run")
+	c.Flags().DurationVar(&r.timeout, "timeout", deploy.DefaultTimeout, "give up waiting after this time")
 	return c
 }
 
-func rollBack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnToRequest, detach bool) error {
-	d, err := a.Manager(ctx)
+func (r *rollbackRun) run(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	done, err := r.start(limited)
+	if err != nil || r.plan || r.detach {
+		return err
+	}
+	targets, err := r.targets(limited, done)
 	if err != nil {
 		return err
 	}
-	var planned *skepv1.ReturnToResponse
-	if !req.GetDryRun() && !a.JSON { // only a plan has the warnings. If it fails, so does the rollback
-		plan := &skepv1.ReturnToRequest{ServiceId: req.GetServiceId(), Number: req.GetNumber(), DryRun: true}
-		planned, _ = cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RollBackService, plan))
-	}
-	done, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RollBackService, req))
-	if err != nil {
-		return err
-	}
-	service := req.GetServiceId()
-	switch {
-	case a.JSON:
-		if err := a.PrintResponse(done, nil); err != nil {
-			return err
-		}
-	case len(done.GetChanges()) == 0:
-		a.Infof("service %s already matches revision %d", service, done.GetNumber())
-	default:
-		a.Infof("service %s, revision %d:", service, done.GetNumber())
-		for _, change := range done.GetChanges() {
-			a.Infof("  %s", planfmt.Change(change))
-		}
-		if lines, _ := planfmt.Lines(done.GetPlan()); len(lines) > 0 { // only --plan has them
-			a.Infof("%s", lines[0].Text)
-			for _, step := range done.GetPlan().GetSteps() {
-				for _, text := range slices.Concat(step.GetWarnings(), planfmt.Unplaced(step)) {
-					a.Infof("  %s", text)
-				}
-			}
-		}
-	}
-	for _, step := range planned.GetPlan().GetSteps() {
-		for _, text := range step.GetWarnings() {
-			a.Infof("  %s", text)
-		}
-	}
-	if err := deploy.Rejection("rollback", done.GetPlan()); err != nil {
-		return err
-	}
-	if detach {
-		return nil
-	}
-	s, err := d.ServiceInspect(ctx, service, client.ServiceInspectOptions{})
-	if err != nil {
-		return fmt.Errorf("inspect service %s: %w", service, err)
-	}
-	return deploy.WaitFor(ctx, d, []deploy.Target{{ServiceID: s.Service.ID, RolloutID: done.GetRolloutId()}}, a.Live().Show)
-}
-
-func rollBackStack(ctx context.Context, a *cmdutil.App, req *skepv1.ReturnStackToRequest, detach bool) error {
-	d, err := a.Manager(ctx)
-	if err != nil {
-		return err
-	}
-	done, err := cmdutil.Send(ctx, d, cmdutil.With((*skepclient.Client).RollBackStack, req))
-	if err != nil {
-		return err
-	}
-	if err := a.PrintResponse(done, nil); err != nil {
-		return err
-	}
-	a.Infof("stack %s, revision %d:", req.GetStack(), done.GetNumber())
-	printLines(a, done.GetPlan())
-	if err := deploy.Rejection("rollback", done.GetPlan()); err != nil || detach {
-		return err
-	}
-	var targets []deploy.Target
-	for _, step := range done.GetPlan().GetSteps() {
-		if step.GetAction() != specdiff.PlanUpdate && step.GetAction() != specdiff.PlanCreate {
-			continue
-		}
-		s, err := d.ServiceInspect(ctx, step.GetName(), client.ServiceInspectOptions{})
-		if err != nil {
-			return fmt.Errorf("inspect service %s: %w", step.GetName(), err)
-		}
-		targets = append(targets, deploy.Target{ServiceID: s.Service.ID, RolloutID: done.GetRolloutIds()[step.GetName()]})
+	if record := done.GetDetails(); record.GetSummaryId() != "" {
+		return deploy.AwaitSummary(ctx, r.docker, record.GetStack(), record.GetSummaryId(), targets, r.a.Live().Show)
 	}
 	if len(targets) == 0 {
 		return nil
 	}
-	return deploy.WaitFor(ctx, d, targets, a.Live().Show)
+	return deploy.WaitFor(limited, r.docker, targets, r.a.Live().Show)
+}
+
+// start prints the plan, and then carries it out unless only that is asked for.
+func (r *rollbackRun) start(ctx context.Context) (answer rollbackAnswer, err error) {
+	if r.isStack, err = isStack(ctx, r.a, r.name); err != nil {
+		return nil, err
+	}
+	if r.docker, err = r.a.Manager(ctx); err != nil {
+		return nil, err
+	}
+	if answer, err = r.send(ctx, true); err != nil {
+		return nil, err
+	}
+	if err := rollback.CheckSupport(r.options, answer.GetDetails()); err != nil {
+		return nil, err
+	}
+	if r.print(answer); !r.plan {
+		r.revision = answer.GetNumber()
+		if answer, err = r.send(ctx, false); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.a.PrintResponse(answer, nil); err != nil {
+		return nil, err
+	}
+	return answer, deploy.Rejection("rollback", answer.GetPlan())
+}
+
+func (r *rollbackRun) send(ctx context.Context, dryRun bool) (rollbackAnswer, error) {
+	if r.isStack {
+		req := &skepv1.ReturnStackToRequest{Stack: r.name, Number: r.revision, DryRun: dryRun, Options: r.options}
+		return cmdutil.Send(ctx, r.docker, cmdutil.With((*skepclient.Client).RollBackStack, req))
+	}
+	req := &skepv1.ReturnToRequest{ServiceId: r.name, Number: r.revision, DryRun: dryRun, Options: r.options}
+	return cmdutil.Send(ctx, r.docker, cmdutil.With((*skepclient.Client).RollBackService, req))
+}
+
+// print describes a plan.
+func (r *rollbackRun) print(answer rollbackAnswer) {
+	target := fmt.Sprint("revision ", answer.GetNumber())
+	if message := answer.GetDetails().GetMessage(); message != "" {
+		target += " (" + message + ")"
+	}
+	service, isService := answer.(*skepv1.ReturnToResponse)
+	switch {
+	case !isService:
+		r.a.Infof("stack %s, %s:", r.name, target)
+		printLines(r.a, answer.GetPlan())
+		return
+	case len(service.GetChanges()) == 0:
+		r.a.Infof("service %s already matches %s", r.name, target)
+	default:
+		r.a.Infof("service %s, %s:", r.name, target)
+	}
+	lines, _ := planfmt.Lines(answer.GetPlan())
+	if len(lines) == 0 {
+		for _, change := range service.GetChanges() {
+			r.a.Infof("  %s", planfmt.Change(change))
+		}
+	}
+	for _, line := range lines {
+		for _, text := range line.More {
+			r.a.Infof("  %s", text)
+		}
+		if r.plan {
+			r.a.Infof("%s", line.Text)
+		}
+	}
+}
+
+// targets returns the rollouts that must succeed: those of all services but the ones that stay, and jobs that do not run.
+func (r *rollbackRun) targets(ctx context.Context, done rollbackAnswer) (targets []deploy.Target, _ error) {
+	if service, isService := done.(*skepv1.ReturnToResponse); isService {
+		s, err := r.docker.ServiceInspect(ctx, r.name, client.ServiceInspectOptions{})
+		if err != nil {
+			return nil, fmt.Errorf("inspect service %s: %w", r.name, err)
+		}
+		return []deploy.Target{{ServiceID: s.Service.ID, RolloutID: service.GetRolloutId()}}, nil
+	}
+	stack, _ := done.(*skepv1.ReturnStackToResponse)
+	services, err := r.docker.ServiceList(ctx, client.ServiceListOptions{Filters: deploy.StackFilter(r.name)})
+	if err != nil {
+		return nil, fmt.Errorf("list the services of stack %s: %w", r.name, err)
+	}
+	for _, step := range stack.GetPlan().GetSteps() {
+		at := slices.IndexFunc(services.Items, func(s swarm.Service) bool { return s.Spec.Name == step.GetName() })
+		if at < 0 {
+			continue
+		}
+		s := services.Items[at]
+		stays := slices.ContainsFunc(done.GetDetails().GetKept(), func(k *skepv1.KeptService) bool { return k.GetName() == s.Spec.Name })
+		isIdleJob := step.GetAction() == specdiff.PlanKeep && (s.JobStatus != nil || s.Spec.Labels[workload.RunOnceLabel] == "true")
+		if !stays && !isIdleJob {
+			targets = append(targets, deploy.Target{ServiceID: s.ID, RolloutID: stack.GetRolloutIds()[s.Spec.Name]})
+		}
+	}
+	return targets, nil
 }

@@ -28,8 +28,8 @@ func nodesDefaultsCommand(a *cmdutil.App) *cobra.Command {
 until you adopt them, which needs all managers to be upgraded. On a terminal the command asks. Otherwise it
 only shows them, unless you give --yes.
 
-Each stack gets the swarm's defaults with its next deployment, which restarts no task for that. Services
-that Docker's commands have made stay as they are.
+Rollbacks follow the defaults at once. Each stack gets the others with its next deployment, which restarts no
+task for that. Services that Docker's commands have made stay as they are.
 
 The command also lists the opt-ins of earlier releases that the swarm lacks, but does not set them.`,
 		Example: `  skep nodes defaults

@@ -23,6 +23,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
+	"github.com/skep-dev/skep/internal/core/rollback"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/planfmt"
 )
@@ -358,7 +359,8 @@ func origin(p *skepv1.Problem) (lines string) {
 	lines += fmt.Sprintf("\nlikely cause: %srevision %d of %s%s, %s: %s", message, c.GetRevision(), c.GetService(),
 		cmdutil.Prefixed(" by ", model.CallerName(c.GetWho())), cmdutil.Ago(c.GetTime().AsTime()), cmdutil.ListSome(c.GetChanges()))
 	if c.GetRollbackTo() != 0 {
-		lines += fmt.Sprintf("\nto undo it, run `skep rollback %s %d`", c.GetService(), c.GetRollbackTo())
+		advice := rollback.Advice{Name: c.GetService(), Revision: c.GetRollbackTo(), Secrets: c.GetRollbackSecrets()}
+		lines += "\nto undo it, run `" + advice.Command() + "`"
 	}
 	return lines
 }

@@ -1,0 +1,311 @@
+package releases_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/releases"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	core "github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/volumespec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/rollback"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/sim/fixture"
+)
+
+// shop is a stack with the services web and worker, which each have a secret for the variable PW, the job migrate and the
+// protected service db. The test plays the orchestrator.
+type shop struct {
+	*testing.T
+
+	ctx   context.Context //nolint:containedctx // it has the user
+	state *replica.Memory
+	ops   *ops.Ops
+}
+
+func newShop(t *testing.T) *shop {
+	t.Helper()
+	s := &shop{T: t, state: fixture.NewState(t), ctx: wire.WithPrincipal(t.Context(), &skepv1.Person{Who: "uid=0"})}
+	fixture.RaiseLevel(t, s.state, feature.LevelRecovery)
+	s.ops = ops.New(ops.Config{State: s.state, Membership: fixture.Members{}})
+	s.setDefaults(releasedefaults.Newest)
+	for _, name := range []string{"web", "worker", "migrate", "db"} {
+		spec := fixture.Spec("", fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = imageOf(name, "1") }))
+		switch spec.Annotations = fixture.OfShop("shop_" + name); name {
+		case "migrate":
+			spec.Mode = &api.ServiceSpec_ReplicatedJob{ReplicatedJob: &api.ReplicatedJob{MaxConcurrent: 1, TotalCompletions: 1}}
+		case "db":
+			spec.Annotations.Labels[volumespec.StayLabel] = "true"
+		default:
+			made, err := s.ops.CreateSecret(s.ctx, &api.CreateSecretRequest{Spec: variableSecret(name, "a")})
+			s.check(err)
+			spec.Task = refersTo("", name, made.GetSecret().GetId(), "shop_"+name+"_PW").GetSpec().GetTask()
+			spec.GetTask().GetContainer().Image = imageOf(name, "1")
+		}
+		_, err := s.ops.CreateService(s.ctx, &api.CreateServiceRequest{Spec: spec})
+		s.check(err)
+	}
+	s.settle()
+	return s
+}
+
+// imageOf returns a version of a service's image. Those of db have one tag.
+func imageOf(service, version string) string {
+	if service == "db" {
+		return "db:17@sha256:" + strings.Repeat(version, 64)
+	}
+	return service + ":" + version
+}
+
+func variableSecret(service, value string) *api.SecretSpec {
+	a := fixture.OfShop("shop_" + service + "_PW")
+	a.Labels[secretspec.VariableLabel] = "PW"
+	return &api.SecretSpec{Annotations: a, Data: []byte(value)}
+}
+
+func (s *shop) check(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func (s *shop) write(do func(*store.Tx) error) {
+	s.Helper()
+	_, err := s.state.Update(s.Context(), do)
+	s.check(err)
+}
+
+func (s *shop) setDefaults(release string) {
+	s.write(func(tx *store.Tx) error { return releasedefaults.Set(tx, rand.Reader, release) })
+}
+
+func (s *shop) service(name string) *api.Service {
+	return s.state.View().Service(s.state.View().IDByName(model.Services, "shop_"+name))
+}
+
+func (s *shop) edit(name string, edit func(*api.ServiceSpec)) {
+	s.Helper()
+	service := model.Clone(s.service(name))
+	edit(service.GetSpec())
+	_, err := s.ops.UpdateService(s.ctx,
+		&api.UpdateServiceRequest{ServiceId: service.GetId(), ServiceVersion: service.GetMeta().GetVersion(), Spec: service.GetSpec()})
+	s.check(err)
+}
+
+// settle ends the rollouts. Those of the named services fail.
+func (s *shop) settle(failing ...string) {
+	s.write(func(tx *store.Tx) (err error) {
+		for _, service := range slices.Collect(tx.Snapshot().Services()) {
+			service = model.Clone(service)
+			record := rollout.Of(tx.Snapshot(), service)
+			switch r := rollout.Current(record); {
+			case rollout.Finished(r), r.GetPaused():
+				continue
+			case slices.Contains(failing, strings.TrimPrefix(model.NameOf(service), "shop_")):
+				rollout.Begin(r, false, tx.Now())
+				rollout.NoteFailure(r, new(skepv1.RolloutCause))
+				rollout.PauseForFailure(r)
+			default:
+				rollout.Succeed(r)
+				err = errors.Join(err, tx.Create(fixture.Task(rand.Text(), service.GetId(), 1, api.TaskState_RUNNING, api.TaskState_RUNNING)))
+			}
+			err = errors.Join(err, rollout.Save(tx, service, record), tx.Update(service))
+		}
+		return err
+	})
+}
+
+// play runs commands that are separated by semicolons, and returns the error of the last. A deployment is a list of
+// SERVICE=VERSION, PW=VALUE and !SERVICE for one that fails.
+func (s *shop) play(commands string) (err error) {
+	s.Helper()
+	for command := range strings.SplitSeq(commands, ";") {
+		s.check(err)
+		switch words := strings.Fields(command); words[0] {
+		case "old-defaults":
+			s.setDefaults(releasedefaults.Base)
+		case "rerun":
+			s.edit("migrate", func(spec *api.ServiceSpec) { spec.Annotations.Labels[workload.RollbackLabel] = "rerun" })
+		case "restart":
+			s.edit("web", func(spec *api.ServiceSpec) { spec.Task.ForceUpdate++ })
+			s.settle(words[1:]...)
+		case "advice":
+			err = s.rollBack(strings.Fields(strings.TrimPrefix(s.advice(), "skep rollback ")))
+		case "rollback":
+			err = s.rollBack(words[1:])
+		default:
+			s.deploy(words)
+		}
+		s.settle()
+	}
+	return err
+}
+
+func (s *shop) advice() string {
+	return rollback.Advise(s.state.View(), rollback.Request{Stack: "shop"}).Command()
+}
+
+func (s *shop) deploy(words []string) {
+	var failing []string
+	edits := map[string][]func(*api.ServiceSpec){}
+	for _, word := range words {
+		switch name, value, _ := strings.Cut(word, "="); {
+		case name[0] == '!':
+			failing = append(failing, name[1:])
+		case name == "PW":
+			for _, service := range []string{"web", "worker"} {
+				old := s.state.View().Secret(s.state.View().IDByName(model.Secrets, "shop_"+service+"_PW"))
+				now, err := s.ops.UpdateSecret(s.ctx,
+					&api.UpdateSecretRequest{SecretId: old.GetId(), SecretVersion: old.GetMeta().GetVersion(), Spec: variableSecret(service, value)})
+				s.check(err)
+				edits[service] = append(edits[service], fixture.WithContainer(func(c *api.ContainerSpec) { c.Secrets[0].SecretId = now.GetSecret().GetId() }))
+			}
+		default:
+			edits[name] = append(edits[name], fixture.WithContainer(func(c *api.ContainerSpec) { c.Image = imageOf(name, value) }))
+		}
+	}
+	for _, name := range []string{"web", "worker", "migrate", "db"} {
+		if len(edits[name]) > 0 {
+			s.edit(name, func(spec *api.ServiceSpec) {
+				for _, edit := range edits[name] {
+					edit(spec)
+				}
+			})
+		}
+	}
+	s.settle(failing...)
+}
+
+func (s *shop) rollBack(args []string) (err error) {
+	options := &skepv1.RollbackOptions{Secrets: slices.Contains(args, "--secrets"), Jobs: slices.Contains(args, "--jobs")}
+	var number uint64
+	if len(args) > 1 {
+		number, _ = strconv.ParseUint(args[1], 10, 64) // zero for a flag
+	}
+	if h := releases.NewHistory(s.ops); args[0] == "shop" {
+		_, err = h.ReturnStackTo(s.ctx, &skepv1.ReturnStackToRequest{Stack: "shop", Number: number, Options: options})
+	} else {
+		id := s.state.View().IDByName(model.Services, args[0])
+		_, err = h.ReturnTo(s.ctx, &skepv1.ReturnToRequest{ServiceId: id, Number: number, Options: options})
+	}
+	return err
+}
+
+// String returns the versions of web, worker, migrate and db, each with the value of its secret.
+func (s *shop) String() string {
+	var parts []string
+	for _, name := range []string{"web", "worker", "migrate", "db"} {
+		c := s.service(name).GetSpec().GetTask().GetContainer()
+		part := c.GetImage()[len(c.GetImage())-1:]
+		for _, r := range c.GetSecrets() {
+			part += string(s.state.View().Secret(r.GetSecretId()).GetSpec().GetData())
+		}
+		parts = append(parts, part)
+	}
+	return strings.Join(parts, " ")
+}
+
+func TestRollbackPlan(t *testing.T) {
+	const unchanged = "would change nothing"
+	for _, c := range []struct{ name, commands, want, fails string }{
+		{"a restart is skipped", "web=2; restart; rollback shop", "1a 1a 1 1", ""},
+		{"also for a service", "web=2; restart; restart; rollback shop_web", "1a 1a 1 1", ""},
+		{"also one that has failed", "web=2; restart web; rollback shop", "1a 1a 1 1", ""},
+		{"only a restart", "restart; rollback shop", "1a 1a 1 1", unchanged},
+		{"only a restart that is paused", "restart web; rollback shop", "1a 1a 1 1", ""},
+		{"a second rollback undoes the first", "web=2; rollback shop; rollback shop", "2a 1a 1 1", ""},
+		{"advice does not", "web=2; web=3; advice; advice", "1a 1a 1 1", ""},
+		{"a revision that runs", "web=2; rollback shop 1; rollback shop 1", "1a 1a 1 1", ""},
+
+		{"values stay", "web=2 PW=b; rollback shop", "1b 1b 1 1", ""},
+		{"and return on request", "web=2 PW=b; rollback shop --secrets", "1a 1a 1 1", ""},
+		{"only values", "web=2; PW=b; rollback shop", "2b 1b 1 1", "run `skep rollback shop 2 --secrets`\nto return to the earlier release"},
+		{"only values of a service", "web=2; PW=b; restart; rollback shop_web", "2b 1b 1 1", "run `skep rollback shop_web 1`"},
+		{"only values, by number", "web=2; PW=b; rollback shop 2", "2b 1b 1 1", "shop_web_PW keeps its value; --secrets"},
+		{"the first choice", "web=2; PW=b; rollback shop 2 --secrets", "2a 1a 1 1", ""},
+		{"the second choice", "web=2; PW=b; rollback shop 1", "1b 1b 1 1", ""},
+		{"advice for values", "web=2; PW=b; advice", "2a 1a 1 1", ""},
+		{"advice for code and values", "web=2 PW=b; advice; advice", "1a 1a 1 1", ""},
+		{"a value that has failed returns everywhere", "web=2; PW=b !worker; rollback shop", "2a 1a 1 1", ""},
+
+		{"a migration stays", "web=2 migrate=2; rollback shop", "1a 1a 2 1", ""},
+		{"also if the command is repeated", "web=2 migrate=2; rollback shop 1; rollback shop 1", "1a 1a 2 1", ""},
+		{"and returns on request", "web=2 migrate=2; rollback shop --jobs", "1a 1a 1 1", ""},
+		{"or by its label", "web=2 migrate=2; rerun; rollback shop 1", "1a 1a 1 1", ""},
+		{"or without the defaults", "old-defaults; web=2 migrate=2; rollback shop", "1a 1a 1 1", ""},
+		{"or if it is named", "web=2 migrate=2; rollback shop_migrate", "2a 1a 1 1", ""},
+		{"only a failed migration", "web=2 migrate=2; migrate=3 !migrate; rollback shop", "2a 1a 3 1", "--jobs runs its earlier version"},
+
+		{"a moved tag stays", "web=2 db=2; rollback shop", "1a 1a 1 2", ""},
+		{"also if the command is repeated", "web=2 db=2; rollback shop 1; rollback shop 1", "1a 1a 1 2", ""},
+		{"unless it has failed", "web=2 db=2 !db; rollback shop", "1a 1a 1 1", ""},
+		{"or nothing else returns", "db=2; rollback shop", "1a 1a 1 1", ""},
+		{"or without the defaults", "old-defaults; web=2 db=2; rollback shop", "1a 1a 1 1", ""},
+		{"or if it is named", "web=2 db=2; rollback shop; rollback shop_db 1", "1a 1a 1 1", ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newShop(t)
+			err := s.play(c.commands)
+			if (err != nil) != (c.fails != "") || !strings.Contains(fmt.Sprint(err), c.fails) || s.String() != c.want {
+				t.Errorf("%s: the stack has %s, with the error %v; want %s and %q", c.commands, s, err, c.want, c.fails)
+			}
+		})
+	}
+}
+
+func TestNoAdviceLeadsToWhatWasRolledBackFrom(t *testing.T) {
+	for _, commands := range []string{"web=2 migrate=2; rollback shop", "PW=b; rollback shop --secrets", "migrate=2 !migrate"} {
+		s := newShop(t)
+		if s.check(s.play(commands)); s.advice() != "" {
+			t.Errorf("after %s, the advice is %q", commands, s.advice())
+		}
+	}
+}
+
+func TestRollbackIsADeployment(t *testing.T) {
+	s := newShop(t)
+	s.check(s.play("web=2 worker=2 migrate=2"))
+	bad := &skepv1.DeploymentSummary{Id: "bad", Stack: "shop", State: core.Deployed, Revision: 2}
+	s.write(func(tx *store.Tx) error { return core.PutSummary(tx, rand.Reader, bad) })
+	before := s.state.View().Index()
+	s.check(s.rollBack([]string{"shop"}))
+	if writes := s.state.View().Index() - before; writes != 1 {
+		t.Errorf("the rollback took %d transactions", writes)
+	}
+	list := core.Summaries(s.state.View(), "shop")
+	d, run := list[0], core.Find(s.state.View(), "shop", list[0].GetDeploymentId())
+	if core.Title(d) != "rollback to revision 1" || d.GetState() != core.Deploying || d.GetWho() != "uid=0" || len(run.GetServices()) != 3 {
+		t.Errorf("its summary is %v, and it waits for %v", d, run.GetServices())
+	}
+	if got := core.RollbackText(d); got != "not rolled back: shop_migrate (it is a job or a migration)" {
+		t.Errorf("it says %q", got)
+	}
+	if got := core.StateText(list[1]); got != "deployed, undone" {
+		t.Errorf("the deployment that it undoes is %s", got)
+	}
+	if events := notify.Events(s.state.View()); len(events) != 2 || !events[0].OfDeployment || !events[1].OfDeployment {
+		t.Errorf("beside its verdict, these are announced: %v", events)
+	}
+	s.check(s.play("old-defaults; rollback shop 2"))
+	if got := core.StateText(core.SummaryOf(s.state.View(), "shop", "bad")); got != "deployed" {
+		t.Errorf("the deployment that has returned is %s", got)
+	}
+}

@@ -1,0 +1,63 @@
+package rollback
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// Advice is a rollback to recommend. The zero value means that there is none.
+type Advice struct {
+	// Name is that of a service or a stack.
+	Name     string
+	Revision uint64
+	Secrets  bool
+}
+
+// Command returns the command for the rollback, or "".
+func (a Advice) Command() string {
+	switch {
+	case a.Revision == 0:
+		return ""
+	case a.Secrets:
+		return fmt.Sprintf("skep rollback %s %d --secrets", a.Name, a.Revision)
+	}
+	return fmt.Sprintf("skep rollback %s %d", a.Name, a.Revision)
+}
+
+// Advise returns the rollback to recommend for the service or the stack of a request. Its target is before the request's
+// Revision, if that is set, and is no release that has been rolled back from.
+func Advise(s *store.Snapshot, req Request) Advice {
+	sc, err := scopeOf(s, req)
+	if err != nil {
+		return Advice{}
+	}
+	suspect := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == req.Revision })
+	for at, d := sc.next(max(sc.current, suspect) + 1); at >= 0; at, d = sc.next(at + 1) {
+		if sc.wasRolledBackFrom(at) {
+			continue
+		}
+		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number}
+		if d == otherSpecs && sc.plan(at).Changes() {
+			return advice
+		}
+		withValues := *sc
+		if withValues.Secrets, advice.Secrets = true, true; sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).Changes() {
+			return advice
+		}
+		if !sc.isRolledBack() { // what has changed stays, and an earlier release is not what has worked last
+			break
+		}
+	}
+	return Advice{}
+}
+
+// hasDeployedValues reports whether a deployment has given a secret another value than it had in a revision.
+func (sc *scope) hasDeployedValues(r history.StackRevision) bool {
+	return slices.ContainsFunc(r.Specs, func(then *api.ServiceSpec) bool {
+		return len(history.DeployedValues(sc.s, then, sc.services[then.GetAnnotations().GetName()].GetSpec())) > 0
+	})
+}

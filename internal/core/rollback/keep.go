@@ -1,0 +1,101 @@
+package rollback
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/imagecopies"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/specdiff"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/volumes"
+)
+
+// This file decides which services stay when their stack is rolled back.
+
+const isJob = "it is a job or a migration"
+
+// keep leaves the service of a step as it is. otherwise says how to make it return.
+func (p *Plan) keep(step *Step, reason, otherwise string) {
+	step.Spec, step.Writes, step.Stays = step.Service.GetSpec(), false, true
+	step.Notes = append(step.Notes, "not rolled back, because "+reason+"; "+otherwise)
+	p.Kept = append(p.Kept, &skepv1.KeptService{Name: step.Name, Reason: reason})
+}
+
+// runsWhenWritten reports whether any of some specs is that of a migration, or of a job without a schedule.
+func runsWhenWritten(specs ...*api.ServiceSpec) bool {
+	return slices.ContainsFunc(specs, func(spec *api.ServiceSpec) bool { return workload.RunsToCompletion(spec) && !workload.Scheduled(spec) })
+}
+
+// asksToRerun reports whether any of some specs is that of a job or a migration with the label skep.rollback=rerun.
+func asksToRerun(specs ...*api.ServiceSpec) bool {
+	return slices.ContainsFunc(specs, func(spec *api.ServiceSpec) bool {
+		return workload.RunsToCompletion(spec) && spec.GetAnnotations().GetLabels()[workload.RollbackLabel] == history.RollbackRerun
+	})
+}
+
+// keepJobs keeps the jobs and migrations, whose earlier versions would meet newer data.
+func (sc *scope) keepJobs(p *Plan) {
+	for _, step := range p.Steps {
+		now := step.Service.GetSpec()
+		switch {
+		case !step.Writes, !runsWhenWritten(now, step.Spec), sc.Jobs, asksToRerun(now, step.Spec):
+		case sc.hasDefaults() && step.Spec == nil:
+			p.keep(step, isJob, "--jobs removes it")
+		case sc.hasDefaults():
+			p.keep(step, isJob, "--jobs runs its earlier version")
+		case step.Spec != nil:
+			step.Notes = append(step.Notes, "its earlier version runs again. With the defaults of `"+releasedefaults.Command+"`, it would stay")
+		}
+	}
+}
+
+// keepDatabases keeps the protected services that would only get an older image of their tag, unless nothing else would
+// return. Repeating a rollback does not downgrade them.
+func (sc *scope) keepDatabases(p *Plan) {
+	var databases []*Step
+	hasOtherChange := sc.isRolledBack()
+	for _, step := range p.Steps {
+		isProtected := step.Writes && step.Service != nil && step.Spec != nil && volumes.Protects(sc.s, step.Service.GetSpec())
+		if isProtected && sc.hasDefaults() && onlyTagMoved(sc.s, step.Spec, step.Service.GetSpec()) && works(sc.s, step.Service) {
+			databases = append(databases, step)
+		} else if step.Writes {
+			hasOtherChange = true
+		}
+	}
+	if !hasOtherChange {
+		return
+	}
+	for _, step := range databases {
+		advice := cmp.Or(Advise(sc.s, Request{Service: step.Service}).Command(), "skep rollback "+step.Name)
+		p.keep(step, "it is protected, and only its tag has a new image", "`"+advice+"` downgrades it")
+	}
+}
+
+// onlyTagMoved reports whether two specs differ only in the image that a registry has had for their tag.
+func onlyTagMoved(s *store.Snapshot, then, now *api.ServiceSpec) bool {
+	oldTag, oldDigest, _ := strings.Cut(then.GetTask().GetContainer().GetImage(), "@")
+	tag, digest, _ := strings.Cut(now.GetTask().GetContainer().GetImage(), "@")
+	if tag != oldTag || digest == oldDigest || digest == "" || imagecopies.Kept(s)[digest] != nil { // the latter was built or loaded
+		return false
+	}
+	return len(history.NewValues(then, now)) == 0 && !slices.ContainsFunc(history.ChangesWithConfigs(s, then, now), func(c specdiff.SpecChange) bool {
+		return !slices.Contains([]string{"image", "placement platforms", "force update"}, c.What)
+	})
+}
+
+// hasFailed reports whether tasks of a service's current rollout have failed, and it has not succeeded since.
+func hasFailed(s *store.Snapshot, service *api.Service) bool {
+	return rollout.CurrentOf(s, service).GetCause() != nil
+}
+
+// works reports whether a service has not failed, and has a task that is ready.
+func works(s *store.Snapshot, service *api.Service) bool {
+	return !hasFailed(s, service) && slices.ContainsFunc(slices.Collect(s.TasksByService(service.GetId())), workload.Ready)
+}

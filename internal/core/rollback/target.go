@@ -1,0 +1,198 @@
+package rollback
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/internal/core/deployments"
+	"github.com/skep-dev/skep/internal/core/history"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/workload"
+	"github.com/skep-dev/skep/internal/core/rollout"
+	"github.com/skep-dev/skep/internal/core/stackname"
+	"github.com/skep-dev/skep/internal/core/store"
+)
+
+// scope is the service or the stack of a request.
+type scope struct {
+	Request
+
+	s *store.Snapshot
+	// list has the revisions, newest first, and current is the index of the one that the services have, or -1.
+	list    []history.StackRevision
+	current int
+	// stackNumbers has the revision of the stack for each of list.
+	stackNumbers []uint64
+	services     map[string]*api.Service // by name
+}
+
+func scopeOf(s *store.Snapshot, req Request) (*scope, error) {
+	sc := &scope{Request: req, s: s, services: map[string]*api.Service{}}
+	if service := req.Service; service != nil {
+		list := history.WithVerdicts(s, service)
+		for _, r := range list {
+			sc.list, sc.stackNumbers = append(sc.list, r.AsStack()), append(sc.stackNumbers, r.StackNumber())
+		}
+		sc.current, sc.services[model.NameOf(service)] = history.Current(service, list), service
+		return sc, nil
+	}
+	for service := range s.ServicesOfStack(req.Stack) {
+		if a := service.GetSpec().GetAnnotations(); stackname.FromLabel(a) == req.Stack && workload.OneOffOf(a) == "" {
+			sc.services[a.GetName()] = service
+		}
+	}
+	sc.list = history.OfStack(s, req.Stack)
+	if len(sc.list)+len(sc.services) == 0 {
+		return nil, model.NotFoundError("stack", req.Stack)
+	}
+	for _, r := range sc.list {
+		sc.stackNumbers = append(sc.stackNumbers, r.Number)
+	}
+	sc.current = history.CurrentOfStack(s, req.Stack, sc.list)
+	return sc, nil
+}
+
+func (sc *scope) name() string { return cmp.Or(model.NameOf(sc.Service), sc.Stack) }
+
+func (sc *scope) subject() string {
+	if sc.Service != nil {
+		return "service " + sc.name()
+	}
+	return "stack " + sc.name()
+}
+
+// isRolledBack reports whether the current revision is a rollback.
+func (sc *scope) isRolledBack() bool { return sc.current >= 0 && sc.list[sc.current].IsRollback }
+
+// isBeingDeployed reports whether the leader runs a deployment of the stack, which its rollback cancels.
+func (sc *scope) isBeingDeployed() bool {
+	d := deployments.Of(sc.s, sc.Stack)
+	return sc.Service == nil && d != nil && d.Error == ""
+}
+
+// distance says how a revision differs from what runs.
+type distance int
+
+const (
+	// same revisions differ at most in a restart, or in the values of rotated secrets.
+	same distance = iota
+	// otherValues differ only in values of secrets that deployments have set, and that would stay.
+	otherValues
+	otherSpecs
+)
+
+func (sc *scope) distanceOf(r history.StackRevision) (d distance) {
+	for _, step := range sc.steps(r) {
+		if differs(step.Service.GetSpec(), step.Spec) {
+			return otherSpecs
+		}
+		if len(history.DeployedValues(sc.s, specNamed(r.Specs, step.Name), step.Spec)) > 0 {
+			d = otherValues
+		}
+	}
+	return d
+}
+
+// next returns the index of the first revision from an index on that has succeeded and differs from what runs, or -1.
+func (sc *scope) next(from int) (at int, d distance) {
+	for at = from; at < len(sc.list); at++ {
+		if !sc.list[at].Incomplete {
+			if d = sc.distanceOf(sc.list[at]); d != same {
+				return at, d
+			}
+		}
+	}
+	return -1, same
+}
+
+// target returns the index of the revision that the request returns to.
+func (sc *scope) target() (int, error) {
+	if sc.Revision != 0 {
+		if at := slices.IndexFunc(sc.list, func(r history.StackRevision) bool { return r.Number == sc.Revision }); at >= 0 {
+			return at, nil
+		}
+		return 0, model.Errorf(model.NotFound, "the swarm remembers no revision %d of %s: `skep history %s` lists those that it does",
+			sc.Revision, sc.subject(), sc.name())
+	}
+	switch at, d := sc.next(sc.current + 1); d {
+	case otherSpecs:
+		return at, nil
+	case otherValues:
+		return 0, sc.choiceError(at)
+	default:
+		return sc.withoutOtherRelease()
+	}
+}
+
+// withoutOtherRelease returns the target if no earlier revision differs: one that ends a paused restart or rotation.
+func (sc *scope) withoutOtherRelease() (int, error) {
+	at := sc.current + 1 + slices.IndexFunc(sc.list[sc.current+1:], func(r history.StackRevision) bool { return !r.Incomplete })
+	hasEarlier := at > sc.current
+	for _, service := range sc.services {
+		if hasEarlier && rollout.CurrentOf(sc.s, service).GetPaused() {
+			return at, nil
+		}
+	}
+	advice := "`skep history " + sc.name() + "` lists the revisions"
+	switch {
+	case hasEarlier:
+		return 0, model.Errorf(model.Precondition, "a rollback of %s would change nothing: its earlier revisions that have succeeded "+
+			"differ only in restarts, or in the values of rotated secrets. %s", sc.subject(), advice)
+	case sc.Service == nil:
+		advice += ", and `skep rollback SERVICE` returns a service to its last version that ran"
+	case len(sc.list) == history.Kept && sc.Service.GetPreviousSpec() != nil:
+		advice = "`docker service rollback " + sc.name() + "` returns to the last version that did"
+	}
+	return 0, model.Errorf(model.Precondition, "the swarm remembers nothing of %s that ran before its current revision: %s",
+		sc.subject(), advice)
+}
+
+// choiceError offers the choices after a deployment that has changed only the values of secrets. at is the revision before.
+func (sc *scope) choiceError(at int) error {
+	text := fmt.Sprintf("nothing was changed: the last change of %s set only values of secrets, which return only on request", sc.subject())
+	if !sc.wasRolledBackFrom(at) {
+		text += "\nto undo the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number, Secrets: true}.Command() + "`"
+	}
+	for d := otherValues; d == otherValues; {
+		at, d = sc.next(at + 1)
+	}
+	if at >= 0 {
+		text += "\nto return to the earlier release and keep the values, run `" + Advice{Name: sc.name(), Revision: sc.list[at].Number}.Command() + "`"
+	}
+	return model.Errorf(model.Precondition, "%s", text)
+}
+
+// wasRolledBackFrom reports whether a rollback after a revision has left its release.
+func (sc *scope) wasRolledBackFrom(at int) bool {
+	for i, r := range sc.list[:at] {
+		if left := sc.list[i+1]; r.IsRollback && sameRelease(left, sc.list[at]) && !sameRelease(left, r) {
+			return true
+		}
+	}
+	return false
+}
+
+// messageOf returns the message of the deployment that has made the release of a revision, or "".
+func (sc *scope) messageOf(at int) string {
+	for _, r := range sc.list[at:] {
+		if r.Message != "" && !r.IsRollback && sameRelease(r, sc.list[at]) {
+			return r.Message
+		}
+	}
+	return ""
+}
+
+// sameRelease reports whether two revisions run the same tasks, apart from restarts, and from jobs beside other services.
+func sameRelease(a, b history.StackRevision) bool {
+	serving := func(r history.StackRevision) []*api.ServiceSpec {
+		if specs := slices.DeleteFunc(slices.Clone(r.Specs), workload.RunsToCompletion); len(specs) > 0 {
+			return specs
+		}
+		return r.Specs
+	}
+	return slices.EqualFunc(serving(a), serving(b), func(x, y *api.ServiceSpec) bool {
+		return x.GetAnnotations().GetName() == y.GetAnnotations().GetName() && history.SameTasks(x, y)
+	})
+}
