@@ -79,6 +79,8 @@ func TestDefaultRelease(t *testing.T) {
 	if replaced := s.Docker(t, "m1", "inspect", "--format", `{{index .Labels "skep.replaces"}}`, w.TaskID(t, "web")); !strings.HasPrefix(replaced, old) {
 		t.Errorf("the new task has not waited for %s to stop, but for %q", old, replaced)
 	}
+	w.Write(t, "compose.yaml", fmt.Sprintf(plainStack, testimage.V1, "serve", "five")+"    volumes: [/uploads]\n")
+	w.Must(t, "", "deploy --resolve-image never --plan", "its route is down until the new task is ready")
 }
 
 // visit requests a URL at w1 ten times a second. The returned function stops that, and describes the failures.

@@ -17,7 +17,7 @@ import (
 
 // Notice says what starting first by default means, and how to prevent it.
 const Notice = "two copies overlap while the new one starts. If the program has its own scheduler, or must not run twice for " +
-	"another reason, set `order: stop-first` below deploy.update_config"
+	"another reason, set `order: stop-first` below deploy.update_config, at the cost of an outage in each release"
 
 // ByDefault reports whether a service leaves its order open, has an HTTPS route, and can run twice.
 func ByDefault(spec *api.ServiceSpec) bool {

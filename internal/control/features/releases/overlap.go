@@ -1,13 +1,17 @@
 package releases
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/overlap"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/routes"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
@@ -16,9 +20,14 @@ import (
 func (t *stackTrial) noteOverlaps(anonymous map[*skepv1.PlannedStep][]*skepv1.AnonymousVolume) {
 	after := t.State().Unscoped().View()
 	for _, step := range t.steps {
-		if step.GetReplaced() > 0 && step.GetCanaries() == 0 && len(anonymous[step]) == 0 {
-			t.noteOverlap(step, after.Service(after.IDByName(model.Services, step.GetName())))
+		if step.GetReplaced() == 0 || step.GetCanaries() > 0 {
+			continue
 		}
+		updated := after.Service(after.IDByName(model.Services, step.GetName()))
+		if len(anonymous[step]) == 0 {
+			t.noteOverlap(step, updated)
+		}
+		t.noteOutage(step, updated)
 	}
 }
 
@@ -38,10 +47,27 @@ func (t *stackTrial) noteOverlap(step *skepv1.PlannedStep, updated *api.Service)
 	}
 }
 
+// noteOutage notes that the only task of a service with a route stops first, although it has started first by default.
+func (t *stackTrial) noteOutage(step *skepv1.PlannedStep, updated *api.Service) {
+	spec, old := updated.GetSpec(), t.before.Service(updated.GetId()).GetSpec()
+	hasOverlapped := overlap.ByDefault(old) || slices.ContainsFunc(slices.Collect(present(t.before, updated.GetId())), workload.OverlapsByDefault)
+	stopsFirst := !overlap.ByDefault(spec) && spec.GetUpdate().GetOrder() != api.UpdateConfig_START_FIRST
+	if hasOverlapped && stopsFirst && model.Replicas(spec) == 1 && routes.Labeled(updated) {
+		warn(step, warning.Note, "note: service "+model.NameOf(updated)+" no longer starts first, because it cannot or must not run twice: "+
+			"in this and later releases, its route is down until the new task is ready")
+	}
+}
+
 // noteDefaults shows that a service which is otherwise unchanged gets other defaults.
 func noteDefaults(step *skepv1.PlannedStep, old, spec *api.ServiceSpec) {
-	was, is := old.GetAnnotations().GetLabels()[workload.DefaultsLabel], spec.GetAnnotations().GetLabels()[workload.DefaultsLabel]
-	if was != is {
-		step.Action, step.Changes = specdiff.PlanUpdate, []*skepv1.SettingChange{{What: "label " + workload.DefaultsLabel, From: was, To: is}}
+	describe := func(a *api.Annotations) string {
+		release, stopsFirst := strings.CutSuffix(a.GetLabels()[workload.DefaultsLabel], workload.StopFirstSuffix)
+		if stopsFirst {
+			return release + " with order stop-first"
+		}
+		return cmp.Or(release, releasedefaults.Base)
+	}
+	if was, is := describe(old.GetAnnotations()), describe(spec.GetAnnotations()); was != is {
+		step.Action, step.Changes = specdiff.PlanUpdate, []*skepv1.SettingChange{{What: "defaults", From: was, To: is}}
 	}
 }

@@ -56,7 +56,7 @@ func (d defaultsChoice) run(ctx context.Context, a *cmdutil.App) error {
 			return fmt.Errorf("--release %q must be %s or %s", wanted, releasedefaults.Base, report.GetNewest())
 		}
 	}
-	printDefaults(a, report)
+	printDefaults(a, report, wanted)
 	chosen, err := d.confirm(a, report, wanted)
 	if err != nil {
 		return err
@@ -95,11 +95,14 @@ func (d defaultsChoice) confirm(a *cmdutil.App, report *skepv1.DefaultsReport, w
 	return false, nil
 }
 
-func printDefaults(a *cmdutil.App, report *skepv1.DefaultsReport) {
-	if report.GetRelease() == report.GetNewest() {
-		a.Infof("The swarm has the defaults of %s:", report.GetRelease())
-	} else {
-		a.Infof("The swarm has the defaults of %s. With those of %s:", report.GetRelease(), report.GetNewest())
+func printDefaults(a *cmdutil.App, report *skepv1.DefaultsReport, wanted string) {
+	switch release := report.GetRelease(); {
+	case release != report.GetNewest():
+		a.Infof("The swarm has the defaults of %s. With those of %s:", release, report.GetNewest())
+	case release != wanted:
+		a.Infof("The swarm has the defaults of %s. Those of %s turn these off:", release, wanted)
+	default:
+		a.Infof("The swarm has the defaults of %s:", release)
 	}
 	for _, change := range report.GetChanges() {
 		a.Infof("  %s: %s", change.GetName(), change.GetText())
