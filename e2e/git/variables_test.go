@@ -32,13 +32,19 @@ func TestEnvFile(t *testing.T) {
 	f.Sh(t, "skep env set staging --env-file .env")
 	f.Write(t, ".env", "API_KEY=live\nPASSWORD=live\nLOCAL=laptop\n")
 	f.Want(t, deploy+read, "other values for API_KEY, PASSWORD", "created secret staging_web.env.PASSWORD",
-		"staging_worker does not get PASSWORD", "web: test/"+marker+"/laptop.", "worker: test//laptop.")
+		"note: service staging_worker does not get PASSWORD", "web: test/"+marker+"/laptop.", "worker: test//laptop.")
 	f.Want(t, "skep git add --yes staging "+url+credentials+read+"; skep git ls staging",
 		"web: test/"+marker+"/.", "worker: test//.", "staging_web loses LOCAL")
 
 	// The advice of the warning works, and a new value reaches both services.
 	f.Push(t, "second", "compose.yaml", strings.Replace(withEnvFile, "1s}}", "1s}, labels: {skep.secret.env: PASSWORD}}", 1))
 	f.Want(t, "skep env set staging PASSWORD=2-"+marker+"; skep git sync staging"+read, "web: test/2-"+marker, "worker: test/2-"+marker)
+
+	const records = "skep env ls staging; skep --json env ls; skep --json audit ls --tail 1000"
+	if out := f.Want(t, records, "(hidden) (admin"); strings.Contains(out, marker) {
+		t.Errorf("a value is shown without --values:\n%s", out)
+	}
+	f.Want(t, "skep env rollback staging PASSWORD; skep env apply staging"+read, "`skep env apply staging` applies", "web: test/"+marker)
 
 	f.Sh(t, "skep env set staging REPLICAS=3-"+marker)
 	f.WantFailure(t, "skep git sync staging", `"<REPLICAS>" is not a number`)

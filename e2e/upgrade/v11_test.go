@@ -19,6 +19,7 @@ func TestFromV11(t *testing.T) {
 		newOldMigration(t, u), // first, because status reports it until it is removed
 		backups,
 		newOldSite(t, u),
+		newOldStoredValue(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 

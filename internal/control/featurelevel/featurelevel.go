@@ -29,15 +29,12 @@ func engineVersion(n *api.Node) string {
 	return cmp.Or(n.GetDescription().GetEngine().GetEngineVersion(), "of an unknown version")
 }
 
-// Problems lists the managers that were downgraded to a version that is too old for the swarm.
-func Problems(s *store.Snapshot) []string {
+// TooOld describes the managers that were downgraded to a version that is too old for the swarm.
+func TooOld(s *store.Snapshot) []string {
 	var list []string
 	for n := range s.Nodes() {
 		if d := n.GetDescription(); feature.Manages(n) && d.GetEngine() != nil && feature.LevelOf(d) < s.Level() {
-			list = append(list,
-				fmt.Sprintf("manager %s runs %s, which is too old for the swarm's records: install the version of the other managers on "+
-					"it, or demote it",
-					model.NodeName(n), engineVersion(n)))
+			list = append(list, fmt.Sprintf("manager %s runs %s, which is too old for the swarm's records", model.NodeName(n), engineVersion(n)))
 		}
 	}
 	return list

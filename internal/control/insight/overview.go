@@ -9,6 +9,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/featurelevel"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/signatures"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/problemcode"
@@ -16,17 +17,19 @@ import (
 )
 
 // adminProblems returns the problems that this package finds in addition to core/health, for the user that ctx names.
-func adminProblems(ctx context.Context, s *store.Snapshot) []*skepv1.Problem {
-	return slices.Concat(
-		health.Type{Code: problemcode.ManagerTooOld, Severity: health.Impaired, Kind: health.OfManagers}.Plain(featurelevel.Problems(s)...),
-		signatures.Problems(s, s.Services()),
-		health.Type{Code: problemcode.UserCertificate, Severity: health.Soon, Kind: health.OfSwarm}.Plain(accounts.Problems(ctx, s)...))
+func adminProblems(ctx context.Context, s *store.Snapshot) (list []*skepv1.Problem) {
+	tooOld := health.Type{Code: problemcode.ManagerTooOld, Severity: health.Impaired, Kind: health.OfManagers}
+	for _, headline := range featurelevel.TooOld(s) {
+		list = append(list, tooOld.Plain(headline, "install the version of the other managers on it, or demote it")...)
+	}
+	return slices.Concat(list, signatures.Problems(s, s.Services()), accounts.Problems(ctx, s))
 }
 
 // Overview summarizes one snapshot for the user that ctx names. Observed may be nil.
 func Overview(ctx context.Context, s *store.Snapshot, membership ops.Membership, observed *skepv1.Observations) *skepv1.OverviewResponse {
 	resp := health.Evaluate(health.Input{
 		State: s, Members: membership.Members(), Voters: membership.Voters(), Observed: observed, Extra: adminProblems(ctx, s),
+		RevealsAdvice: stackvariables.SeesAdvice(ctx, s),
 	}, nowOf(observed))
 	resp.Level = featurelevel.Overview(s)
 	return resp

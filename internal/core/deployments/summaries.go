@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // This file stores the summaries, which describe a deployment from before its build until its verdict.
@@ -79,6 +80,14 @@ func Public(d *skepv1.DeploymentSummary, isOperator bool) *skepv1.DeploymentSumm
 		d.Error, d.Warnings, d.LogError = "", nil, ""
 	}
 	return d
+}
+
+// RevealAdvice puts the values of stored variables into the commands that a summary from Public advises.
+func RevealAdvice(s *store.Snapshot, d *skepv1.DeploymentSummary) {
+	variables.Reveal(s, d.GetStack(), &d.Error)
+	for i := range d.GetWarnings() {
+		variables.Reveal(s, d.GetStack(), &d.Warnings[i])
+	}
 }
 
 // newSummary returns a summary that is not stored yet.

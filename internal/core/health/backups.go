@@ -37,10 +37,10 @@ func backupProblems(e *evaluation) []*skepv1.Problem {
 	for _, target := range backups.Targets(e.State) {
 		if last := target.GetSwarmCopy(); target.GetSwarm() && last.GetError() != "" && e.State.Whole() == e.State {
 			list = append(list, withCommand("skep volume target ls", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
-				"the leader could not store the swarm's own backup on target "+target.GetName()+": "+last.GetError()))...)
+				"the leader could not store the swarm's own backup on target "+target.GetName(), last.GetError()))...)
 		} else if target.GetAll() && last.GetWarning() != "" && e.State.Whole() == e.State {
 			list = append(list, withCommand("skep backup now", Type{problemcode.BackupFailed, Soon, OfSwarm}.Plain(
-				"the swarm's own backup on target "+target.GetName()+" is incomplete: "+last.GetWarning()))...)
+				"the swarm's own backup on target "+target.GetName()+" is incomplete", last.GetWarning()))...)
 		}
 	}
 	return list

@@ -45,7 +45,7 @@ func certificateProblems(e *evaluation) []*skepv1.Problem {
 	var account []*skepv1.Problem
 	if why := certs.KeyChangeError(e.State); why != "" && !e.State.Scoped() {
 		account = withCommand("skep https ls",
-			Type{problemcode.CertificateAccount, Soon, OfSwarm}.Plain("the ACME account has not been changed: "+why))
+			Type{problemcode.CertificateAccount, Soon, OfSwarm}.Plain("the ACME account has not been changed", why))
 	}
 	return slices.Concat(
 		account,

@@ -22,15 +22,13 @@ func clusterVolumeProblems(e *evaluation) []*skepv1.Problem {
 		if len(failures) == 0 || !e.lasted(clustervol.FailingSince(v), Grace) {
 			continue
 		}
-		list = append(list, Type{problemcode.ClusterVolume, Impaired, OfSwarm}.Plain(failures[0])...)
-		list[len(list)-1].Command = "docker volume inspect " + model.NameOf(v)
+		list = append(list, withCommand("docker volume inspect "+model.NameOf(v), failures[:1])...)
 	}
 	return list
 }
 
 // volumeFailures describes the errors that the leader and the nodes have with a cluster volume.
-func (e *evaluation) volumeFailures(v *api.Volume) []string {
-	var list []string
+func (e *evaluation) volumeFailures(v *api.Volume) (list []*skepv1.Problem) {
 	add := func(nodeID, failure string) {
 		where := ""
 		if n := e.State.Node(nodeID); n != nil {
@@ -39,7 +37,7 @@ func (e *evaluation) volumeFailures(v *api.Volume) []string {
 			where = " on the removed node " + nodeID
 		}
 		if failure != "" {
-			list = append(list, fmt.Sprintf("cluster volume %s%s: %s", model.NameOf(v), where, failure))
+			list = append(list, Type{problemcode.ClusterVolume, Impaired, OfSwarm}.Plain("cluster volume "+model.NameOf(v)+where, failure)...)
 		}
 	}
 	add("", clustervol.Failure(v))
@@ -63,7 +61,7 @@ func (e *evaluation) clusterVolumeNotes(service *api.Service) []string {
 		if !slices.ContainsFunc(mounts, func(m *api.Mount) bool { return clustervol.Matches(v, m.GetSource()) }) {
 			continue
 		}
-		notes = append(notes, e.volumeFailures(v)...)
+		notes = append(notes, texts(e.volumeFailures(v))...)
 		for _, st := range v.GetPublishStatus() {
 			if n := e.State.Node(st.GetNodeId()); isDown(n) && !nodespec.LeasesExpired(n) {
 				notes = append(notes, fmt.Sprintf("cluster volume %s is attached to node %s, which is down: "+

@@ -79,7 +79,9 @@ func deploymentNotes(e *evaluation) (notes []*skepv1.Problem) {
 		if d.Waiting != "" {
 			text += "; " + d.Waiting
 		}
-		notes = append(notes, &skepv1.Problem{Code: problemcode.DeploymentRunning, Kind: OfSwarm, Text: text, Since: stamp(d.Started)})
+		notes = append(notes, &skepv1.Problem{
+			Code: problemcode.DeploymentRunning, Kind: OfSwarm, Subject: "stack " + d.Stack, Text: text, Since: stamp(d.Started),
+		})
 	}
 	return notes
 }

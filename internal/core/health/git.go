@@ -7,6 +7,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // gitProblems reports the stacks that do not get the newest commit of their branch. The problems belong to the jobs, so
@@ -55,6 +56,9 @@ func (e *evaluation) commitText(r *skepv1.GitRecord) string {
 	if e.OmitOutput && r.GetStatus().GetState() != skepv1.GitStatus_HELD { // the error may quote a build or any task
 		text = gitsource.Verdict(r.GetStatus())
 	}
+	if e.RevealsAdvice {
+		variables.Reveal(e.State, r.GetSource().GetStack(), &text)
+	}
 	if running := gitsource.Describe(e.State, r).GetRunning(); running != "" {
 		text += ". The stack runs " + running
 	}
@@ -65,7 +69,7 @@ func (e *evaluation) commitText(r *skepv1.GitRecord) string {
 func gitNotes(e *evaluation) (notes []*skepv1.Problem) {
 	for _, r := range gitsource.Records().List(e.State, "") {
 		stack, status := r.GetSource().GetStack(), r.GetStatus()
-		note := &skepv1.Problem{Code: problemcode.GitCommitWaiting, Kind: OfSwarm, Command: "skep git ls " + stack}
+		note := &skepv1.Problem{Code: problemcode.GitCommitWaiting, Kind: OfSwarm, Subject: "stack " + stack, Command: "skep git ls " + stack}
 		switch {
 		case r.GetPaused():
 			note.Code, note.Command = problemcode.GitPaused, "skep git resume "+stack
@@ -94,6 +98,9 @@ func (e *evaluation) commitWarningsText(r *skepv1.GitRecord) string {
 	text := fmt.Sprintf("stack %s: commit %s was deployed with %s", stack, gitsource.ShortID(r.GetStatus().GetDeployed()), count)
 	if !e.OmitOutput { // a warning may quote a task
 		text += ": " + list[0].Message()
+	}
+	if e.RevealsAdvice {
+		variables.Reveal(e.State, stack, &text)
 	}
 	if list[0].HidesData() && !r.GetHold() {
 		text += ". " + gitsource.HoldAdvice(stack)

@@ -50,6 +50,8 @@ type Input struct {
 	AllNames bool
 	// OmitOutput keeps the output of containers and builds out of the problems.
 	OmitOutput bool
+	// RevealsAdvice is set for a user who may read the stored variables: see variables.Reveal.
+	RevealsAdvice bool
 	// OmitNotes saves the time to find the notes.
 	OmitNotes bool
 }
@@ -153,7 +155,7 @@ func Evaluate(in Input, now time.Time) *skepv1.OverviewResponse {
 	}
 	r.Details = e.problems()
 	if !in.OmitNotes {
-		r.Notes = e.addRemedies(e.shorten(e.collect(noteSources())))
+		r.Notes = e.addRemedies(e.shorten(entitle(e.collect(noteSources()))))
 	}
 	e.degrade(r.GetDetails())
 	r.Details = e.attachToNodes(e.addRemedies(e.shorten(r.GetDetails())))
@@ -187,7 +189,7 @@ func Services(in Input, records []*api.Service, now time.Time) []*skepv1.Service
 
 // problems returns the problems, the most severe first.
 func (e *evaluation) problems() []*skepv1.Problem {
-	list := append(e.collect(sources()), e.Extra...)
+	list := entitle(append(e.collect(sources()), e.Extra...))
 	slices.SortStableFunc(list, func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetSeverity(), b.GetSeverity()) })
 	return list
 }
@@ -221,7 +223,7 @@ func (e *evaluation) degrade(problems []*skepv1.Problem) {
 	}
 	for _, v := range e.services {
 		if p := named[v.GetName()]; p != nil && (v.GetHealth() == Healthy || v.GetHealth() == Changing) {
-			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), "service "+v.GetName()+": ")
+			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), p.GetSubject()+": ")
 		}
 	}
 }

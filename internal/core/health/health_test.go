@@ -132,8 +132,8 @@ func (w *world) input(second int) health.Input {
 
 var nestedParentheses = regexp.MustCompile(`\([^)]*\(`)
 
-// evaluate is health.Evaluate, and fails the test if a problem or a note nests parentheses, or if health.Services
-// disagrees.
+// evaluate is health.Evaluate, and fails the test if a problem or a note nests parentheses or lacks its
+// subject or headline, or if health.Services disagrees.
 func evaluate(t *testing.T, in health.Input, now time.Time) *skepv1.OverviewResponse {
 	t.Helper()
 	r := health.Evaluate(in, now)
@@ -145,6 +145,17 @@ func evaluate(t *testing.T, in health.Input, now time.Time) *skepv1.OverviewResp
 	for _, p := range slices.Concat(r.GetDetails(), r.GetNotes()) {
 		if nestedParentheses.MatchString(p.GetText()) {
 			t.Errorf("%s nests parentheses: %s", p.GetCode(), p.GetText())
+		}
+		for _, p := range append(p.GetConsequences(), p) {
+			if p.GetSubject() == "" || p.GetHeadline() == "" {
+				t.Errorf("the subject or the headline is missing: %v", p)
+			}
+		}
+	}
+	for _, p := range r.GetDetails() { // open announcements of 1.1.0 have such keys
+		head, _, _ := strings.Cut(p.GetText(), ": ")
+		if len(p.GetNames()) == 0 && p.GetHeadline() != head {
+			t.Errorf("the headline %q changes the key of %q", p.GetHeadline(), p.GetText())
 		}
 	}
 	return r

@@ -51,15 +51,15 @@ func (e *evaluation) withoutVote(n *api.Node) bool {
 // quorumRisk reports that the quorum is lost, or that one more failure loses it.
 func (e *evaluation) quorumRisk() []*skepv1.Problem {
 	q := e.quorum()
-	reached := fmt.Sprintf("%d of %d managers are reachable: ", q.GetReachable(), q.GetVoters())
+	reached := fmt.Sprintf("%d of %d managers are reachable", q.GetReachable(), q.GetVoters())
 	switch {
 	case q.GetReachable() == q.GetVoters() || q.GetReachable() > q.GetNeeded():
 		return nil
 	case q.GetReachable() == q.GetNeeded():
-		return withCommand("skep nodes", Type{problemcode.QuorumAtRisk, Impaired, OfSwarm}.Plain(reached+
+		return withCommand("skep nodes", Type{problemcode.QuorumAtRisk, Impaired, OfSwarm}.Plain(reached,
 			"losing one more stops all changes, so bring managers back, or remove the lost ones with `skep nodes rm NODE`"))
 	default:
-		return Type{problemcode.QuorumLost, Outage, OfSwarm}.Plain(reached + "the swarm accepts no changes. " +
+		return Type{problemcode.QuorumLost, Outage, OfSwarm}.Plain(reached, "the swarm accepts no changes. "+
 			"Bring managers back, with `skep net find ADDRESS` if their addresses have changed, or see `skep recover`")
 	}
 }
@@ -131,7 +131,7 @@ func managerProblems(e *evaluation) []*skepv1.Problem {
 			}
 		}
 		list = append(list, withCommand(command, Type{problemcode.TwoManagers, Soon, OfSwarm}.Plain(
-			"two managers: losing either stops all changes, so add a third manager or demote one"))...)
+			"two managers", "losing either stops all changes, so add a third manager or demote one"))...)
 	}
 	return append(list, promoted.Problems(Type{problemcode.ManagerWithoutVote, Impaired, OfManagers},
 		func(addr string, names []string) *skepv1.Problem {
@@ -152,5 +152,5 @@ func distanceProblems(e *evaluation) []*skepv1.Problem {
 	}
 	command := fmt.Sprint("skep net distance ", min(nodespec.MaxDistance, (trip*6/5).Round(10*time.Millisecond)))
 	return withCommand(command, Type{problemcode.ManagersDistant, Soon, OfSwarm}.Plain(
-		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections: run `%s`", trip, command)))
+		fmt.Sprintf("a round trip between managers takes %s, which can cause needless elections", trip), "run `"+command+"`"))
 }

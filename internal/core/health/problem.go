@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 )
 
 const (
@@ -41,13 +42,49 @@ type Type struct {
 	Kind     string
 }
 
-// Plain returns one problem for each text.
-func (t Type) Plain(texts ...string) []*skepv1.Problem {
-	list := make([]*skepv1.Problem, len(texts))
-	for i, text := range texts {
-		list[i] = &skepv1.Problem{Code: t.Code, Severity: t.Severity, Kind: t.Kind, Text: text}
+// Plain returns a list with one problem that has no names. Its headline identifies it in notifications (see
+// problemcode.Key), so rewording one announces the problem again.
+func (t Type) Plain(headline, detail string) []*skepv1.Problem {
+	return []*skepv1.Problem{{Code: t.Code, Severity: t.Severity, Kind: t.Kind, Headline: headline, Text: headline + ": " + detail}}
+}
+
+// texts returns the texts of problems.
+func texts(problems []*skepv1.Problem) (list []string) {
+	for _, p := range problems {
+		list = append(list, p.GetText())
 	}
 	return list
+}
+
+// entitle gives problems a subject and a headline, unless they have their own. It needs all of their names.
+func entitle(problems []*skepv1.Problem) []*skepv1.Problem {
+	if len(problems) == 0 {
+		return problems
+	}
+	headlines := problemcode.Headlines()
+	for _, p := range problems {
+		p.Subject, p.Headline = cmp.Or(p.GetSubject(), subjectOf(p)), cmp.Or(p.GetHeadline(), headlines[p.GetCode()])
+	}
+	return problems
+}
+
+// subjectOf names the objects of a problem.
+func subjectOf(p *skepv1.Problem) string {
+	names := slices.Clone(p.GetNames())
+	switch {
+	case len(names) == 0:
+		return problemcode.WholeSwarm
+	case p.GetCode() == problemcode.NotifyFailing:
+		return subject("notification target", names)
+	case p.GetKind() == OfSwarm:
+		return subject("stack", names)
+	case p.GetKind() != OfServices:
+		return listed(p.GetKind(), names)
+	}
+	if stack, isGitJob := strings.CutPrefix(names[0], model.GitJobPrefix); isGitJob && len(names) == 1 {
+		return "stack " + stack
+	}
+	return subject("service", names)
 }
 
 // Groups collects the names of the objects that have the same problem. The zero value is ready to use.
@@ -127,11 +164,13 @@ func (e *evaluation) shorten(all []*skepv1.Problem) (list []*skepv1.Problem) {
 		summaries[t].Names = append(summaries[t].Names, p.GetNames()...)
 	}
 	for t, p := range summaries {
-		p.Text = fmt.Sprintf("%d more of the type %s", counts[t]-maxGroups, t.Code)
+		p.Headline = fmt.Sprintf("%d more of the type %s", counts[t]-maxGroups, t.Code)
+		p.Text = p.GetHeadline()
 		slices.Sort(p.GetNames())
 		if p.Names = slices.Compact(p.GetNames()); len(p.GetNames()) > 0 {
 			p.Text += ": " + FewOf(p.GetNames())
 		}
+		p.Subject = subjectOf(p)
 	}
 	return list
 }
@@ -169,7 +208,7 @@ func withCommand(command string, list []*skepv1.Problem) []*skepv1.Problem {
 // attach adds problems to the consequences of a cause, and to its text.
 func attach(cause *skepv1.Problem, consequences []*skepv1.Problem) {
 	cause.Cause = cmp.Or(cause.GetCause(), cause.GetText())
-	for _, c := range consequences {
+	for _, c := range entitle(consequences) {
 		c.Cause = cmp.Or(c.GetCause(), c.GetText())
 		joint := "; "
 		if len(cause.GetConsequences()) == 0 {

@@ -20,7 +20,7 @@ func skippedFileNotes(e *evaluation) (notes []*skepv1.Problem) {
 			continue
 		}
 		notes = append(notes, &skepv1.Problem{
-			Code: problemcode.FilesSkipped, Kind: OfSwarm,
+			Code: problemcode.FilesSkipped, Kind: OfSwarm, Subject: "stack " + r.GetStack(),
 			Text: fmt.Sprintf("stack %s runs without its changes to %s, because volume %s is filled only once. Below x-skep.files in the "+
 				"compose file, declare %q as volume to keep the server's files, or as copy to deploy the project's",
 				r.GetStack(), fewQuoted(r.GetSkipped()), r.GetName(), volumespec.ShownPath(r.GetPath())),

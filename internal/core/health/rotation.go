@@ -35,7 +35,8 @@ func rotationProblems(e *evaluation) []*skepv1.Problem {
 		waiting = append(waiting, name)
 	}
 	have := total - len(waiting)
-	return Type{problemcode.RootRotation, Soon, OfSwarm}.Plain(fmt.Sprintf("the root certificate is being replaced: %d of %d nodes have "+
-		"a new certificate, and it waits for %s%s. Start those that are down, or remove them with `skep nodes rm NODE`",
+	return Type{problemcode.RootRotation, Soon, OfSwarm}.Plain("the root certificate is being replaced", fmt.Sprintf(
+		"%d of %d nodes have a new certificate, and it waits for %s%s. "+
+			"Start those that are down, or remove them with `skep nodes rm NODE`",
 		have, total, FewOf(waiting), failure))
 }

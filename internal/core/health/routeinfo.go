@@ -26,7 +26,7 @@ func Routes(in Input, now time.Time) *skepv1.ListRoutesResponse {
 		slices.SortFunc(resp.GetRoutes(), compareRoutes)
 	}
 	if !in.State.Scoped() {
-		resp.Faults = append(resp.Faults, uiOffline(in.State)...)
+		resp.Faults = append(resp.Faults, texts(uiOffline(in.State))...)
 	}
 	return resp
 }
@@ -189,7 +189,7 @@ func (e *evaluation) explainRouters(resp *skepv1.ExplainRouteResponse, settings 
 		}
 	}
 	if resp.GetRoutingNodes() == 0 {
-		resp.Notes = append(resp.Notes, noRouterText(settings))
+		resp.Notes = append(resp.Notes, texts(noRouter(settings))...)
 	}
 	failed.Each(func(text string, names []string) {
 		resp.Notes = append(resp.Notes, "the router on "+subject("node", names)+" "+text)

@@ -148,7 +148,7 @@ func routerProblems(e *evaluation) []*skepv1.Problem {
 		nodes = routes.RoutingManagers(e.State)
 	}
 	if len(nodes) == 0 && len(sites) > 0 {
-		return withCommand("skep https ls", Type{problemcode.RouterMissing, Outage, OfSwarm}.Plain(noRouterText(settings)))
+		return withCommand("skep https ls", noRouter(settings))
 	}
 	var failed Groups
 	networks := e.siteNetworks(sites)
@@ -162,12 +162,13 @@ func routerProblems(e *evaluation) []*skepv1.Problem {
 	})
 }
 
-func noRouterText(settings *skepv1.HTTPSSettings) string {
+func noRouter(settings *skepv1.HTTPSSettings) []*skepv1.Problem {
+	detail := "install the program skep-router beside skep, and restart the daemon"
 	if c := settings.GetConstraints(); len(c) > 0 {
-		return "no node serves the HTTPS routes: none that has the router matches " + strings.Join(c, ", ") +
+		detail = "none that has the router matches " + strings.Join(c, ", ") +
 			". Label a node, or run `skep https enable` with another --constraint"
 	}
-	return "no node serves the HTTPS routes: install the program skep-router beside skep, and restart the daemon"
+	return Type{problemcode.RouterMissing, Outage, OfSwarm}.Plain("no node serves the HTTPS routes", detail)
 }
 
 func (e *evaluation) routingNodes(settings *skepv1.HTTPSSettings) []*api.Node {

@@ -9,32 +9,42 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/model/workload"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
-// formerSecret returns the name of a secret of which a spec uses a former value, "" if there is none.
-func (e *evaluation) formerSecret(spec *api.TaskSpec) string {
-	for _, r := range spec.GetContainer().GetSecrets() {
+// formerSecrets returns the former values of secrets that a spec uses.
+func (e *evaluation) formerSecrets(spec *api.ServiceSpec) (list []*api.Secret) {
+	for _, r := range spec.GetTask().GetContainer().GetSecrets() {
 		if history.RotatedAway(e.State, r) {
-			return r.GetSecretName()
+			list = append(list, e.State.Secret(r.GetSecretId()))
 		}
+	}
+	return list
+}
+
+// rotationAdvice returns the next step for a failed update that has given a secret a new value, "" for other updates.
+func (e *evaluation) rotationAdvice(v *service) string {
+	for _, former := range e.formerSecrets(v.record.GetPreviousSpec()) {
+		name := secretspec.FormerValueOf(former)
+		isSame := func(r *api.SecretReference) bool { return r.GetSecretName() == name }
+		if !slices.ContainsFunc(v.record.GetSpec().GetTask().GetContainer().GetSecrets(), isSame) {
+			continue
+		}
+		step := variables.RestoreAdvice(e.State, former)
+		if step == "" {
+			step = "deploy again: its variable has the earlier value"
+		} else if variables.Fills(e.State, former) {
+			step += ", and deploy again"
+		}
+		return "if the new value of secret " + name + " is the cause, " + step
 	}
 	return ""
 }
 
-// rotatedSecret returns the name of a secret whose rotation is the service's last change, "" if there is none.
-func (e *evaluation) rotatedSecret(v *service) string {
-	name := e.formerSecret(v.record.GetPreviousSpec().GetTask())
-	if name == "" || !slices.ContainsFunc(v.record.GetSpec().GetTask().GetContainer().GetSecrets(), func(r *api.SecretReference) bool {
-		return r.GetSecretName() == name
-	}) {
-		return ""
-	}
-	return name
-}
-
-// secretProblems reports the services that have a secret's former value: they were rolled back, or not deployed
-// with the new one.
+// secretProblems reports the services that have a secret's former value, which the next deployment would replace: they
+// were rolled back, or not deployed with the new one.
 func secretProblems(e *evaluation) []*skepv1.Problem {
 	isFormer := func(s *api.Secret) bool { return secretspec.FormerValueOf(s) != "" }
 	if !slices.ContainsFunc(slices.Collect(e.State.Secrets()), isFormer) {
@@ -42,16 +52,22 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 	}
 	var stale Groups
 	for _, v := range e.services {
-		if name := e.formerSecret(v.record.GetSpec().GetTask()); name != "" {
-			stale.Add(name, v.GetName(), time.Time{})
+		spec := e.State.Service(v.GetId()).GetSpec()                      // v.record has the spec with which a run in progress began
+		if workload.RunsToCompletion(spec) && !workload.Scheduled(spec) { // it does not start again with that value
+			continue
+		}
+		for _, former := range e.formerSecrets(spec) {
+			if variables.RestoreAdvice(e.State, former) != "" {
+				stale.Add(former.GetId(), v.GetName(), time.Time{})
+			}
 		}
 	}
-	return stale.Problems(Type{problemcode.SecretRotationUndone, Soon, OfServices}, func(secret string, names []string) *skepv1.Problem {
+	return stale.Problems(Type{problemcode.SecretRotationUndone, Soon, OfServices}, func(id string, names []string) *skepv1.Problem {
+		former := e.State.Secret(id)
 		return &skepv1.Problem{
-			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one. To prevent that, "+
-				"run `skep secret rollback %[2]s`",
-				subject("service", names), secret),
-			Command: "skep secret rollback " + secret,
+			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one. To prevent that, %s",
+				subject("service", names), secretspec.FormerValueOf(former), variables.RestoreAdvice(e.State, former)),
+			Command: variables.RestoreCommand(e.State, former),
 		}
 	})
 }

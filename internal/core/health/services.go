@@ -34,6 +34,8 @@ type service struct {
 	// code is the service's problem code. It is "" if there is no problem, or if only the update has one.
 	code string
 	down *api.Node // the node whose loss causes the problem
+	// obstacle is why the replacement of a task on that node does not start, if known.
+	obstacle string
 	// rollout is the current rollout.
 	rollout *skepv1.Rollout
 	// update describes an update that is paused, blocked or rolled back.
@@ -194,7 +196,7 @@ func (e *evaluation) judgeShortfall(v *service) {
 			}
 		}
 	}
-	v.Reason, v.ShortSince, v.down = worst.reason, stamp(since), worst.down
+	v.Reason, v.ShortSince, v.down, v.obstacle = worst.reason, stamp(since), worst.down, worst.obstacle
 	if held := waitsForStack(e.State, v.record); held != "" && worst.down == nil {
 		v.Reason = held
 	}
@@ -327,8 +329,8 @@ func (e *evaluation) servicesHitBy(down []*api.Node) []*skepv1.Problem {
 		if len(names) > 1 {
 			return text
 		}
-		if _, blocked, ok := strings.Cut(v.GetReason(), "; "); ok {
-			return fmt.Sprintf("%s (%s): %s", text, v.counts(), blocked)
+		if v.obstacle != "" {
+			return fmt.Sprintf("%s (%s): %s", text, v.counts(), v.obstacle)
 		}
 		return fmt.Sprintf("%s (%s)", text, v.counts())
 	})

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -30,17 +31,16 @@ func labelProblems(e *evaluation) []*skepv1.Problem {
 }
 
 // networkLabelProblems is labelProblems for networks.
-func networkLabelProblems(e *evaluation) []*skepv1.Problem {
-	var networks []string
+func networkLabelProblems(e *evaluation) (list []*skepv1.Problem) {
 	var checker labels.Checker
 	for n := range e.State.Networks() {
 		for _, bad := range checker.BadValues(labels.Network, n.GetSpec().GetAnnotations()) {
-			networks = append(networks,
-				fmt.Sprintf("network %s: %s; the label may have no effect until you recreate the network", model.NameOf(n), bad.Text))
+			list = append(list, Type{problemcode.InvalidLabel, Impaired, OfSwarm}.Plain("network "+model.NameOf(n),
+				bad.Text+"; the label may have no effect until you recreate the network")...)
 		}
 	}
-	slices.Sort(networks)
-	return Type{problemcode.InvalidLabel, Impaired, OfSwarm}.Plain(networks...)
+	slices.SortFunc(list, func(a, b *skepv1.Problem) int { return cmp.Compare(a.GetText(), b.GetText()) })
+	return list
 }
 
 // portProblems reports services that an older version has stored with one of the swarm's own ports.

@@ -44,6 +44,8 @@ type slot struct {
 	since  time.Time
 	exited bool      // whether the reason is that its last task ended by itself
 	down   *api.Node // the node whose loss is the cause
+	// obstacle is why the replacement of a task on that node does not start, if known.
+	obstacle string
 }
 
 func created(t *api.Task) time.Time { return timeOf(t.GetMeta().GetCreatedAt()) }
@@ -198,8 +200,8 @@ func (e *evaluation) judge(v *api.Service, s *slot) {
 	case previous != nil && lost(previous):
 		s.down = e.State.Node(previous.GetNodeId())
 		s.reason = "node " + model.NodeName(s.down) + " is down"
-		if err := e.errorOf(next); err != "" {
-			s.reason += "; " + err
+		if s.obstacle = e.errorOf(next); s.obstacle != "" {
+			s.reason += "; " + s.obstacle
 		}
 	case e.errorOf(next) != "":
 		s.reason = e.errorOf(next)

@@ -20,22 +20,19 @@ func uiProblems(e *evaluation) []*skepv1.Problem {
 	if e.State.Scoped() {
 		return nil
 	}
-	return withCommand("skep ui serve", slices.Concat(
-		Type{problemcode.UINotServed, Impaired, OfSwarm}.Plain(uiOffline(e.State)...),
-		Type{problemcode.UIAddress, Impaired, OfSwarm}.Plain(uiAtWorkers(e.State)...),
-		e.uiCertificateProblems(),
-	))
+	return withCommand("skep ui serve", slices.Concat(uiOffline(e.State), uiAtWorkers(e.State), e.uiCertificateProblems()))
 }
 
 // UIFaults describes why the web UI is not served at its name, or not only by managers.
-func UIFaults(s *store.Snapshot) []string { return append(uiOffline(s), uiAtWorkers(s)...) }
+func UIFaults(s *store.Snapshot) []string { return texts(append(uiOffline(s), uiAtWorkers(s)...)) }
 
-func uiOffline(s *store.Snapshot) []string {
+func uiOffline(s *store.Snapshot) []*skepv1.Problem {
 	settings := routes.Settings().Get(s)
 	if settings.GetUi() == nil || len(routes.RoutingManagers(s)) > 0 {
 		return nil
 	}
-	return []string{"the web UI at " + settings.GetUi().GetHost() + " is offline: " + NoRoutingManager(settings)}
+	return Type{problemcode.UINotServed, Impaired, OfSwarm}.Plain("the web UI at "+settings.GetUi().GetHost()+" is offline",
+		NoRoutingManager(settings))
 }
 
 // NoRoutingManager returns the cause and the remedy for a swarm in which no manager runs a router.
@@ -48,7 +45,7 @@ func NoRoutingManager(settings *skepv1.HTTPSSettings) string {
 }
 
 // uiAtWorkers compares the leader's last lookup of the name with the addresses of the workers.
-func uiAtWorkers(s *store.Snapshot) []string {
+func uiAtWorkers(s *store.Snapshot) []*skepv1.Problem {
 	c, served := routes.ServedUI(routes.Settings().Get(s))
 	if !served {
 		return nil
@@ -66,8 +63,8 @@ func uiAtWorkers(s *store.Snapshot) []string {
 	if len(workers) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s, the name of the web UI, resolves to %s: workers refuse it, and could obtain a certificate for it. "+
-		"Point its DNS records only at managers", c.Host, listed("worker", workers))}
+	return Type{problemcode.UIAddress, Impaired, OfSwarm}.Plain(c.Host+", the name of the web UI, resolves to "+listed("worker", workers),
+		"workers refuse it, and could obtain a certificate for it. Point its DNS records only at managers")
 }
 
 func (e *evaluation) uiCertificateProblems() []*skepv1.Problem {
@@ -81,12 +78,12 @@ func (e *evaluation) uiCertificateProblems() []*skepv1.Problem {
 	notes := strings.Join(status.GetNotes(), "; ")
 	switch status.GetState() {
 	case certs.Waiting, certs.Failed, certs.Expired:
-		return Type{problemcode.CertificateMissing, Impaired, OfSwarm}.Plain(name + " has no valid certificate: " + notes)
+		return Type{problemcode.CertificateMissing, Impaired, OfSwarm}.Plain(name+" has no valid certificate", notes)
 	case certs.RenewalFailed:
-		return Type{problemcode.CertificateRenewalFailed, Soon, OfSwarm}.Plain("the certificate of " + name + " cannot be renewed: " + notes)
+		return Type{problemcode.CertificateRenewalFailed, Soon, OfSwarm}.Plain("the certificate of "+name+" cannot be renewed", notes)
 	case certs.Valid:
 		if flaws := v.Flaws(); len(flaws) > 0 && status.GetSource() == certs.ACME {
-			return Type{problemcode.CertificateSetup, Impaired, OfSwarm}.Plain(name + " may be unreachable: " + strings.Join(flaws, "; "))
+			return Type{problemcode.CertificateSetup, Impaired, OfSwarm}.Plain(name+" may be unreachable", strings.Join(flaws, "; "))
 		}
 	}
 	return nil

@@ -171,8 +171,8 @@ func updateProblems(e *evaluation) []*skepv1.Problem {
 			}
 			advice := v.update.advice
 			byNode := workload.RejectedByNode(e.State.Task(v.cause().GetTaskId()))
-			if secret := e.rotatedSecret(v); secret != "" && !byNode {
-				advice = "if the new value of secret " + secret + " is the cause, run `skep secret rollback " + secret + "`"
+			if step := e.rotationAdvice(v); step != "" && !byNode {
+				advice = step
 			}
 			if v.failedUpdate() && e.siblingExplains(v, &skepv1.Problem{Code: code, Since: stamp(v.update.since)}) {
 				advice = "another service of its stack was down at that time: once that runs, run `skep resume SERVICE`"

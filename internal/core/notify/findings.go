@@ -77,7 +77,7 @@ func Findings(s *store.Snapshot, target *skepv1.NotifyTarget, problems []*skepv1
 			}
 		}
 		if len(p.GetNames()) == 0 {
-			f.Subjects[problemcode.Key(p, "")] = "the swarm"
+			f.Subjects[problemcode.Key(p, "")] = problemcode.WholeSwarm
 		}
 		if len(f.Subjects) > 0 {
 			list = append(list, f)

@@ -69,6 +69,7 @@ func (w *story) execute(command string, args []string) {
 		w.problems[args[1]] = &skepv1.Problem{
 			Kind: args[0], Code: args[1], Names: secretspec.ListOf(strings.TrimPrefix(args[2], "-")), Text: strings.Join(args[3:], " "),
 		}
+		w.problems[args[1]].Headline, _, _ = strings.Cut(w.problems[args[1]].GetText(), ": ")
 	case "because":
 		w.problems[args[1]].Consequences = []*skepv1.Problem{w.problems[args[0]]}
 		delete(w.problems, args[0])

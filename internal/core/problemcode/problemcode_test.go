@@ -57,11 +57,22 @@ func TestManual(t *testing.T) {
 	}
 }
 
+func TestEveryCodeHasAHeadline(t *testing.T) {
+	rows, _ := declared(t)
+	for _, code := range regexp.MustCompile("`(.+?)`").FindAllStringSubmatch(rows, -1) {
+		if headline := Headlines()[code[1]]; headline == "" || len(headline) > 50 {
+			t.Errorf("give %s a short headline in Headlines", code[1])
+		}
+	}
+}
+
 // TestSources checks that the packages which report problems use each declared code, and no other.
 func TestSources(t *testing.T) {
 	notCodes := []string{`"replicated-job"`, `"global-job"`, `"mac-address"`, `"post-start"`, `"pre-stop"`, `"skip-running"`}
 	var all strings.Builder
-	for _, dir := range []string{"core/health", "core/runs", "control/insight", "control/autoscaler", "control/features/signatures"} {
+	for _, dir := range []string{
+		"core/health", "core/runs", "control/insight", "control/autoscaler", "control/features/signatures", "control/features/accounts",
+	} {
 		files, _ := filepath.Glob("../../" + dir + "/*.go")
 		for _, file := range files {
 			source, err := os.ReadFile(file)

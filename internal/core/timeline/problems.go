@@ -172,8 +172,10 @@ func summary(e *skepv1.Event) string {
 // hideDetails shortens the event of a problem for a user with a scope. The leader describes problems with its view of the
 // whole swarm, so their text can name other teams' objects.
 func hideDetails(e *skepv1.Event) {
-	if e.GetProblem() != "" {
-		head, _, _ := strings.Cut(e.GetText(), ": ")
-		e.Text = head + ": " + summary(e)
+	switch e.GetType() {
+	case problemBegan:
+		e.Text = beganPrefix + summary(e)
+	case problemEnded:
+		e.Text = "Problem ended: " + summary(e)
 	}
 }

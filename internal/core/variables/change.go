@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
-	"github.com/skep-dev/skep/internal/core/model"
 )
 
 // Author is the user who last changed a variable.
@@ -20,13 +19,22 @@ func Change(
 	before *skepv1.StackVariables, req *skepv1.SetVariablesRequest, by *Author,
 ) (*skepv1.StackVariables, *skepv1.SetVariablesResponse, error) {
 	after := &skepv1.StackVariables{Stack: req.GetStack(), Values: map[string]string{}, Authors: map[string]*Author{}}
+	after.Previous = map[string]*skepv1.PreviousValue{}
+	maps.Copy(after.GetPrevious(), before.GetPrevious())
 	maps.Copy(after.GetValues(), before.GetValues())
 	maps.Copy(after.GetAuthors(), before.GetAuthors())
 	for _, name := range req.GetRemove() {
 		if !has(before, name) {
-			return nil, nil, model.Errorf(model.NotFound, "stack %s has no variable %.40q: `skep env ls %[1]s` lists them", req.GetStack(), name)
+			return nil, nil, errUnknown(req.GetStack(), name)
 		}
 		delete(after.GetValues(), name)
+		delete(after.GetPrevious(), name)
+	}
+	for _, name := range req.GetRestore() {
+		if err := checkRestore(before, req, name); err != nil {
+			return nil, nil, err
+		}
+		after.Values[name] = before.GetPrevious()[name].GetValue()
 	}
 	for name, value := range req.GetSet() {
 		if err := CheckOne(name, value); err != nil {
@@ -35,13 +43,22 @@ func Change(
 		after.Values[name] = value
 	}
 	resp := &skepv1.SetVariablesResponse{Changed: !maps.Equal(before.GetValues(), after.GetValues())}
-	names := slices.AppendSeq(slices.Clone(req.GetRemove()), maps.Keys(req.GetSet()))
+	names := slices.AppendSeq(slices.Concat(req.GetRemove(), req.GetRestore()), maps.Keys(req.GetSet()))
 	slices.Sort(names)
+	var changed []string
 	for _, name := range slices.Compact(names) {
 		if by != nil && attribute(before, after, name, by) {
 			resp.Adopted = append(resp.Adopted, name)
 		}
+		if slices.Contains(req.GetRestore(), name) && keepsAuthor(before.GetPrevious()[name], by) {
+			restoreAuthor(before, after, name)
+		}
+		if was, wasSet := before.GetValues()[name]; wasSet && was != after.GetValues()[name] && !slices.Contains(req.GetRemove(), name) {
+			after.Previous[name] = &skepv1.PreviousValue{Value: was, Author: before.GetAuthors()[name]}
+			changed = append(changed, name)
+		}
 	}
+	trimPrevious(after, changed)
 	return after, resp, checkSize(after)
 }
 
@@ -49,6 +66,12 @@ func Change(
 func has(v *skepv1.StackVariables, name string) bool {
 	_, isSet := v.GetValues()[name]
 	return isSet || v.GetAuthors()[name] != nil
+}
+
+// wasAdmins reports whether a variable has an admin's value, or had one that operators have replaced.
+func wasAdmins(v *skepv1.StackVariables, name string) bool {
+	_, isSet := v.GetValues()[name]
+	return isSet && !IsOperator(v.GetAuthors()[name]) || v.GetAuthors()[name].GetOverridesAdmin()
 }
 
 // attribute records in after who has set or removed a variable. It reports whether an admin has adopted it unchanged.
@@ -60,8 +83,7 @@ func attribute(before, after *skepv1.StackVariables, name string, by *Author) (i
 	if isUnchanged && (!by.GetAdmin() || former.GetAdmin()) {
 		return false
 	}
-	wasAdmins := wasSet && !IsOperator(former) || former.GetOverridesAdmin()
-	author := &Author{User: by.GetUser(), Admin: by.GetAdmin(), OverridesAdmin: wasAdmins && !by.GetAdmin()}
+	author := &Author{User: by.GetUser(), Admin: by.GetAdmin(), OverridesAdmin: wasAdmins(before, name) && !by.GetAdmin()}
 	// The removal of an admin's value selects a default or an empty string in its place, so it is remembered.
 	if isSet || author.GetOverridesAdmin() {
 		after.Authors[name] = author

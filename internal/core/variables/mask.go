@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/skep-dev/skep/api/skepv1"
 )
 
 const (
@@ -22,6 +24,8 @@ const (
 type Mask struct {
 	// Patterns are ordered so that a longer text precedes one that it contains.
 	Patterns []Pattern
+	// KeepsAdvice is set if only users who may read the variables see the messages. The plain values in advice then stay.
+	KeepsAdvice bool `json:"-"`
 }
 
 // Pattern is one way in which a message can show the value of a variable.
@@ -29,6 +33,8 @@ type Pattern struct {
 	Name, Text string
 	// OnlyQuoted is set for a text such as 1, true or error, which a message can also contain by coincidence.
 	OnlyQuoted bool
+	// IsPlain is set for a current value that is known not to be a secret.
+	IsPlain bool
 }
 
 // NewMask returns the mask for some variables. public is text that is not confidential, such as the compose files.
@@ -54,6 +60,20 @@ func NewMask(values map[string]string, public string) (m Mask) {
 	return m
 }
 
+// WithPrevious returns a mask that also replaces the previous values of variables.
+func (m Mask) WithPrevious(values map[string]string, public string) Mask {
+	previous := NewMask(values, public)
+	for i := range previous.Patterns {
+		previous.Patterns[i].Name = "previous " + previous.Patterns[i].Name
+	}
+	return JoinMasks([]Mask{m, previous})
+}
+
+// MaskOf returns the mask for the current and previous values of a record, which may be nil.
+func MaskOf(v *skepv1.StackVariables) Mask {
+	return NewMask(v.GetValues(), v.GetStack()).WithPrevious(PreviousValues(v), v.GetStack())
+}
+
 // JoinMasks returns the mask that replaces what any of some masks does. The first one names a value that several have.
 func JoinMasks(masks []Mask) (m Mask) {
 	isKnown := map[string]bool{}
@@ -74,36 +94,43 @@ func isCommon(text string) bool {
 	return len(text) < shortValue || len(text) < longValue && (consistsOf(unicode.IsLower) || consistsOf(unicode.IsDigit))
 }
 
-// Text returns a message without the values.
+// Text returns a message without the values. If it advises a command with a plain value, that value stays with
+// KeepsAdvice, and is otherwise replaced in a way that Reveal undoes.
 func (m Mask) Text(message string) string {
 	if len(m.Patterns) == 0 {
 		return message
 	}
 	var out strings.Builder
+	advised := m.advised(message)
 	for i := 0; i < len(message); {
-		if name, length := m.match(message[:i], message[i:]); length > 0 {
-			out.WriteString("<" + name + ">")
-			i += length
-		} else {
+		p, length := m.match(message[:i], message[i:])
+		switch {
+		case length == 0:
 			out.WriteByte(message[i])
-			i++
+		case !p.IsPlain || !advised[p.Name]:
+			out.WriteString("<" + p.Name + ">")
+		case m.KeepsAdvice:
+			out.WriteString(message[i : i+length])
+		default:
+			out.WriteString("<value of " + p.Name + ">")
 		}
+		i += max(length, 1)
 	}
 	return out.String()
 }
 
-// match returns the variable whose value is at the beginning of rest, and its length there.
-func (m Mask) match(before, rest string) (name string, length int) {
+// match returns the pattern that is at the beginning of rest, and its length there.
+func (m Mask) match(before, rest string) (_ Pattern, length int) {
 	for _, p := range m.Patterns {
 		n := 0
 		for n < min(len(p.Text), len(rest)) && p.Text[n] == rest[n] {
 			n++
 		}
 		if n >= min(len(p.Text), minPrefix) && p.fits(before, rest[n:]) {
-			return p.Name, n
+			return p, n
 		}
 	}
-	return "", 0
+	return Pattern{}, 0
 }
 
 // fits reports whether the text of the pattern, between two others, is likely to be the value.
@@ -128,7 +155,10 @@ func (m Mask) Error(err error) error {
 	if text == err.Error() {
 		return err
 	}
-	return maskedError{text: text + "\n" + MaskNote, cause: err}
+	if m.KeepsAdvice = true; m.Text(err.Error()) != err.Error() { // the values in advice need no explanation
+		text += "\n" + MaskNote
+	}
+	return maskedError{text: text, cause: err}
 }
 
 // MaskNote explains a message in which a Mask has replaced a value.

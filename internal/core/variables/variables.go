@@ -1,5 +1,5 @@
 // Package variables declares the variables that the swarm stores for the compose files of a stack, records who sets
-// them, and masks their values in messages. Its functions are pure.
+// them and their previous values, and masks their values in messages. Its functions are pure.
 package variables
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/store"
 )
 
-// MaxBytes bounds the names and values of one stack.
+// MaxBytes bounds the names and values of one stack. Their authors and their previous values each have as much again.
 const MaxBytes = 256 << 10
 
 var namePattern = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
@@ -45,7 +45,7 @@ func CheckOne(name, value string) error {
 // checkSize refuses the variables of a stack if they exceed MaxBytes, or if their authors do.
 func checkSize(v *skepv1.StackVariables) error {
 	values := proto.Size(&skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues()})
-	if values > MaxBytes || proto.Size(v)-values > MaxBytes {
+	if values > MaxBytes || proto.Size(&skepv1.StackVariables{Authors: v.GetAuthors()}) > MaxBytes {
 		return model.Invalidf("the variables of stack %s would exceed %d KiB: store large values with `skep secret create`",
 			v.GetStack(), MaxBytes>>10)
 	}

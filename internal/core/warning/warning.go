@@ -35,7 +35,6 @@ const (
 // The codes of warnings about stored and secret variables.
 const (
 	VariableIgnored    Code = "variable-ignored"
-	VariableWithheld   Code = "variable-withheld"
 	VariableExposed    Code = "variable-exposed"
 	VariableUnverified Code = "variable-unverified"
 )
@@ -58,10 +57,11 @@ const (
 
 // The codes of notes, which describe what is probably intended.
 const (
-	Note            Code = "note"
-	ServiceLeft     Code = "service-left"
-	VariableDefault Code = "variable-default"
-	Overlap         Code = "overlap"
+	Note             Code = "note"
+	ServiceLeft      Code = "service-left"
+	VariableDefault  Code = "variable-default"
+	VariableWithheld Code = "variable-withheld"
+	Overlap          Code = "overlap"
 )
 
 // Warning is a finding that does not make a deployment invalid.
@@ -122,7 +122,7 @@ func (w Warning) HidesData() bool {
 
 // IsNote reports whether the code is that of a note.
 func (w Warning) IsNote() bool {
-	return slices.Contains([]Code{Note, ServiceLeft, VariableDefault, Overlap}, w.Code)
+	return slices.Contains([]Code{Note, ServiceLeft, VariableDefault, VariableWithheld, Overlap}, w.Code)
 }
 
 // Message returns the text without the prefix that some have for the terminal.

@@ -210,5 +210,6 @@ func (e *environments) warnOfKeptValues(one *serviceEnvironment) {
 }
 
 func (one *serviceEnvironment) warn(code warning.Code, format string, values ...any) {
-	one.warnings = append(one.warnings, warning.Warning{Code: code, Text: "warning: " + fmt.Sprintf(format, values...)})
+	w := warning.Warning{Code: code, Text: fmt.Sprintf(format, values...)}
+	one.warnings = append(one.warnings, warning.Warning{Code: code, Text: w.String()})
 }

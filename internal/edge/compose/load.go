@@ -42,6 +42,8 @@ type source struct {
 	heard     *listener
 	gaps      missing
 	defaults  []Default
+	// plain has the stored variables that are known not to be secrets.
+	plain map[string]bool
 }
 
 func (s *source) load(ctx context.Context, o Options) (*Stack, error) {

@@ -14,8 +14,10 @@ import (
 
 // Stored is what the swarm knows about the variables of a stack.
 type Stored struct {
-	Values  map[string]string
-	Authors map[string]*variables.Author
+	Values map[string]string
+	// Previous has the values that variables had before their last change. They are only masked.
+	Previous map[string]string
+	Authors  map[string]*variables.Author
 	// ForAdmin is set if the user who deploys has the role admin.
 	ForAdmin bool
 	// Services are the deployed services, by name.
@@ -75,7 +77,12 @@ func (s *source) storedNotes(t *trace) (notes []string) {
 
 // mask returns the mask for the stored values, given the text of the compose files.
 func (s *source) mask(stack string) variables.Mask {
-	return variables.NewMask(s.stored.Values, stack+"\n"+strings.Join(s.texts, "\n"))
+	public := stack + "\n" + strings.Join(s.texts, "\n")
+	m := variables.NewMask(s.stored.Values, public)
+	for i, p := range m.Patterns {
+		m.Patterns[i].IsPlain = s.plain[p.Name]
+	}
+	return m.WithPrevious(s.stored.Previous, public)
 }
 
 // logMask returns the mask for all values of a stack that may be confidential.

@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -192,6 +193,35 @@ func TestErrorsQuoteNoStoredValue(t *testing.T) {
 				t.Errorf("%s: got %v", setting, err)
 			}
 		}
+	}
+}
+
+func TestAdviceHasPlainValues(t *testing.T) {
+	stored := Stored{Values: values("HOST=shop.test DIR=/srv/shop KEY=key.test COPY=key.test"), Previous: values("KEY=old.test")}
+	s, err := loadStored(t, Options{}, stored, "compose.yaml", "{services: {web: {image: a}}, secrets: {key: {environment: KEY}}}")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// In a message, HOST and DIR stand for their values or for what replaces those.
+	for _, message := range []string{
+		"host HOST is not granted: an admin can run `skep https grant 'HOST' --stack shop`",
+		"grant the host to its stack (skep https grant 'HOST' --stack shop)",
+		"an admin must also run `skep allow mount DIR:ro --stack shop`",
+	} {
+		plain := strings.NewReplacer("HOST", "shop.test", "DIR", "/srv/shop").Replace(message)
+		marked := strings.NewReplacer("HOST", "<value of HOST>", "DIR", "<value of DIR>").Replace(message)
+		attended := s.Mask
+		attended.KeepsAdvice = true
+		if got := attended.Text(plain); got != plain {
+			t.Errorf("an operator reads %s", got)
+		}
+		if got := s.Mask.Error(errors.New(plain)).Error(); got != marked || s.LogMask.Text(plain) != marked || s.LogMask.Text(marked) != marked {
+			t.Errorf("a viewer reads %s, and the log has %s", got, s.LogMask.Text(plain))
+		}
+	}
+	s.Mask.KeepsAdvice = true
+	if got := s.Mask.Text("shop.test: `skep https grant key.test old.test`"); got != "<HOST>: `skep https grant <COPY> <previous KEY>`" {
+		t.Error(got)
 	}
 }
 

@@ -72,11 +72,19 @@ func (e *environments) secretValues() (list []string) {
 	return slices.DeleteFunc(list, func(value string) bool { return len(value) < minComparedSecret })
 }
 
+func hasAny(value string, secrets []string) bool {
+	return slices.ContainsFunc(secrets, func(secret string) bool { return strings.Contains(value, secret) })
+}
+
 // withholdSecrets removes the plain variables that contain the stored value of a secret, and those of env files that
 // contain a part of one. A service that has such a variable keeps it, if the files name it or the service is an older one.
-// Any other variable with the value of a secret gets a warning.
+// Any other variable with the value of a secret gets a warning. It also finds the stored variables that are plain.
 func (e *environments) withholdSecrets() {
 	secrecies, secrets := e.secrecies(), e.secretValues()
+	e.plain = map[string]bool{}
+	for name, value := range e.stored.Values {
+		e.plain[name] = secrecies[name] != wholeSecret && !hasAny(value, secrets)
+	}
 	for key, one := range e.services {
 		var withheld, exposed []string
 		for _, name := range slices.Sorted(maps.Keys(one.values)) {
@@ -91,7 +99,7 @@ func (e *environments) withholdSecrets() {
 			}
 			if !slices.ContainsFunc(e.trace.uses[at], isRevealed) {
 				// An equal text may be a coincidence, as with a password that is also the user's name, so it stays.
-				if slices.ContainsFunc(secrets, func(secret string) bool { return strings.Contains(*value, secret) }) {
+				if hasAny(*value, secrets) {
 					exposed = append(exposed, name)
 				}
 				continue

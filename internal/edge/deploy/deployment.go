@@ -166,6 +166,7 @@ func New(docker *client.Client, skep *skepclient.Client, stack *compose.Stack, o
 	if o.NewProgress == nil {
 		o.NewProgress = func() Progress { return func([]string) {} }
 	}
+	stack.Mask.KeepsAdvice = !o.Unattended // viewers see the messages of a git job
 	return &Deployment{docker: docker, skep: skep, o: o, stack: stack, ids: map[string]string{}, awaited: map[awaited]error{}}
 }
 

@@ -12,6 +12,7 @@ import (
 	skepclient "github.com/skep-dev/skep/client"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/secretenv"
+	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/core/warning"
 	"github.com/skep-dev/skep/internal/edge/compose"
 )
@@ -26,8 +27,8 @@ func StoredVariables(ctx context.Context, api *skepclient.Client, stack string) 
 	stored := map[string]compose.Stored{}
 	for _, v := range list.GetStacks() {
 		stored[v.GetStack()] = compose.Stored{
-			Values: v.GetValues(), Authors: v.GetAuthors(), ForAdmin: list.GetAdmin(), Services: map[string]compose.DeployedService{},
-			HasOldManager: feature.Level(list.GetLevel()) < feature.LevelSafeguards,
+			Values: v.GetValues(), Previous: variables.PreviousValues(v), Authors: v.GetAuthors(), ForAdmin: list.GetAdmin(),
+			Services: map[string]compose.DeployedService{}, HasOldManager: feature.Level(list.GetLevel()) < feature.LevelSafeguards,
 		}
 	}
 	for _, s := range list.GetServices() {

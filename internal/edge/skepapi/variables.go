@@ -27,10 +27,14 @@ func (a *API) variableEndpoints() []Endpoint {
 		forward(a, Endpoint{
 			Pattern: "POST /skep/v1/variables/{name}", Role: users.Operator, Scope: httpapi.Filtered, MaxBody: largeBody,
 			Summary: "changed the variables of stack",
-			Doc:     "Sets and removes variables of a stack.",
+			Doc:     "Sets and removes variables of a stack, or returns them to their previous values.",
 		}, skepv1.NewVariablesClient, skepv1.VariablesClient.SetVariables, func(r *http.Request, req *skepv1.SetVariablesRequest) {
 			req.Stack = r.PathValue("name")
-			authz.SetChange(r, fmt.Sprintf("%d set, %d removed", len(req.GetSet()), len(req.GetRemove())))
+			change := fmt.Sprintf("%d set, %d removed", len(req.GetSet()), len(req.GetRemove()))
+			if n := len(req.GetRestore()); n > 0 {
+				change += fmt.Sprintf(", %d restored", n)
+			}
+			authz.SetChange(r, change)
 		}),
 	}
 }

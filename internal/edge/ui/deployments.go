@@ -22,7 +22,9 @@ const recentDeployments = 5
 func (v *view) summaries(stack string) (list []*skepv1.DeploymentSummary) {
 	isOperator := v.needs(logRoute) == ""
 	for _, d := range deployments.Summaries(v.s, stack) {
-		list = append(list, deployments.Public(d, isOperator))
+		d = deployments.Public(d, isOperator) // a viewer's has no advice
+		deployments.RevealAdvice(v.s, d)
+		list = append(list, d)
 	}
 	return list
 }

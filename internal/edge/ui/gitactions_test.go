@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
@@ -66,8 +68,14 @@ func TestRetry(t *testing.T) {
 	const failure = "exit 3; last log lines: no such setting"
 	b.connect(t, &skepv1.GitStatus{State: skepv1.GitStatus_FAILED, Head: commit, Attempted: commit, Error: failure, SummaryId: "one"})
 	b.putSummary(t, &skepv1.DeploymentSummary{Id: "one", Attempt: "first", Commit: commit, State: deployments.Failed})
+	b.change(t, func(tx *store.Tx) error {
+		ended := task("ended", slices.Collect(tx.Snapshot().ServicesOfStack("shop"))[0], 1, api.TaskState_FAILED)
+		ended.DesiredState, ended.Status.Err = api.TaskState_SHUTDOWN, failure
+		return tx.Create(ended)
+	})
 	for _, path := range []string{"overview", "stack?name=shop"} {
-		wantTexts(t, b.page(t, path), `deployment?id=one&amp;name=shop">View deployment`, ">Retry<", "<samp>no such setting</samp>")
+		wantTexts(t, b.page(t, path), `deployment?id=one&amp;name=shop">View deployment`, ">Retry<", "<samp>no such setting</samp>",
+			"Stack shop: a commit failed to deploy</h3>")
 	}
 	b.needs = "Needs the role operator"
 	for _, path := range []string{"overview", "stack?name=shop"} {

@@ -2,7 +2,6 @@ package ui
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/health"
 	"github.com/skep-dev/skep/internal/core/lifecycle"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/remedy"
 	"github.com/skep-dev/skep/internal/core/transfers"
 	"github.com/skep-dev/skep/internal/core/volumes"
@@ -25,7 +25,7 @@ const openProblems = 5
 type problem struct {
 	Key          string // stays the same as long as the problem does
 	State        State
-	Cause        cell
+	Title, Cause cell
 	Consequences []cell
 	Lines        []cell
 	Command      string
@@ -86,22 +86,51 @@ func (v *view) nodesOf(p *skepv1.Problem) (list []*api.Node) {
 	return list
 }
 
-// advice matches what the health model appends to an error: the next step, or what a stack runs after a failed deployment.
-var advice = regexp.MustCompile("; [^;]*`(skep|docker) [^;]*$|(; not deployed: |\\. The (stack runs|last successful deployment) ).*$")
-
-// splitLog separates an error from the log lines that it quotes.
+// splitLog separates the error of a task from the log lines that it ends with.
 func splitLog(failure string) (sentence, log string) {
 	sentence = lifecycle.WithoutLog(failure)
 	_, log, _ = strings.Cut(strings.TrimPrefix(failure, sentence), ": ")
-	if at := advice.FindStringIndex(log); at != nil {
-		return sentence + log[at[0]:], log[:at[0]]
-	}
 	return sentence, log
 }
 
-// describe formats the text of a problem, with links to its objects instead of their IDs.
+// quotedTask returns the error of the task whose log lines are in a text about a problem, or "".
+func (v *view) quotedTask(p *skepv1.Problem, text string) (failure string) {
+	longest := 0
+	for _, name := range p.GetNames() {
+		services := slices.Collect(v.s.ServicesOfStack(strings.TrimPrefix(name, model.GitJobPrefix)))
+		for _, s := range append(services, v.serviceNamed(name)) {
+			for t := range v.s.TasksByService(s.GetId()) {
+				err := t.GetStatus().GetErr()
+				if quote := err[len(lifecycle.WithoutLog(err)):]; len(quote) > longest && strings.Contains(text, quote) {
+					failure, longest = err, len(quote)
+				}
+			}
+		}
+	}
+	return failure
+}
+
+// describe formats the text of a problem. The log lines of a task follow it.
 func (v *view) describe(p *skepv1.Problem) cell {
-	sentence, rest := splitLog(cmp.Or(v.withoutError(p), p.GetSummary(), p.GetCause(), p.GetText()))
+	text := cmp.Or(v.withoutError(p), p.GetSummary(), p.GetCause(), p.GetText())
+	failure := v.quotedTask(p, text)
+	sentence, log := splitLog(failure)
+	if log == "" {
+		return v.linked(p, text)
+	}
+	return append(v.linked(p, strings.Replace(text, failure[len(sentence):], "", 1)), output(log))
+}
+
+// title formats the subject and the headline of a problem.
+func (v *view) title(p *skepv1.Problem) cell {
+	if p.GetSubject() == problemcode.WholeSwarm {
+		return v.linked(p, p.GetHeadline())
+	}
+	return v.linked(p, p.GetSubject()+": "+p.GetHeadline())
+}
+
+// linked formats a sentence about a problem, with links to its objects instead of their IDs.
+func (v *view) linked(p *skepv1.Problem, sentence string) cell {
 	var links []span
 	for _, n := range v.nodesOf(p) {
 		sentence = strings.ReplaceAll(sentence, " ("+n.GetId()+")", "")
@@ -112,11 +141,7 @@ func (v *view) describe(p *skepv1.Problem) cell {
 			links = append(links, v.serviceLink(name))
 		}
 	}
-	out := prose(capitalized(sentence), links...)
-	if rest != "" {
-		out = append(out, output(rest))
-	}
-	return out
+	return prose(capitalized(sentence), links...)
 }
 
 // remedyLines returns a line for each remedy of a problem.
@@ -134,7 +159,8 @@ func sinceLine(at time.Time) cell {
 // problem presents a problem, and the change c that caused it unless that is nil.
 func (v *view) problem(p *skepv1.Problem, c *skepv1.ProblemChange, offered map[string]bool) problem {
 	out := problem{
-		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()), Cause: v.describe(p), Command: p.GetCommand(),
+		Key: p.GetCode() + " " + strings.Join(p.GetNames(), " "), State: severity(p.GetSeverity()),
+		Title: v.title(p), Cause: v.describe(p), Command: p.GetCommand(),
 	}
 	if len(p.GetRemedies()) > 0 {
 		out.Lines = append(out.Lines, remedyLines(p))

@@ -26,6 +26,9 @@ import (
 // The values of the dialog's further buttons.
 const showValues, saveOnly = "values", "save"
 
+// noVariable is the option that restores no variable.
+const noVariable = "(none)"
+
 // planVariables changes the stored variables of a stack. It sends only the user's edits, so that the other variables
 // keep their authors, and whatever other users have stored meanwhile.
 func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, error) {
@@ -42,10 +45,18 @@ func planVariables(ctx context.Context, c *caller, form url.Values) (*plan, erro
 	text := typed(form, "variables")
 	p.Notes = variablesNotes(stored)
 	p.Fields = []field{{Name: "variables", Label: "Variables, one NAME=VALUE per line", Type: "textarea", Value: text}}
+	restored := ""
+	if names := slices.Sorted(maps.Keys(stored.GetPrevious())); len(names) > 0 {
+		p.Fields = append(p.Fields, field{
+			Name: "restore", Label: "Return a variable to its previous value", Type: "select", Value: form.Get("restore"),
+			Options: append([]string{noVariable}, names...),
+		})
+		restored = strings.TrimPrefix(form.Get("restore"), noVariable)
+	}
 	if strings.Contains(text, "="+redact.Hidden) {
 		p.Buttons = []planButton{{Value: showValues, Label: "Show values", Action: "plan"}}
 	}
-	req, err := variableEdits(stack, stored, typed(form, "base"), text)
+	req, err := variableEdits(stack, stored, typed(form, "base"), text, restored)
 	if err != nil {
 		return p, err
 	}
@@ -126,8 +137,11 @@ func variableAuthor(a *variables.Author) string {
 	return "admin " + strings.TrimPrefix(a.GetUser(), "user ")
 }
 
-// variableEdits returns the request that makes the changes from one text to another. stored may be nil.
-func variableEdits(stack string, stored *skepv1.StackVariables, baseText, editedText string) (*skepv1.SetVariablesRequest, error) {
+// variableEdits returns the request that makes the changes from one text to another, and restores a variable unless
+// that is "". stored may be nil.
+func variableEdits(
+	stack string, stored *skepv1.StackVariables, baseText, editedText, restored string,
+) (*skepv1.SetVariablesRequest, error) {
 	base, err := parseStored(baseText)
 	if err != nil {
 		return nil, err
@@ -136,7 +150,7 @@ func variableEdits(stack string, stored *skepv1.StackVariables, baseText, edited
 	if err != nil {
 		return nil, err
 	}
-	req := &skepv1.SetVariablesRequest{Stack: stack, Set: map[string]string{}}
+	req := &skepv1.SetVariablesRequest{Stack: stack, Set: map[string]string{}, Restore: strings.Fields(restored)}
 	for _, name := range slices.Sorted(maps.Keys(base)) {
 		_, isKept := edited[name]
 		if _, isStored := stored.GetValues()[name]; isStored && !isKept {
@@ -194,8 +208,15 @@ func describeEdits(stored *skepv1.StackVariables, req *skepv1.SetVariablesReques
 	for _, name := range req.GetRemove() {
 		add("remove", name)
 	}
+	for _, name := range req.GetRestore() {
+		l := planfmt.Line{Text: "return " + name + " to its previous value"}
+		if author := stored.GetPrevious()[name].GetAuthor(); author != nil {
+			l.Text += ", set by " + variableAuthor(author)
+		}
+		lines, command = append(lines, l), "skep env rollback "+req.GetStack()+" "+name+"\n"
+	}
 	if len(set) > 0 {
-		command = "skep env set " + req.GetStack() + " " + strings.Join(set, "=VALUE ") + "=VALUE\n"
+		command += "skep env set " + req.GetStack() + " " + strings.Join(set, "=VALUE ") + "=VALUE\n"
 	}
 	if len(req.GetRemove()) > 0 {
 		command += "skep env rm " + req.GetStack() + " " + strings.Join(req.GetRemove(), " ")

@@ -20,7 +20,8 @@ func (b *bench) serveVariables(t *testing.T) (url.Values, *skepv1.SetVariablesRe
 	t.Helper()
 	stored := &skepv1.StackVariables{
 		Stack: "shop", Values: map[string]string{"KEY": "hunter2\nmore", "MODE": "slow", "OLD": "1"},
-		Authors: map[string]*skepv1.VariableAuthor{"KEY": {User: "root", Admin: true}, "MODE": {User: "olga"}},
+		Authors:  map[string]*skepv1.VariableAuthor{"KEY": {User: "root", Admin: true}, "MODE": {User: "olga"}},
+		Previous: map[string]*skepv1.PreviousValue{"KEY": {Value: "hunter1", Author: &skepv1.VariableAuthor{User: "olga"}}},
 	}
 	form := url.Values{"action": {"variables"}, "stack": {"shop"}}
 	b.change(t, func(tx *store.Tx) error { return variables.Records().Put(tx, rand.Reader, "shop", stored) })
@@ -62,6 +63,18 @@ func TestVariablesDialog(t *testing.T) {
 	t.Log("Showing the values keeps the edits, and is no edit itself.")
 	form.Set("button", "values")
 	wantTexts(t, b.plan(t, form), `KEY="hunter2\nmore"`+"\nMODE=fast", "!change KEY", "change MODE", `!type="hidden" name="button"`)
+}
+
+func TestRestoreVariable(t *testing.T) {
+	b := newShop(t)
+	form, sent := b.serveVariables(t)
+	wantTexts(t, b.plan(t, form), "<option>KEY</option>", "!<option>MODE", "!hunter1")
+	form.Set("restore", "(none)")
+	wantTexts(t, b.plan(t, form), "!plan-apply")
+	form.Set("restore", "KEY")
+	wantTexts(t, b.plan(t, form), "return KEY to its previous value, set by operator olga", "skep env rollback shop KEY", "!hunter1")
+	b.wantRedirect(t, form, "stack?name=shop")
+	wantRequest(t, &skepv1.SetVariablesRequest{Stack: "shop", Restore: []string{"KEY"}}, sent)
 }
 
 func TestSaveAndApply(t *testing.T) {

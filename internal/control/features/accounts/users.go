@@ -3,7 +3,6 @@ package accounts
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/pki"
 	"github.com/skep-dev/skep/internal/core/ports"
+	"github.com/skep-dev/skep/internal/core/problemcode"
 	"github.com/skep-dev/skep/internal/core/signin"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/swarmpolicy"
@@ -360,7 +360,7 @@ func (o *Server) certify(tx *store.Tx, u *skepv1.User, req *skepv1.CertificateRe
 }
 
 // Problems reports, to admins only, which users need a new certificate.
-func Problems(ctx context.Context, s *store.Snapshot) []string {
+func Problems(ctx context.Context, s *store.Snapshot) (list []*skepv1.Problem) {
 	if access, err := users.AccessOf(s, wire.PrincipalOf(ctx)); err != nil || access.Role < users.Admin {
 		return nil
 	}
@@ -377,14 +377,13 @@ func Problems(ctx context.Context, s *store.Snapshot) []string {
 			ending = append(ending, u.GetName())
 		}
 	}
-	var list []string
+	t := health.Type{Code: problemcode.UserCertificate, Severity: health.Soon, Kind: health.OfSwarm}
 	if len(ended) > 0 {
-		list = append(list,
-			fmt.Sprintf("the certificates of %s have expired: create new files with `skep user renew`, or remove unneeded users with `skep user rm`",
-				health.FewOf(ended)))
+		list = t.Plain("the certificates of "+health.FewOf(ended)+" have expired",
+			"create new files with `skep user renew`, or remove unneeded users with `skep user rm`")
 	}
 	if len(ending) > 0 {
-		list = append(list, fmt.Sprintf("the certificates of %s expire soon: create new files with `skep user renew`", health.FewOf(ending)))
+		list = append(list, t.Plain("the certificates of "+health.FewOf(ending)+" expire soon", "create new files with `skep user renew`")...)
 	}
 	return list
 }

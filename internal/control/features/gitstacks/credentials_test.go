@@ -21,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/sim/fixture"
 )
 
@@ -215,6 +216,28 @@ func TestViewerSeesNoMissingGrants(t *testing.T) {
 		list, err := s.git.ListGit(fixture.As(t.Context(), user), new(skepv1.ListGitRequest))
 		if err != nil || len(list.GetStacks()[0].GetStatus().GetPlan().GetMissingGrants()) != want {
 			t.Errorf("%s gets %v, %v", user, list, err)
+		}
+	}
+}
+
+func TestOnlyOperatorsSeeValuesInAdvice(t *testing.T) {
+	const advice = "run `skep https grant '<value of HOST>'` or `skep allow mount <value of DIR>`, without <KEY>"
+	s := newSwarm(t, "https://git.example/shop")
+	r := s.record()
+	s.write(func(tx *store.Tx) error {
+		r.Status = &skepv1.GitStatus{Error: advice, Plan: &skepv1.GitPlan{Error: advice}}
+		viewer := &skepv1.User{Name: "vic", Role: "viewer", Certificates: []*skepv1.UserCertificate{{Digest: "vic"}}}
+		stored := &skepv1.StackVariables{Stack: "shop", Values: map[string]string{"HOST": "shop.test", "DIR": "/a; reboot", "KEY": "hunter2"}}
+		return errors.Join(gitsource.Records().Put(tx, rand.Reader, "shop", r), users.Put(tx, rand.Reader, viewer),
+			variables.Records().Put(tx, rand.Reader, "shop", stored))
+	})
+	for user, want := range map[string]string{"vic": advice, "olga": strings.Replace(advice, "<value of HOST>", "shop.test", 1)} {
+		list, err := s.git.ListGit(fixture.As(t.Context(), user), new(skepv1.ListGitRequest))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if status := list.GetStacks()[0].GetStatus(); status.GetError() != want || status.GetPlan().GetError() != want {
+			t.Errorf("%s gets %v", user, status)
 		}
 	}
 }

@@ -5,18 +5,21 @@ package gitstacks
 import (
 	"context"
 	"io"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -70,9 +73,31 @@ func (o *Server) ListGit(ctx context.Context, req *skepv1.ListGitRequest) (*skep
 		if plan := info.GetStatus().GetPlan(); plan != nil && access.Role < users.Operator {
 			plan.MissingGrants = nil // their names may be the values of stored variables
 		}
+		if stackvariables.SeesAdvice(ctx, s) {
+			revealAdvice(s, info)
+		}
 		resp.Stacks = append(resp.Stacks, info)
 	}
 	return resp, nil
+}
+
+// revealAdvice puts the values of stored variables into the commands that a status advises.
+func revealAdvice(s *store.Snapshot, info *skepv1.GitInfo) {
+	status := info.GetStatus()
+	if status == nil {
+		return
+	}
+	texts := []*string{&info.Summary, &status.Error, &status.Output}
+	if plan := status.GetPlan(); plan != nil {
+		texts = append(texts, &plan.Error, &plan.Text)
+	}
+	if apply := status.GetApply(); apply != nil {
+		texts = append(texts, &apply.Error)
+	}
+	for _, w := range slices.Concat(status.GetWarnings(), status.GetPlan().GetWarnings()) {
+		texts = append(texts, &w.Text)
+	}
+	variables.Reveal(s, info.GetSource().GetStack(), texts...)
 }
 
 // ReportGit stores the status that the job of a stack reports.

@@ -12,6 +12,7 @@ import (
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/deploylogs"
 	"github.com/skep-dev/skep/internal/control/featurelevel"
+	"github.com/skep-dev/skep/internal/control/features/stackvariables"
 	"github.com/skep-dev/skep/internal/control/scope"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -20,6 +21,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/printable"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/core/users"
+	"github.com/skep-dev/skep/internal/core/variables"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
@@ -120,7 +122,11 @@ func (d *Deployments) ListDeployments(ctx context.Context, req *skepv1.ListDeplo
 	}
 	resp := new(skepv1.ListDeploymentsResponse)
 	for _, summary := range list {
-		resp.Deployments = append(resp.Deployments, deployments.Public(summary, access.Role.Includes(users.Operator)))
+		summary = deployments.Public(summary, access.Role.Includes(users.Operator))
+		if stackvariables.SeesAdvice(ctx, s) {
+			deployments.RevealAdvice(s, summary)
+		}
+		resp.Deployments = append(resp.Deployments, summary)
 	}
 	return resp, nil
 }
@@ -150,6 +156,10 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 			req.GetStack(), req.GetId(), deployments.KeptSummaries))
 	}
 	resp := &skepv1.GetDeploymentLogResponse{Summary: deployments.Public(summary, true), Attempt: req.GetAttempt(), Offset: req.GetOffset()}
+	seesAdvice := stackvariables.SeesAdvice(ctx, s)
+	if seesAdvice {
+		deployments.RevealAdvice(s, resp.GetSummary())
+	}
 	if summary.GetLogNodeId() == "" {
 		return resp, nil
 	}
@@ -164,6 +174,9 @@ func (d *Deployments) GetDeploymentLog(ctx context.Context, req *skepv1.GetDeplo
 	}
 	// After a change of the leader, the log is shorter until its client has sent it again.
 	resp.Text, resp.Offset = printable.Text(deployments.LogText(log, resp.GetOffset())), max(resp.GetOffset(), log.GetSize())
+	if seesAdvice {
+		variables.Reveal(s, req.GetStack(), &resp.Text)
+	}
 	return resp, nil
 }
 

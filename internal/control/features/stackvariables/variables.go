@@ -71,19 +71,23 @@ func environments(s *store.Snapshot, stack string) (list []*skepv1.ServiceEnviro
 	return list
 }
 
-// SetVariables sets and removes variables of a stack in the caller's scope.
+// SetVariables sets, removes and restores variables of a stack in the caller's scope.
 func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesRequest) (resp *skepv1.SetVariablesResponse, err error) {
 	stack := req.GetStack()
 	if err := gitsource.CheckStack(stack); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	featurelevel.Await(ctx, o.state.Unscoped(), feature.LevelSafeguards)
+	awaited, required, what := feature.LevelSafeguards, feature.LevelReleases, "stored variables"
+	if len(req.GetRestore()) > 0 {
+		awaited, required, what = feature.LevelRecovery, feature.LevelRecovery, "the previous values of variables"
+	}
+	featurelevel.Await(ctx, o.state.Unscoped(), awaited)
 	_, err = o.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 		s := tx.Snapshot()
 		if err := scope.CheckStack(ctx, s, stack); err != nil {
 			return err
 		}
-		if err := featurelevel.Require(s, feature.LevelReleases, "stored variables"); err != nil {
+		if err := featurelevel.Require(s, required, what); err != nil {
 			return err
 		}
 		author, err := authorOf(ctx, s)
@@ -97,15 +101,28 @@ func (o *Server) SetVariables(ctx context.Context, req *skepv1.SetVariablesReque
 		case len(after.GetValues())+len(after.GetAuthors()) == 0:
 			return tx.Remove(model.Resources, variables.Records().Resource(s, stack).GetId())
 		}
-		if err := variables.Records().Put(tx, o.random, stack, after); err != nil || len(req.GetSet()) == 0 {
-			return err
+		if !s.Allows(feature.LevelRecovery) { // an older manager would drop them, or keep them beside other values
+			after.Previous = nil
 		}
-		return limits.CheckRecords(tx.Snapshot(), model.VariablesKind, stack, "stored variables")
+		return o.put(tx, after, len(req.GetSet()) > 0)
 	})
 	if err != nil {
 		return nil, wire.ToStatus(err)
 	}
 	return resp, nil
+}
+
+// put stores the variables of a stack. If they may have grown, it checks the limit of the team, and gives up the
+// stack's previous values before it refuses.
+func (o *Server) put(tx *store.Tx, v *skepv1.StackVariables, mayGrow bool) error {
+	if err := variables.Records().Put(tx, o.random, v.GetStack(), v); err != nil || !mayGrow {
+		return err
+	}
+	err := limits.CheckRecords(tx.Snapshot(), model.VariablesKind, v.GetStack(), "stored variables")
+	if err != nil && len(v.GetPrevious()) > 0 {
+		return o.put(tx, &skepv1.StackVariables{Stack: v.GetStack(), Values: v.GetValues(), Authors: v.GetAuthors()}, true)
+	}
+	return err
 }
 
 // authorOf describes the caller. It returns nil while a manager would drop authors.

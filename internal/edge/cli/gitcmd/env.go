@@ -41,7 +41,7 @@ the value by setting it.`,
   skep env ls shop`,
 		RunE: cmdutil.RequireSubcommand,
 	}
-	c.AddCommand(envLsCommand(a), envSetCommand(a), envRmCommand(a), envApplyCommand(a))
+	c.AddCommand(envLsCommand(a), envSetCommand(a), envRmCommand(a), envRollbackCommand(a), envApplyCommand(a))
 	return c
 }
 
@@ -51,7 +51,8 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 		Use:     "ls [STACK]",
 		Aliases: []string{"list"},
 		Short:   "List the stored variables",
-		Long:    `List the variables of one stack, or of all, and who set them. The values are hidden unless you ask for them.`,
+		Long: `List the variables of one stack, or of all, and who set them. PREVIOUS is the value that skep env rollback
+restores. The values are hidden unless you ask for them.`,
 		Example: `  skep env ls shop --values`,
 		Args:    cmdutil.Args(0, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -69,7 +70,14 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 					case !withValues:
 						value, stack.Values[name] = redact.Hidden, redact.Hidden
 					}
-					rows = append(rows, []string{stack.GetStack(), name, value, describeAuthor(stack.GetAuthors()[name])})
+					previous := "-"
+					if p := stack.GetPrevious()[name]; p != nil {
+						if previous = strconv.Quote(p.GetValue()); !withValues {
+							previous, p.Value = redact.Hidden, redact.Hidden
+						}
+						previous += " (" + describeAuthor(p.GetAuthor()) + ")"
+					}
+					rows = append(rows, []string{stack.GetStack(), name, value, describeAuthor(stack.GetAuthors()[name]), previous})
 				}
 			}
 			return a.PrintResponse(list, func() error {
@@ -77,7 +85,7 @@ func envLsCommand(a *cmdutil.App) *cobra.Command {
 					a.Infof("no variables: store some with `skep env set`")
 					return nil
 				}
-				return a.Table([]string{"STACK", "NAME", "VALUE", "SET BY"}, rows)
+				return a.Table([]string{"STACK", "NAME", "VALUE", "SET BY", "PREVIOUS"}, rows)
 			})
 		},
 	}
@@ -181,7 +189,7 @@ func envRmCommand(a *cmdutil.App) *cobra.Command {
 		Use:     "rm STACK [NAME…]",
 		Aliases: []string{"remove"},
 		Short:   "Remove stored variables",
-		Long:    `Remove variables of a stack. They outlive skep rm, as volumes do.`,
+		Long:    `Remove variables of a stack, with their previous values. Variables outlive skep rm, as volumes do.`,
 		Example: `  skep env rm shop REPLICAS
   skep env rm shop --all`,
 		Args: cmdutil.Args(1, -1),
@@ -217,7 +225,7 @@ func changeVariables(ctx context.Context, a *cmdutil.App, req *skepv1.SetVariabl
 		if !resp.GetChanged() {
 			return nil
 		}
-		names := slices.Concat(slices.Sorted(maps.Keys(req.GetSet())), req.GetRemove())
+		names := slices.Concat(slices.Sorted(maps.Keys(req.GetSet())), req.GetRemove(), req.GetRestore())
 		next := "the next deployment applies that"
 		if _, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, req.GetStack())); err == nil {
 			next = "the next commit or `skep env apply " + req.GetStack() + "` applies that"

@@ -68,7 +68,6 @@
   let known = new Set(problems(document).map((p) => p.dataset.problem));
   const news = (html) => {
     const all = problems(new DOMParser().parseFromString(html, 'text/html'));
-    all.forEach((p) => p.querySelector('samp')?.remove()); // log lines
     const more = all.filter((p) => !known.has(p.dataset.problem));
     known = new Set(all.map((p) => p.dataset.problem));
     if (!all.length) $('news').textContent = '';

@@ -1,0 +1,78 @@
+package variables
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model"
+)
+
+// This file has the rules for the value that a variable had before its last change.
+
+// checkRestore returns why a request cannot return a variable to its previous value.
+func checkRestore(v *skepv1.StackVariables, req *skepv1.SetVariablesRequest, name string) error {
+	_, isStored := v.GetValues()[name]
+	_, isAlsoSet := req.GetSet()[name]
+	switch {
+	case !isStored:
+		return errUnknown(req.GetStack(), name)
+	case isAlsoSet || slices.Contains(req.GetRemove(), name):
+		return model.Invalidf("variable %s cannot both be changed and return to its previous value: choose one", name)
+	case v.GetPrevious()[name] == nil:
+		return model.Errorf(model.Precondition, "variable %s of stack %s has no previous value: store one with `skep env set %[2]s %[1]s=VALUE`",
+			name, req.GetStack())
+	}
+	return nil
+}
+
+func errUnknown(stack, name string) error {
+	return model.Errorf(model.NotFound, "stack %s has no variable %.40q: `skep env ls %[1]s` lists them", stack, name)
+}
+
+// keepsAuthor reports whether a previous value returns with its own author. An admin has not seen that value, and so
+// does not adopt it.
+func keepsAuthor(p *skepv1.PreviousValue, by *Author) bool {
+	return by.GetAdmin() && !p.GetAuthor().GetAdmin()
+}
+
+// restoreAuthor gives a variable in after the author of its previous value, or none if that is not recorded.
+func restoreAuthor(before, after *skepv1.StackVariables, name string) {
+	delete(after.GetAuthors(), name)
+	if a := before.GetPrevious()[name].GetAuthor(); a != nil {
+		after.Authors[name] = &Author{User: a.GetUser(), OverridesAdmin: a.GetOverridesAdmin() || wasAdmins(before, name)}
+	}
+}
+
+// trimPrevious drops previous values, the largest first, until they fit into MaxBytes of their own. It keeps those of
+// the variables that have just changed, whose names are sorted: they did fit as values.
+func trimPrevious(v *skepv1.StackVariables, changed []string) {
+	size := func(name string) int {
+		return proto.Size(&skepv1.StackVariables{Values: map[string]string{name: v.GetPrevious()[name].GetValue()}})
+	}
+	total, sizes := 0, map[string]int{}
+	for name := range v.GetPrevious() {
+		sizes[name] = size(name)
+		total += sizes[name]
+	}
+	names := slices.Sorted(maps.Keys(sizes))
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(sizes[b], sizes[a]) })
+	for _, name := range names {
+		if _, hasChanged := slices.BinarySearch(changed, name); total > MaxBytes && !hasChanged {
+			total -= sizes[name]
+			delete(v.GetPrevious(), name)
+		}
+	}
+}
+
+// PreviousValues returns the previous values of a record, which may be nil, by name.
+func PreviousValues(v *skepv1.StackVariables) map[string]string {
+	values := map[string]string{}
+	for name, p := range v.GetPrevious() {
+		values[name] = p.GetValue()
+	}
+	return values
+}

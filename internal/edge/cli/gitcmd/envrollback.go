@@ -1,0 +1,51 @@
+package gitcmd
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/variables"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+)
+
+func envRollbackCommand(a *cmdutil.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "rollback STACK NAME…",
+		Short: "Return stored variables to their previous values",
+		Long: `Return variables to the values that they had before their last change. A second rollback undoes the first.
+Services get the values with the next deployment, or with skep env apply if the stack follows a git branch.
+
+You become the author of the values, as with skep env set. But an admin does not adopt an operator's value
+in this way: it stays the operator's.`,
+		Example: `  skep env rollback shop DB_PASSWORD`,
+		Args:    cmdutil.Args(2, -1),
+		RunE: func(c *cobra.Command, given []string) error {
+			stack, names := given[0], given[1:]
+			list, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListVariablesForDeployment, stack))
+			if err != nil {
+				return err
+			}
+			if len(list.GetStacks()) > 0 && feature.Level(list.GetLevel()) < feature.LevelRecovery { // an old manager cannot read the request
+				return fmt.Errorf("the swarm keeps previous values only once all managers run Skep %s: store the value again with "+
+					"`skep env set %s %s=VALUE`", feature.SinceVersion(feature.LevelRecovery), stack, names[0])
+			}
+			req := &skepv1.SetVariablesRequest{Stack: stack, Restore: names}
+			if err := changeVariables(c.Context(), a, req, "restored the previous value of"); err != nil {
+				return err
+			}
+			for _, v := range list.GetStacks() {
+				for _, name := range names {
+					if author := v.GetPrevious()[name].GetAuthor(); list.GetAdmin() && variables.IsOperator(author) {
+						a.Infof("note: %s is again the value of an operator, %s: check it with `skep env ls %s --values`, and adopt it with "+
+							"`skep env set %[3]s %[1]s=VALUE` if a deployment asks for that", name, author.GetUser(), stack)
+					}
+				}
+			}
+			return nil
+		},
+	}
+}
