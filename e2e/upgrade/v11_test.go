@@ -20,6 +20,7 @@ func TestFromV11(t *testing.T) {
 		backups,
 		newOldSite(t, u),
 		newOldStoredValue(t, u),
+		newOldReleases(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 

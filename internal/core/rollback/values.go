@@ -14,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/releasedefaults"
 	"github.com/skep-dev/skep/internal/core/rollout"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/variables"
 )
 
 // This file decides which values of secrets return. An old value may have leaked, or the database may have the new one. So
@@ -147,9 +148,20 @@ func (sc *scope) noteValues(p *Plan, step *Step, target *api.ServiceSpec) {
 			p.Kept = keepValue(p.Kept, name)
 			step.Notes = append(step.Notes, "secret "+name+" keeps its value; --secrets restores the earlier one")
 		case step.Writes && history.RotatedAway(sc.s, r):
-			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value")
+			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value"+howToKeep(sc.s, former))
 		}
 	}
+}
+
+// howToKeep says how to prevent that the next deployment replaces a restored value again, if it would.
+func howToKeep(s *store.Snapshot, former *api.Secret) string {
+	if former == nil || !variables.Fills(s, former) {
+		return ""
+	}
+	if advice := variables.RestoreAdvice(s, former); advice != "" {
+		return "; before the next deployment, " + advice
+	}
+	return ""
 }
 
 // CheckSupport fails if a dry run has asked for the values of secrets, and a manager was too old to see that. Such a

@@ -371,7 +371,8 @@ func TestOverviewShowsNotes(t *testing.T) {
 	db.Spec.Task.GetContainer().Mounts = []*api.Mount{{Type: api.Mount_VOLUME, Source: "data", Target: "/data"}}
 	b := newBench(t, node("n1"), db, task("t1", db, 1, api.TaskState_RUNNING))
 	b.change(t, func(tx *store.Tx) error { return tx.RaiseLevel(rand.Reader, feature.LevelNewest, "") })
-	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (2)") || !strings.Contains(page, "<code>skep volume protect on</code>") ||
+	if page := b.page(t, "overview"); !strings.Contains(page, "Notes (3)") || !strings.Contains(page, "<code>skep volume protect on</code>") ||
+		!strings.Contains(page, "<code>skep nodes defaults</code>") ||
 		!strings.Contains(page, "is not backed up, because no backup is set up") {
 		t.Errorf("with an unprotected volume:\n%s", page)
 	}
