@@ -143,7 +143,7 @@ func (x ControlGitRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Action.Descriptor instead.
 func (ControlGitRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17, 0}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18, 0}
 }
 
 type ControlGitRequest_Hold int32
@@ -192,7 +192,7 @@ func (x ControlGitRequest_Hold) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ControlGitRequest_Hold.Descriptor instead.
 func (ControlGitRequest_Hold) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17, 1}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18, 1}
 }
 
 // GitSource says what a stack is deployed from.
@@ -1428,6 +1428,59 @@ func (x *PutGitRequest) GetProtect() bool {
 	return false
 }
 
+type RotateGitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
+	// The new password for HTTPS. Empty for SSH, which gets a new deploy key.
+	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateGitRequest) Reset() {
+	*x = RotateGitRequest{}
+	mi := &file_skep_v1_git_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateGitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateGitRequest) ProtoMessage() {}
+
+func (x *RotateGitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_git_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateGitRequest.ProtoReflect.Descriptor instead.
+func (*RotateGitRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RotateGitRequest) GetStack() string {
+	if x != nil {
+		return x.Stack
+	}
+	return ""
+}
+
+func (x *RotateGitRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 type SetGitHookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Stack string                 `protobuf:"bytes,1,opt,name=stack,proto3" json:"stack,omitempty"`
@@ -1439,7 +1492,7 @@ type SetGitHookRequest struct {
 
 func (x *SetGitHookRequest) Reset() {
 	*x = SetGitHookRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1504,7 @@ func (x *SetGitHookRequest) String() string {
 func (*SetGitHookRequest) ProtoMessage() {}
 
 func (x *SetGitHookRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[11]
+	mi := &file_skep_v1_git_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1517,7 @@ func (x *SetGitHookRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGitHookRequest.ProtoReflect.Descriptor instead.
 func (*SetGitHookRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetGitHookRequest) GetStack() string {
@@ -1492,7 +1545,7 @@ type SetGitHookResponse struct {
 
 func (x *SetGitHookResponse) Reset() {
 	*x = SetGitHookResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1557,7 @@ func (x *SetGitHookResponse) String() string {
 func (*SetGitHookResponse) ProtoMessage() {}
 
 func (x *SetGitHookResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[12]
+	mi := &file_skep_v1_git_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1570,7 @@ func (x *SetGitHookResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGitHookResponse.ProtoReflect.Descriptor instead.
 func (*SetGitHookResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetGitHookResponse) GetUrl() string {
@@ -1545,7 +1598,7 @@ type WakeGitRequest struct {
 
 func (x *WakeGitRequest) Reset() {
 	*x = WakeGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1610,7 @@ func (x *WakeGitRequest) String() string {
 func (*WakeGitRequest) ProtoMessage() {}
 
 func (x *WakeGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[13]
+	mi := &file_skep_v1_git_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1623,7 @@ func (x *WakeGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeGitRequest.ProtoReflect.Descriptor instead.
 func (*WakeGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WakeGitRequest) GetStack() string {
@@ -1595,7 +1648,7 @@ type WakeGitResponse struct {
 
 func (x *WakeGitResponse) Reset() {
 	*x = WakeGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1660,7 @@ func (x *WakeGitResponse) String() string {
 func (*WakeGitResponse) ProtoMessage() {}
 
 func (x *WakeGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[14]
+	mi := &file_skep_v1_git_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1673,7 @@ func (x *WakeGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WakeGitResponse.ProtoReflect.Descriptor instead.
 func (*WakeGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
 }
 
 type RemoveGitRequest struct {
@@ -1632,7 +1685,7 @@ type RemoveGitRequest struct {
 
 func (x *RemoveGitRequest) Reset() {
 	*x = RemoveGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1697,7 @@ func (x *RemoveGitRequest) String() string {
 func (*RemoveGitRequest) ProtoMessage() {}
 
 func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[15]
+	mi := &file_skep_v1_git_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1710,7 @@ func (x *RemoveGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RemoveGitRequest) GetStack() string {
@@ -1675,7 +1728,7 @@ type RemoveGitResponse struct {
 
 func (x *RemoveGitResponse) Reset() {
 	*x = RemoveGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1740,7 @@ func (x *RemoveGitResponse) String() string {
 func (*RemoveGitResponse) ProtoMessage() {}
 
 func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[16]
+	mi := &file_skep_v1_git_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1753,7 @@ func (x *RemoveGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveGitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
 }
 
 type ControlGitRequest struct {
@@ -1726,7 +1779,7 @@ type ControlGitRequest struct {
 
 func (x *ControlGitRequest) Reset() {
 	*x = ControlGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1791,7 @@ func (x *ControlGitRequest) String() string {
 func (*ControlGitRequest) ProtoMessage() {}
 
 func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[17]
+	mi := &file_skep_v1_git_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1804,7 @@ func (x *ControlGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlGitRequest.ProtoReflect.Descriptor instead.
 func (*ControlGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ControlGitRequest) GetStack() string {
@@ -1827,7 +1880,7 @@ type ReportGitRequest struct {
 
 func (x *ReportGitRequest) Reset() {
 	*x = ReportGitRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1892,7 @@ func (x *ReportGitRequest) String() string {
 func (*ReportGitRequest) ProtoMessage() {}
 
 func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[18]
+	mi := &file_skep_v1_git_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1905,7 @@ func (x *ReportGitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitRequest.ProtoReflect.Descriptor instead.
 func (*ReportGitRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReportGitRequest) GetStack() string {
@@ -1877,7 +1930,7 @@ type ReportGitResponse struct {
 
 func (x *ReportGitResponse) Reset() {
 	*x = ReportGitResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +1942,7 @@ func (x *ReportGitResponse) String() string {
 func (*ReportGitResponse) ProtoMessage() {}
 
 func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[19]
+	mi := &file_skep_v1_git_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +1955,7 @@ func (x *ReportGitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGitResponse.ProtoReflect.Descriptor instead.
 func (*ReportGitResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
 }
 
 // StackVariables is the payload of a resource of kind skep.variables, named skep.variables/STACK.
@@ -1921,7 +1974,7 @@ type StackVariables struct {
 
 func (x *StackVariables) Reset() {
 	*x = StackVariables{}
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +1986,7 @@ func (x *StackVariables) String() string {
 func (*StackVariables) ProtoMessage() {}
 
 func (x *StackVariables) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[20]
+	mi := &file_skep_v1_git_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +1999,7 @@ func (x *StackVariables) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StackVariables.ProtoReflect.Descriptor instead.
 func (*StackVariables) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StackVariables) GetStack() string {
@@ -1987,7 +2040,7 @@ type PreviousValue struct {
 
 func (x *PreviousValue) Reset() {
 	*x = PreviousValue{}
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2052,7 @@ func (x *PreviousValue) String() string {
 func (*PreviousValue) ProtoMessage() {}
 
 func (x *PreviousValue) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[21]
+	mi := &file_skep_v1_git_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2065,7 @@ func (x *PreviousValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviousValue.ProtoReflect.Descriptor instead.
 func (*PreviousValue) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PreviousValue) GetValue() string {
@@ -2043,7 +2096,7 @@ type VariableAuthor struct {
 
 func (x *VariableAuthor) Reset() {
 	*x = VariableAuthor{}
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2108,7 @@ func (x *VariableAuthor) String() string {
 func (*VariableAuthor) ProtoMessage() {}
 
 func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[22]
+	mi := &file_skep_v1_git_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2121,7 @@ func (x *VariableAuthor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VariableAuthor.ProtoReflect.Descriptor instead.
 func (*VariableAuthor) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *VariableAuthor) GetUser() string {
@@ -2104,7 +2157,7 @@ type ListVariablesRequest struct {
 
 func (x *ListVariablesRequest) Reset() {
 	*x = ListVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2169,7 @@ func (x *ListVariablesRequest) String() string {
 func (*ListVariablesRequest) ProtoMessage() {}
 
 func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[23]
+	mi := &file_skep_v1_git_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2182,7 @@ func (x *ListVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesRequest.ProtoReflect.Descriptor instead.
 func (*ListVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListVariablesRequest) GetStack() string {
@@ -2161,7 +2214,7 @@ type ListVariablesResponse struct {
 
 func (x *ListVariablesResponse) Reset() {
 	*x = ListVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2226,7 @@ func (x *ListVariablesResponse) String() string {
 func (*ListVariablesResponse) ProtoMessage() {}
 
 func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[24]
+	mi := &file_skep_v1_git_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2239,7 @@ func (x *ListVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVariablesResponse.ProtoReflect.Descriptor instead.
 func (*ListVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListVariablesResponse) GetStacks() []*StackVariables {
@@ -2232,7 +2285,7 @@ type ServiceEnvironment struct {
 
 func (x *ServiceEnvironment) Reset() {
 	*x = ServiceEnvironment{}
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2244,7 +2297,7 @@ func (x *ServiceEnvironment) String() string {
 func (*ServiceEnvironment) ProtoMessage() {}
 
 func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[25]
+	mi := &file_skep_v1_git_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2257,7 +2310,7 @@ func (x *ServiceEnvironment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceEnvironment.ProtoReflect.Descriptor instead.
 func (*ServiceEnvironment) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ServiceEnvironment) GetStack() string {
@@ -2301,7 +2354,7 @@ type SetVariablesRequest struct {
 
 func (x *SetVariablesRequest) Reset() {
 	*x = SetVariablesRequest{}
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2313,7 +2366,7 @@ func (x *SetVariablesRequest) String() string {
 func (*SetVariablesRequest) ProtoMessage() {}
 
 func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[26]
+	mi := &file_skep_v1_git_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2326,7 +2379,7 @@ func (x *SetVariablesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesRequest.ProtoReflect.Descriptor instead.
 func (*SetVariablesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{26}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetVariablesRequest) GetStack() string {
@@ -2369,7 +2422,7 @@ type SetVariablesResponse struct {
 
 func (x *SetVariablesResponse) Reset() {
 	*x = SetVariablesResponse{}
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2434,7 @@ func (x *SetVariablesResponse) String() string {
 func (*SetVariablesResponse) ProtoMessage() {}
 
 func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_git_proto_msgTypes[27]
+	mi := &file_skep_v1_git_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2447,7 @@ func (x *SetVariablesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVariablesResponse.ProtoReflect.Descriptor instead.
 func (*SetVariablesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_git_proto_rawDescGZIP(), []int{27}
+	return file_skep_v1_git_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetVariablesResponse) GetChanged() bool {
@@ -2555,7 +2608,10 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\aprotect\x18\x05 \x01(\bH\x01R\aprotect\x88\x01\x01B\r\n" +
 	"\v_rolls_backB\n" +
 	"\n" +
-	"\b_protect\"A\n" +
+	"\b_protect\"C\n" +
+	"\x10RotateGitRequest\x12\x14\n" +
+	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x19\n" +
+	"\x05token\x18\x02 \x01(\tB\x03\x80\x01\x01R\x05token\"A\n" +
 	"\x11SetGitHookRequest\x12\x14\n" +
 	"\x05stack\x18\x01 \x01(\tR\x05stack\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\"B\n" +
@@ -2642,11 +2698,13 @@ const file_skep_v1_git_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\x14SetVariablesResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
-	"\aadopted\x18\x02 \x03(\tR\aadopted2\xf3\x04\n" +
+	"\aadopted\x18\x02 \x03(\tR\aadopted2\xc6\x05\n" +
 	"\x03Git\x12W\n" +
 	"\aListGit\x12\x17.skep.v1.ListGitRequest\x1a\x18.skep.v1.ListGitResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12K\n" +
 	"\x06PutGit\x12\x16.skep.v1.PutGitRequest\x1a\x10.skep.v1.GitInfo\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12Q\n" +
+	"\tRotateGit\x12\x19.skep.v1.RotateGitRequest\x1a\x10.skep.v1.GitInfo\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12[\n" +
 	"\tRemoveGit\x12\x19.skep.v1.RemoveGitRequest\x1a\x1a.skep.v1.RemoveGitResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12U\n" +
@@ -2679,7 +2737,7 @@ func file_skep_v1_git_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_git_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_skep_v1_git_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_skep_v1_git_proto_goTypes = []any{
 	(GitStatus_State)(0),          // 0: skep.v1.GitStatus.State
 	(ControlGitRequest_Action)(0), // 1: skep.v1.ControlGitRequest.Action
@@ -2695,35 +2753,36 @@ var file_skep_v1_git_proto_goTypes = []any{
 	(*ListGitRequest)(nil),        // 11: skep.v1.ListGitRequest
 	(*ListGitResponse)(nil),       // 12: skep.v1.ListGitResponse
 	(*PutGitRequest)(nil),         // 13: skep.v1.PutGitRequest
-	(*SetGitHookRequest)(nil),     // 14: skep.v1.SetGitHookRequest
-	(*SetGitHookResponse)(nil),    // 15: skep.v1.SetGitHookResponse
-	(*WakeGitRequest)(nil),        // 16: skep.v1.WakeGitRequest
-	(*WakeGitResponse)(nil),       // 17: skep.v1.WakeGitResponse
-	(*RemoveGitRequest)(nil),      // 18: skep.v1.RemoveGitRequest
-	(*RemoveGitResponse)(nil),     // 19: skep.v1.RemoveGitResponse
-	(*ControlGitRequest)(nil),     // 20: skep.v1.ControlGitRequest
-	(*ReportGitRequest)(nil),      // 21: skep.v1.ReportGitRequest
-	(*ReportGitResponse)(nil),     // 22: skep.v1.ReportGitResponse
-	(*StackVariables)(nil),        // 23: skep.v1.StackVariables
-	(*PreviousValue)(nil),         // 24: skep.v1.PreviousValue
-	(*VariableAuthor)(nil),        // 25: skep.v1.VariableAuthor
-	(*ListVariablesRequest)(nil),  // 26: skep.v1.ListVariablesRequest
-	(*ListVariablesResponse)(nil), // 27: skep.v1.ListVariablesResponse
-	(*ServiceEnvironment)(nil),    // 28: skep.v1.ServiceEnvironment
-	(*SetVariablesRequest)(nil),   // 29: skep.v1.SetVariablesRequest
-	(*SetVariablesResponse)(nil),  // 30: skep.v1.SetVariablesResponse
-	nil,                           // 31: skep.v1.StackVariables.ValuesEntry
-	nil,                           // 32: skep.v1.StackVariables.AuthorsEntry
-	nil,                           // 33: skep.v1.StackVariables.PreviousEntry
-	nil,                           // 34: skep.v1.SetVariablesRequest.SetEntry
-	(*durationpb.Duration)(nil),   // 35: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*Warning)(nil),               // 37: skep.v1.Warning
-	(*StackGrant)(nil),            // 38: skep.v1.StackGrant
+	(*RotateGitRequest)(nil),      // 14: skep.v1.RotateGitRequest
+	(*SetGitHookRequest)(nil),     // 15: skep.v1.SetGitHookRequest
+	(*SetGitHookResponse)(nil),    // 16: skep.v1.SetGitHookResponse
+	(*WakeGitRequest)(nil),        // 17: skep.v1.WakeGitRequest
+	(*WakeGitResponse)(nil),       // 18: skep.v1.WakeGitResponse
+	(*RemoveGitRequest)(nil),      // 19: skep.v1.RemoveGitRequest
+	(*RemoveGitResponse)(nil),     // 20: skep.v1.RemoveGitResponse
+	(*ControlGitRequest)(nil),     // 21: skep.v1.ControlGitRequest
+	(*ReportGitRequest)(nil),      // 22: skep.v1.ReportGitRequest
+	(*ReportGitResponse)(nil),     // 23: skep.v1.ReportGitResponse
+	(*StackVariables)(nil),        // 24: skep.v1.StackVariables
+	(*PreviousValue)(nil),         // 25: skep.v1.PreviousValue
+	(*VariableAuthor)(nil),        // 26: skep.v1.VariableAuthor
+	(*ListVariablesRequest)(nil),  // 27: skep.v1.ListVariablesRequest
+	(*ListVariablesResponse)(nil), // 28: skep.v1.ListVariablesResponse
+	(*ServiceEnvironment)(nil),    // 29: skep.v1.ServiceEnvironment
+	(*SetVariablesRequest)(nil),   // 30: skep.v1.SetVariablesRequest
+	(*SetVariablesResponse)(nil),  // 31: skep.v1.SetVariablesResponse
+	nil,                           // 32: skep.v1.StackVariables.ValuesEntry
+	nil,                           // 33: skep.v1.StackVariables.AuthorsEntry
+	nil,                           // 34: skep.v1.StackVariables.PreviousEntry
+	nil,                           // 35: skep.v1.SetVariablesRequest.SetEntry
+	(*durationpb.Duration)(nil),   // 36: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
+	(*Warning)(nil),               // 38: skep.v1.Warning
+	(*StackGrant)(nil),            // 39: skep.v1.StackGrant
 }
 var file_skep_v1_git_proto_depIdxs = []int32{
-	35, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
-	35, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
+	36, // 0: skep.v1.GitSource.every:type_name -> google.protobuf.Duration
+	36, // 1: skep.v1.GitSource.timeout:type_name -> google.protobuf.Duration
 	3,  // 2: skep.v1.GitRecord.source:type_name -> skep.v1.GitSource
 	6,  // 3: skep.v1.GitRecord.status:type_name -> skep.v1.GitStatus
 	5,  // 4: skep.v1.GitRecord.apply_commit:type_name -> skep.v1.GitCommit
@@ -2731,14 +2790,14 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	5,  // 6: skep.v1.GitStatus.attempted:type_name -> skep.v1.GitCommit
 	5,  // 7: skep.v1.GitStatus.deployed:type_name -> skep.v1.GitCommit
 	0,  // 8: skep.v1.GitStatus.state:type_name -> skep.v1.GitStatus.State
-	36, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
-	37, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
+	37, // 9: skep.v1.GitStatus.changed_at:type_name -> google.protobuf.Timestamp
+	38, // 10: skep.v1.GitStatus.warnings:type_name -> skep.v1.Warning
 	5,  // 11: skep.v1.GitStatus.replaced:type_name -> skep.v1.GitCommit
 	8,  // 12: skep.v1.GitStatus.plan:type_name -> skep.v1.GitPlan
 	7,  // 13: skep.v1.GitStatus.apply:type_name -> skep.v1.GitApply
 	5,  // 14: skep.v1.GitPlan.commit:type_name -> skep.v1.GitCommit
-	37, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
-	38, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
+	38, // 15: skep.v1.GitPlan.warnings:type_name -> skep.v1.Warning
+	39, // 16: skep.v1.GitPlan.missing_grants:type_name -> skep.v1.StackGrant
 	4,  // 17: skep.v1.GitOrder.record:type_name -> skep.v1.GitRecord
 	3,  // 18: skep.v1.GitInfo.source:type_name -> skep.v1.GitSource
 	6,  // 19: skep.v1.GitInfo.status:type_name -> skep.v1.GitStatus
@@ -2747,35 +2806,37 @@ var file_skep_v1_git_proto_depIdxs = []int32{
 	1,  // 22: skep.v1.ControlGitRequest.action:type_name -> skep.v1.ControlGitRequest.Action
 	2,  // 23: skep.v1.ControlGitRequest.hold:type_name -> skep.v1.ControlGitRequest.Hold
 	6,  // 24: skep.v1.ReportGitRequest.status:type_name -> skep.v1.GitStatus
-	31, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
-	32, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
-	33, // 27: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
-	25, // 28: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
-	23, // 29: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
-	28, // 30: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
-	34, // 31: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
-	25, // 32: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
-	24, // 33: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
+	32, // 25: skep.v1.StackVariables.values:type_name -> skep.v1.StackVariables.ValuesEntry
+	33, // 26: skep.v1.StackVariables.authors:type_name -> skep.v1.StackVariables.AuthorsEntry
+	34, // 27: skep.v1.StackVariables.previous:type_name -> skep.v1.StackVariables.PreviousEntry
+	26, // 28: skep.v1.PreviousValue.author:type_name -> skep.v1.VariableAuthor
+	24, // 29: skep.v1.ListVariablesResponse.stacks:type_name -> skep.v1.StackVariables
+	29, // 30: skep.v1.ListVariablesResponse.services:type_name -> skep.v1.ServiceEnvironment
+	35, // 31: skep.v1.SetVariablesRequest.set:type_name -> skep.v1.SetVariablesRequest.SetEntry
+	26, // 32: skep.v1.StackVariables.AuthorsEntry.value:type_name -> skep.v1.VariableAuthor
+	25, // 33: skep.v1.StackVariables.PreviousEntry.value:type_name -> skep.v1.PreviousValue
 	11, // 34: skep.v1.Git.ListGit:input_type -> skep.v1.ListGitRequest
 	13, // 35: skep.v1.Git.PutGit:input_type -> skep.v1.PutGitRequest
-	18, // 36: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
-	20, // 37: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
-	14, // 38: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
-	16, // 39: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
-	21, // 40: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
-	26, // 41: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
-	29, // 42: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
-	12, // 43: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
-	10, // 44: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
-	19, // 45: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
-	10, // 46: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
-	15, // 47: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
-	17, // 48: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
-	22, // 49: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
-	27, // 50: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
-	30, // 51: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
-	43, // [43:52] is the sub-list for method output_type
-	34, // [34:43] is the sub-list for method input_type
+	14, // 36: skep.v1.Git.RotateGit:input_type -> skep.v1.RotateGitRequest
+	19, // 37: skep.v1.Git.RemoveGit:input_type -> skep.v1.RemoveGitRequest
+	21, // 38: skep.v1.Git.ControlGit:input_type -> skep.v1.ControlGitRequest
+	15, // 39: skep.v1.Git.SetGitHook:input_type -> skep.v1.SetGitHookRequest
+	17, // 40: skep.v1.Git.WakeGit:input_type -> skep.v1.WakeGitRequest
+	22, // 41: skep.v1.Git.ReportGit:input_type -> skep.v1.ReportGitRequest
+	27, // 42: skep.v1.Variables.ListVariables:input_type -> skep.v1.ListVariablesRequest
+	30, // 43: skep.v1.Variables.SetVariables:input_type -> skep.v1.SetVariablesRequest
+	12, // 44: skep.v1.Git.ListGit:output_type -> skep.v1.ListGitResponse
+	10, // 45: skep.v1.Git.PutGit:output_type -> skep.v1.GitInfo
+	10, // 46: skep.v1.Git.RotateGit:output_type -> skep.v1.GitInfo
+	20, // 47: skep.v1.Git.RemoveGit:output_type -> skep.v1.RemoveGitResponse
+	10, // 48: skep.v1.Git.ControlGit:output_type -> skep.v1.GitInfo
+	16, // 49: skep.v1.Git.SetGitHook:output_type -> skep.v1.SetGitHookResponse
+	18, // 50: skep.v1.Git.WakeGit:output_type -> skep.v1.WakeGitResponse
+	23, // 51: skep.v1.Git.ReportGit:output_type -> skep.v1.ReportGitResponse
+	28, // 52: skep.v1.Variables.ListVariables:output_type -> skep.v1.ListVariablesResponse
+	31, // 53: skep.v1.Variables.SetVariables:output_type -> skep.v1.SetVariablesResponse
+	44, // [44:54] is the sub-list for method output_type
+	34, // [34:44] is the sub-list for method input_type
 	34, // [34:34] is the sub-list for extension type_name
 	34, // [34:34] is the sub-list for extension extendee
 	0,  // [0:34] is the sub-list for field type_name
@@ -2790,14 +2851,14 @@ func file_skep_v1_git_proto_init() {
 	file_skep_v1_consent_proto_init()
 	file_skep_v1_plan_proto_init()
 	file_skep_v1_git_proto_msgTypes[10].OneofWrappers = []any{}
-	file_skep_v1_git_proto_msgTypes[17].OneofWrappers = []any{}
+	file_skep_v1_git_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_git_proto_rawDesc), len(file_skep_v1_git_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -24,6 +24,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Git_ListGit_FullMethodName    = "/skep.v1.Git/ListGit"
 	Git_PutGit_FullMethodName     = "/skep.v1.Git/PutGit"
+	Git_RotateGit_FullMethodName  = "/skep.v1.Git/RotateGit"
 	Git_RemoveGit_FullMethodName  = "/skep.v1.Git/RemoveGit"
 	Git_ControlGit_FullMethodName = "/skep.v1.Git/ControlGit"
 	Git_SetGitHook_FullMethodName = "/skep.v1.Git/SetGitHook"
@@ -39,6 +40,8 @@ type GitClient interface {
 	ListGit(ctx context.Context, in *ListGitRequest, opts ...grpc.CallOption) (*ListGitResponse, error)
 	// PutGit connects a stack to a branch, or changes that connection, and creates its job.
 	PutGit(ctx context.Context, in *PutGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
+	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It also requests a plan.
+	RotateGit(ctx context.Context, in *RotateGitRequest, opts ...grpc.CallOption) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(ctx context.Context, in *RemoveGitRequest, opts ...grpc.CallOption) (*RemoveGitResponse, error)
 	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
@@ -73,6 +76,16 @@ func (c *gitClient) PutGit(ctx context.Context, in *PutGitRequest, opts ...grpc.
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GitInfo)
 	err := c.cc.Invoke(ctx, Git_PutGit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *gitClient) RotateGit(ctx context.Context, in *RotateGitRequest, opts ...grpc.CallOption) (*GitInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GitInfo)
+	err := c.cc.Invoke(ctx, Git_RotateGit_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -137,6 +150,8 @@ type GitServer interface {
 	ListGit(context.Context, *ListGitRequest) (*ListGitResponse, error)
 	// PutGit connects a stack to a branch, or changes that connection, and creates its job.
 	PutGit(context.Context, *PutGitRequest) (*GitInfo, error)
+	// RotateGit replaces the token or the deploy key of a stack, and changes nothing else. It also requests a plan.
+	RotateGit(context.Context, *RotateGitRequest) (*GitInfo, error)
 	// RemoveGit deletes the connection, its credentials and its job. The stack keeps running.
 	RemoveGit(context.Context, *RemoveGitRequest) (*RemoveGitResponse, error)
 	// ControlGit requests a check or a plan of the branch, pauses or resumes the checks, or switches holding on or off.
@@ -162,6 +177,9 @@ func (UnimplementedGitServer) ListGit(context.Context, *ListGitRequest) (*ListGi
 }
 func (UnimplementedGitServer) PutGit(context.Context, *PutGitRequest) (*GitInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method PutGit not implemented")
+}
+func (UnimplementedGitServer) RotateGit(context.Context, *RotateGitRequest) (*GitInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateGit not implemented")
 }
 func (UnimplementedGitServer) RemoveGit(context.Context, *RemoveGitRequest) (*RemoveGitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveGit not implemented")
@@ -231,6 +249,24 @@ func _Git_PutGit_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(GitServer).PutGit(ctx, req.(*PutGitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Git_RotateGit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateGitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GitServer).RotateGit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Git_RotateGit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GitServer).RotateGit(ctx, req.(*RotateGitRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -339,6 +375,10 @@ var Git_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PutGit",
 			Handler:    _Git_PutGit_Handler,
+		},
+		{
+			MethodName: "RotateGit",
+			Handler:    _Git_RotateGit_Handler,
 		},
 		{
 			MethodName: "RemoveGit",

@@ -631,6 +631,111 @@ func (*UpdateTargetResponse) Descriptor() ([]byte, []int) {
 	return file_skep_v1_notify_proto_rawDescGZIP(), []int{8}
 }
 
+type RotateTargetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// As in NotifyTarget. An empty one keeps its value.
+	Url           string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	Key           string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	HeartbeatUrl  string `protobuf:"bytes,4,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateTargetRequest) Reset() {
+	*x = RotateTargetRequest{}
+	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateTargetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateTargetRequest) ProtoMessage() {}
+
+func (x *RotateTargetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateTargetRequest.ProtoReflect.Descriptor instead.
+func (*RotateTargetRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RotateTargetRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RotateTargetRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *RotateTargetRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *RotateTargetRequest) GetHeartbeatUrl() string {
+	if x != nil {
+		return x.HeartbeatUrl
+	}
+	return ""
+}
+
+type RotateTargetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateTargetResponse) Reset() {
+	*x = RotateTargetResponse{}
+	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateTargetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateTargetResponse) ProtoMessage() {}
+
+func (x *RotateTargetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateTargetResponse.ProtoReflect.Descriptor instead.
+func (*RotateTargetResponse) Descriptor() ([]byte, []int) {
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{10}
+}
+
 type ListTargetsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -639,7 +744,7 @@ type ListTargetsRequest struct {
 
 func (x *ListTargetsRequest) Reset() {
 	*x = ListTargetsRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	mi := &file_skep_v1_notify_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +756,7 @@ func (x *ListTargetsRequest) String() string {
 func (*ListTargetsRequest) ProtoMessage() {}
 
 func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[9]
+	mi := &file_skep_v1_notify_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +769,7 @@ func (x *ListTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsRequest.ProtoReflect.Descriptor instead.
 func (*ListTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{11}
 }
 
 type ListTargetsResponse struct {
@@ -676,7 +781,7 @@ type ListTargetsResponse struct {
 
 func (x *ListTargetsResponse) Reset() {
 	*x = ListTargetsResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	mi := &file_skep_v1_notify_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +793,7 @@ func (x *ListTargetsResponse) String() string {
 func (*ListTargetsResponse) ProtoMessage() {}
 
 func (x *ListTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[10]
+	mi := &file_skep_v1_notify_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +806,7 @@ func (x *ListTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTargetsResponse.ProtoReflect.Descriptor instead.
 func (*ListTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTargetsResponse) GetTargets() []*TargetInfo {
@@ -732,7 +837,7 @@ type TargetInfo struct {
 
 func (x *TargetInfo) Reset() {
 	*x = TargetInfo{}
-	mi := &file_skep_v1_notify_proto_msgTypes[11]
+	mi := &file_skep_v1_notify_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -744,7 +849,7 @@ func (x *TargetInfo) String() string {
 func (*TargetInfo) ProtoMessage() {}
 
 func (x *TargetInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[11]
+	mi := &file_skep_v1_notify_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -757,7 +862,7 @@ func (x *TargetInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetInfo.ProtoReflect.Descriptor instead.
 func (*TargetInfo) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TargetInfo) GetName() string {
@@ -825,7 +930,7 @@ type RemoveTargetRequest struct {
 
 func (x *RemoveTargetRequest) Reset() {
 	*x = RemoveTargetRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[12]
+	mi := &file_skep_v1_notify_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +942,7 @@ func (x *RemoveTargetRequest) String() string {
 func (*RemoveTargetRequest) ProtoMessage() {}
 
 func (x *RemoveTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[12]
+	mi := &file_skep_v1_notify_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +955,7 @@ func (x *RemoveTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTargetRequest.ProtoReflect.Descriptor instead.
 func (*RemoveTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveTargetRequest) GetName() string {
@@ -868,7 +973,7 @@ type RemoveTargetResponse struct {
 
 func (x *RemoveTargetResponse) Reset() {
 	*x = RemoveTargetResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[13]
+	mi := &file_skep_v1_notify_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +985,7 @@ func (x *RemoveTargetResponse) String() string {
 func (*RemoveTargetResponse) ProtoMessage() {}
 
 func (x *RemoveTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[13]
+	mi := &file_skep_v1_notify_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +998,7 @@ func (x *RemoveTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTargetResponse.ProtoReflect.Descriptor instead.
 func (*RemoveTargetResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{15}
 }
 
 type TestTargetRequest struct {
@@ -905,7 +1010,7 @@ type TestTargetRequest struct {
 
 func (x *TestTargetRequest) Reset() {
 	*x = TestTargetRequest{}
-	mi := &file_skep_v1_notify_proto_msgTypes[14]
+	mi := &file_skep_v1_notify_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1022,7 @@ func (x *TestTargetRequest) String() string {
 func (*TestTargetRequest) ProtoMessage() {}
 
 func (x *TestTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[14]
+	mi := &file_skep_v1_notify_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1035,7 @@ func (x *TestTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestTargetRequest.ProtoReflect.Descriptor instead.
 func (*TestTargetRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TestTargetRequest) GetName() string {
@@ -948,7 +1053,7 @@ type TestTargetResponse struct {
 
 func (x *TestTargetResponse) Reset() {
 	*x = TestTargetResponse{}
-	mi := &file_skep_v1_notify_proto_msgTypes[15]
+	mi := &file_skep_v1_notify_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1065,7 @@ func (x *TestTargetResponse) String() string {
 func (*TestTargetResponse) ProtoMessage() {}
 
 func (x *TestTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_notify_proto_msgTypes[15]
+	mi := &file_skep_v1_notify_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1078,7 @@ func (x *TestTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestTargetResponse.ProtoReflect.Descriptor instead.
 func (*TestTargetResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_notify_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_notify_proto_rawDescGZIP(), []int{17}
 }
 
 var File_skep_v1_notify_proto protoreflect.FileDescriptor
@@ -1026,7 +1131,13 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\x13UpdateTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdeployments\x18\x02 \x01(\bR\vdeployments\"\x16\n" +
-	"\x14UpdateTargetResponse\"\x14\n" +
+	"\x14UpdateTargetResponse\"\x81\x01\n" +
+	"\x13RotateTargetRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
+	"\x03url\x18\x02 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x15\n" +
+	"\x03key\x18\x03 \x01(\tB\x03\x80\x01\x01R\x03key\x12(\n" +
+	"\rheartbeat_url\x18\x04 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\"\x16\n" +
+	"\x14RotateTargetResponse\"\x14\n" +
 	"\x12ListTargetsRequest\"D\n" +
 	"\x13ListTargetsResponse\x12-\n" +
 	"\atargets\x18\x01 \x03(\v2\x13.skep.v1.TargetInfoR\atargets\"\xd8\x01\n" +
@@ -1045,11 +1156,13 @@ const file_skep_v1_notify_proto_rawDesc = "" +
 	"\x14RemoveTargetResponse\"'\n" +
 	"\x11TestTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12TestTargetResponse2\xfb\x03\n" +
+	"\x12TestTargetResponse2\xe1\x04\n" +
 	"\rNotifications\x12[\n" +
 	"\tAddTarget\x12\x19.skep.v1.AddTargetRequest\x1a\x1a.skep.v1.AddTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
 	"\fUpdateTarget\x12\x1c.skep.v1.UpdateTargetRequest\x1a\x1d.skep.v1.UpdateTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12d\n" +
+	"\fRotateTarget\x12\x1c.skep.v1.RotateTargetRequest\x1a\x1d.skep.v1.RotateTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12a\n" +
 	"\vListTargets\x12\x1b.skep.v1.ListTargetsRequest\x1a\x1c.skep.v1.ListTargetsResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x04\x12d\n" +
@@ -1071,7 +1184,7 @@ func file_skep_v1_notify_proto_rawDescGZIP() []byte {
 	return file_skep_v1_notify_proto_rawDescData
 }
 
-var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_skep_v1_notify_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_skep_v1_notify_proto_goTypes = []any{
 	(*NotifyTarget)(nil),          // 0: skep.v1.NotifyTarget
 	(*NotifyRecord)(nil),          // 1: skep.v1.NotifyRecord
@@ -1082,39 +1195,43 @@ var file_skep_v1_notify_proto_goTypes = []any{
 	(*AddTargetResponse)(nil),     // 6: skep.v1.AddTargetResponse
 	(*UpdateTargetRequest)(nil),   // 7: skep.v1.UpdateTargetRequest
 	(*UpdateTargetResponse)(nil),  // 8: skep.v1.UpdateTargetResponse
-	(*ListTargetsRequest)(nil),    // 9: skep.v1.ListTargetsRequest
-	(*ListTargetsResponse)(nil),   // 10: skep.v1.ListTargetsResponse
-	(*TargetInfo)(nil),            // 11: skep.v1.TargetInfo
-	(*RemoveTargetRequest)(nil),   // 12: skep.v1.RemoveTargetRequest
-	(*RemoveTargetResponse)(nil),  // 13: skep.v1.RemoveTargetResponse
-	(*TestTargetRequest)(nil),     // 14: skep.v1.TestTargetRequest
-	(*TestTargetResponse)(nil),    // 15: skep.v1.TestTargetResponse
-	nil,                           // 16: skep.v1.NotifyRecord.OpenEntry
-	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*RotateTargetRequest)(nil),   // 9: skep.v1.RotateTargetRequest
+	(*RotateTargetResponse)(nil),  // 10: skep.v1.RotateTargetResponse
+	(*ListTargetsRequest)(nil),    // 11: skep.v1.ListTargetsRequest
+	(*ListTargetsResponse)(nil),   // 12: skep.v1.ListTargetsResponse
+	(*TargetInfo)(nil),            // 13: skep.v1.TargetInfo
+	(*RemoveTargetRequest)(nil),   // 14: skep.v1.RemoveTargetRequest
+	(*RemoveTargetResponse)(nil),  // 15: skep.v1.RemoveTargetResponse
+	(*TestTargetRequest)(nil),     // 16: skep.v1.TestTargetRequest
+	(*TestTargetResponse)(nil),    // 17: skep.v1.TestTargetResponse
+	nil,                           // 18: skep.v1.NotifyRecord.OpenEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
 }
 var file_skep_v1_notify_proto_depIdxs = []int32{
 	0,  // 0: skep.v1.NotifyRecord.target:type_name -> skep.v1.NotifyTarget
-	16, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
+	18, // 1: skep.v1.NotifyRecord.open:type_name -> skep.v1.NotifyRecord.OpenEntry
 	3,  // 2: skep.v1.NotifyRecord.queue:type_name -> skep.v1.Notification
-	17, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
-	17, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
-	17, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
+	19, // 3: skep.v1.NotifyRecord.rejected_at:type_name -> google.protobuf.Timestamp
+	19, // 4: skep.v1.Announcement.announced_at:type_name -> google.protobuf.Timestamp
+	19, // 5: skep.v1.Notification.time:type_name -> google.protobuf.Timestamp
 	4,  // 6: skep.v1.Notification.items:type_name -> skep.v1.NotificationItem
 	0,  // 7: skep.v1.AddTargetRequest.target:type_name -> skep.v1.NotifyTarget
-	11, // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
+	13, // 8: skep.v1.ListTargetsResponse.targets:type_name -> skep.v1.TargetInfo
 	2,  // 9: skep.v1.NotifyRecord.OpenEntry.value:type_name -> skep.v1.Announcement
 	5,  // 10: skep.v1.Notifications.AddTarget:input_type -> skep.v1.AddTargetRequest
 	7,  // 11: skep.v1.Notifications.UpdateTarget:input_type -> skep.v1.UpdateTargetRequest
-	9,  // 12: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
-	12, // 13: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
-	14, // 14: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
-	6,  // 15: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
-	8,  // 16: skep.v1.Notifications.UpdateTarget:output_type -> skep.v1.UpdateTargetResponse
-	10, // 17: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
-	13, // 18: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
-	15, // 19: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
+	9,  // 12: skep.v1.Notifications.RotateTarget:input_type -> skep.v1.RotateTargetRequest
+	11, // 13: skep.v1.Notifications.ListTargets:input_type -> skep.v1.ListTargetsRequest
+	14, // 14: skep.v1.Notifications.RemoveTarget:input_type -> skep.v1.RemoveTargetRequest
+	16, // 15: skep.v1.Notifications.TestTarget:input_type -> skep.v1.TestTargetRequest
+	6,  // 16: skep.v1.Notifications.AddTarget:output_type -> skep.v1.AddTargetResponse
+	8,  // 17: skep.v1.Notifications.UpdateTarget:output_type -> skep.v1.UpdateTargetResponse
+	10, // 18: skep.v1.Notifications.RotateTarget:output_type -> skep.v1.RotateTargetResponse
+	12, // 19: skep.v1.Notifications.ListTargets:output_type -> skep.v1.ListTargetsResponse
+	15, // 20: skep.v1.Notifications.RemoveTarget:output_type -> skep.v1.RemoveTargetResponse
+	17, // 21: skep.v1.Notifications.TestTarget:output_type -> skep.v1.TestTargetResponse
+	16, // [16:22] is the sub-list for method output_type
+	10, // [10:16] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1133,7 +1250,7 @@ func file_skep_v1_notify_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_notify_proto_rawDesc), len(file_skep_v1_notify_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

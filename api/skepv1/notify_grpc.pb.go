@@ -24,6 +24,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Notifications_AddTarget_FullMethodName    = "/skep.v1.Notifications/AddTarget"
 	Notifications_UpdateTarget_FullMethodName = "/skep.v1.Notifications/UpdateTarget"
+	Notifications_RotateTarget_FullMethodName = "/skep.v1.Notifications/RotateTarget"
 	Notifications_ListTargets_FullMethodName  = "/skep.v1.Notifications/ListTargets"
 	Notifications_RemoveTarget_FullMethodName = "/skep.v1.Notifications/RemoveTarget"
 	Notifications_TestTarget_FullMethodName   = "/skep.v1.Notifications/TestTarget"
@@ -37,6 +38,8 @@ type NotificationsClient interface {
 	AddTarget(ctx context.Context, in *AddTargetRequest, opts ...grpc.CallOption) (*AddTargetResponse, error)
 	// UpdateTarget changes what a target receives.
 	UpdateTarget(ctx context.Context, in *UpdateTargetRequest, opts ...grpc.CallOption) (*UpdateTargetResponse, error)
+	// RotateTarget replaces the URLs or the key of a target, and changes nothing else.
+	RotateTarget(ctx context.Context, in *RotateTargetRequest, opts ...grpc.CallOption) (*RotateTargetResponse, error)
 	// ListTargets describes the targets, without their URLs and keys.
 	ListTargets(ctx context.Context, in *ListTargetsRequest, opts ...grpc.CallOption) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
@@ -67,6 +70,16 @@ func (c *notificationsClient) UpdateTarget(ctx context.Context, in *UpdateTarget
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UpdateTargetResponse)
 	err := c.cc.Invoke(ctx, Notifications_UpdateTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *notificationsClient) RotateTarget(ctx context.Context, in *RotateTargetRequest, opts ...grpc.CallOption) (*RotateTargetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RotateTargetResponse)
+	err := c.cc.Invoke(ctx, Notifications_RotateTarget_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -111,6 +124,8 @@ type NotificationsServer interface {
 	AddTarget(context.Context, *AddTargetRequest) (*AddTargetResponse, error)
 	// UpdateTarget changes what a target receives.
 	UpdateTarget(context.Context, *UpdateTargetRequest) (*UpdateTargetResponse, error)
+	// RotateTarget replaces the URLs or the key of a target, and changes nothing else.
+	RotateTarget(context.Context, *RotateTargetRequest) (*RotateTargetResponse, error)
 	// ListTargets describes the targets, without their URLs and keys.
 	ListTargets(context.Context, *ListTargetsRequest) (*ListTargetsResponse, error)
 	// RemoveTarget deletes a target and its undelivered messages.
@@ -132,6 +147,9 @@ func (UnimplementedNotificationsServer) AddTarget(context.Context, *AddTargetReq
 }
 func (UnimplementedNotificationsServer) UpdateTarget(context.Context, *UpdateTargetRequest) (*UpdateTargetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpdateTarget not implemented")
+}
+func (UnimplementedNotificationsServer) RotateTarget(context.Context, *RotateTargetRequest) (*RotateTargetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateTarget not implemented")
 }
 func (UnimplementedNotificationsServer) ListTargets(context.Context, *ListTargetsRequest) (*ListTargetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTargets not implemented")
@@ -195,6 +213,24 @@ func _Notifications_UpdateTarget_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NotificationsServer).UpdateTarget(ctx, req.(*UpdateTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Notifications_RotateTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateTargetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NotificationsServer).RotateTarget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Notifications_RotateTarget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NotificationsServer).RotateTarget(ctx, req.(*RotateTargetRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -267,6 +303,10 @@ var Notifications_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpdateTarget",
 			Handler:    _Notifications_UpdateTarget_Handler,
+		},
+		{
+			MethodName: "RotateTarget",
+			Handler:    _Notifications_RotateTarget_Handler,
 		},
 		{
 			MethodName: "ListTargets",

@@ -509,7 +509,9 @@ type ProviderInfo struct {
 	// Names of the users who sign in with it.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	// Why the check failed, if it did.
-	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// What may make sign-ins fail, according to the check.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -563,6 +565,13 @@ func (x *ProviderInfo) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *ProviderInfo) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type AddProviderRequest struct {
@@ -1243,11 +1252,12 @@ const file_skep_v1_signin_proto_rawDesc = "" +
 	"\x14ListProvidersRequest\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\bR\x05check\"L\n" +
 	"\x15ListProvidersResponse\x123\n" +
-	"\tproviders\x18\x01 \x03(\v2\x15.skep.v1.ProviderInfoR\tproviders\"q\n" +
+	"\tproviders\x18\x01 \x03(\v2\x15.skep.v1.ProviderInfoR\tproviders\"\x8d\x01\n" +
 	"\fProviderInfo\x125\n" +
 	"\bprovider\x18\x01 \x01(\v2\x19.skep.v1.IdentityProviderR\bprovider\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\x8f\x01\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x8f\x01\n" +
 	"\x12AddProviderRequest\x125\n" +
 	"\bprovider\x18\x01 \x01(\v2\x19.skep.v1.IdentityProviderR\bprovider\x12\x18\n" +
 	"\areplace\x18\x02 \x01(\bR\areplace\x12(\n" +
