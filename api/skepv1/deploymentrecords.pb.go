@@ -222,7 +222,9 @@ type DeploymentSummary struct {
 	// After a failure: the services that had failed and did not run again when it ended.
 	Broken []string `protobuf:"bytes,31,rep,name=broken,proto3" json:"broken,omitempty"`
 	// The command that returns those to what worked; empty if no rollback would.
-	Advice        string `protobuf:"bytes,32,opt,name=advice,proto3" json:"advice,omitempty"`
+	Advice string `protobuf:"bytes,32,opt,name=advice,proto3" json:"advice,omitempty"`
+	// True once a later deployment has succeeded, so that broken and advice no longer apply.
+	Repaired      bool `protobuf:"varint,33,opt,name=repaired,proto3" json:"repaired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -479,6 +481,13 @@ func (x *DeploymentSummary) GetAdvice() string {
 		return x.Advice
 	}
 	return ""
+}
+
+func (x *DeploymentSummary) GetRepaired() bool {
+	if x != nil {
+		return x.Repaired
+	}
+	return false
 }
 
 // RollbackTarget is what a rollback returns to.
@@ -1087,8 +1096,7 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\n" +
 	"\x1fskep/v1/deploymentrecords.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11skep/v1/git.proto\"M\n" +
 	"\x11DeploymentHistory\x128\n" +
-	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\xf2\n" +
-	"\n" +
+	"\tsummaries\x18\x01 \x03(\v2\x1a.skep.v1.DeploymentSummaryR\tsummaries\"\x8e\v\n" +
 	"\x11DeploymentSummary\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05stack\x18\x02 \x01(\tR\x05stack\x126\n" +
@@ -1124,7 +1132,8 @@ const file_skep_v1_deploymentrecords_proto_rawDesc = "" +
 	"\tundone_by\x18\x1d \x01(\tR\bundoneBy\x12%\n" +
 	"\x0eundone_service\x18\x1e \x01(\tR\rundoneService\x12\x16\n" +
 	"\x06broken\x18\x1f \x03(\tR\x06broken\x12\x16\n" +
-	"\x06advice\x18  \x01(\tR\x06advice\"\xe6\x01\n" +
+	"\x06advice\x18  \x01(\tR\x06advice\x12\x1a\n" +
+	"\brepaired\x18! \x01(\bR\brepaired\"\xe6\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\r\n" +

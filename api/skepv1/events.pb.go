@@ -11,6 +11,7 @@ package skepv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -50,7 +51,9 @@ type Event struct {
 	// The host name of a certificate.
 	Host string `protobuf:"bytes,13,opt,name=host,proto3" json:"host,omitempty"`
 	// For the types problem-began and problem-ended: the key of the problem, CODE/NAME. Requires feature level 21.
-	Problem       string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
+	// For the type problem-ended: how long the problem lasted. Absent if a version before 1.2.0 wrote the event.
+	Lasted        *durationpb.Duration `protobuf:"bytes,15,opt,name=lasted,proto3" json:"lasted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +186,13 @@ func (x *Event) GetProblem() string {
 	return ""
 }
 
+func (x *Event) GetLasted() *durationpb.Duration {
+	if x != nil {
+		return x.Lasted
+	}
+	return nil
+}
+
 // EventChunk is the payload of a resource of kind skep.events. Requires feature level 11.
 type EventChunk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -296,7 +306,7 @@ var File_skep_v1_events_proto protoreflect.FileDescriptor
 
 const file_skep_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xcf\x02\n" +
+	"\x14skep/v1/events.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x03\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -312,7 +322,8 @@ const file_skep_v1_events_proto_rawDesc = "" +
 	"\x05count\x18\v \x01(\rR\x05count\x12\x16\n" +
 	"\x06secret\x18\f \x01(\tR\x06secret\x12\x12\n" +
 	"\x04host\x18\r \x01(\tR\x04host\x12\x18\n" +
-	"\aproblem\x18\x0e \x01(\tR\aproblem\"g\n" +
+	"\aproblem\x18\x0e \x01(\tR\aproblem\x121\n" +
+	"\x06lasted\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\x06lasted\"g\n" +
 	"\n" +
 	"EventChunk\x12&\n" +
 	"\x06events\x18\x01 \x03(\v2\x0e.skep.v1.EventR\x06events\x12\x14\n" +
@@ -339,16 +350,18 @@ var file_skep_v1_events_proto_goTypes = []any{
 	(*EventChunk)(nil),            // 1: skep.v1.EventChunk
 	(*ListEventsResponse)(nil),    // 2: skep.v1.ListEventsResponse
 	(*timestamppb.Timestamp)(nil), // 3: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
 }
 var file_skep_v1_events_proto_depIdxs = []int32{
 	3, // 0: skep.v1.Event.time:type_name -> google.protobuf.Timestamp
-	0, // 1: skep.v1.EventChunk.events:type_name -> skep.v1.Event
-	0, // 2: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 1: skep.v1.Event.lasted:type_name -> google.protobuf.Duration
+	0, // 2: skep.v1.EventChunk.events:type_name -> skep.v1.Event
+	0, // 3: skep.v1.ListEventsResponse.events:type_name -> skep.v1.Event
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_events_proto_init() }

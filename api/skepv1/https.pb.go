@@ -77,7 +77,7 @@ func (x HTTPSKeys_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HTTPSKeys_Change.Descriptor instead.
 func (HTTPSKeys_Change) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{16, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{17, 0}
 }
 
 // HTTPSSettings is the payload of the resource of kind skep.https.
@@ -1128,6 +1128,42 @@ func (*GetLocalRootRequest) Descriptor() ([]byte, []int) {
 	return file_skep_v1_https_proto_rawDescGZIP(), []int{13}
 }
 
+type RotateLocalRootRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RotateLocalRootRequest) Reset() {
+	*x = RotateLocalRootRequest{}
+	mi := &file_skep_v1_https_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RotateLocalRootRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RotateLocalRootRequest) ProtoMessage() {}
+
+func (x *RotateLocalRootRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_https_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RotateLocalRootRequest.ProtoReflect.Descriptor instead.
+func (*RotateLocalRootRequest) Descriptor() ([]byte, []int) {
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{14}
+}
+
 type GetLocalRootResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In PEM form.
@@ -1138,7 +1174,7 @@ type GetLocalRootResponse struct {
 
 func (x *GetLocalRootResponse) Reset() {
 	*x = GetLocalRootResponse{}
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1186,7 @@ func (x *GetLocalRootResponse) String() string {
 func (*GetLocalRootResponse) ProtoMessage() {}
 
 func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[14]
+	mi := &file_skep_v1_https_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1199,7 @@ func (x *GetLocalRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLocalRootResponse.ProtoReflect.Descriptor instead.
 func (*GetLocalRootResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetLocalRootResponse) GetCertificate() string {
@@ -1191,7 +1227,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1239,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[15]
+	mi := &file_skep_v1_https_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1252,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CertificateStatus) GetHost() string {
@@ -1275,7 +1311,7 @@ type HTTPSKeys struct {
 
 func (x *HTTPSKeys) Reset() {
 	*x = HTTPSKeys{}
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1323,7 @@ func (x *HTTPSKeys) String() string {
 func (*HTTPSKeys) ProtoMessage() {}
 
 func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[16]
+	mi := &file_skep_v1_https_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1336,7 @@ func (x *HTTPSKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HTTPSKeys.ProtoReflect.Descriptor instead.
 func (*HTTPSKeys) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HTTPSKeys) GetLocalRoot() []byte {
@@ -1381,7 +1417,7 @@ type ACMEAccount struct {
 
 func (x *ACMEAccount) Reset() {
 	*x = ACMEAccount{}
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1429,7 @@ func (x *ACMEAccount) String() string {
 func (*ACMEAccount) ProtoMessage() {}
 
 func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[17]
+	mi := &file_skep_v1_https_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1442,7 @@ func (x *ACMEAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount.ProtoReflect.Descriptor instead.
 func (*ACMEAccount) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ACMEAccount) GetDirectory() string {
@@ -1488,7 +1524,7 @@ type HostCertificate struct {
 
 func (x *HostCertificate) Reset() {
 	*x = HostCertificate{}
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1536,7 @@ func (x *HostCertificate) String() string {
 func (*HostCertificate) ProtoMessage() {}
 
 func (x *HostCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[18]
+	mi := &file_skep_v1_https_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1549,7 @@ func (x *HostCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate.ProtoReflect.Descriptor instead.
 func (*HostCertificate) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HostCertificate) GetHost() string {
@@ -1617,7 +1653,7 @@ type EnableHTTPSRequest_Values struct {
 
 func (x *EnableHTTPSRequest_Values) Reset() {
 	*x = EnableHTTPSRequest_Values{}
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +1665,7 @@ func (x *EnableHTTPSRequest_Values) String() string {
 func (*EnableHTTPSRequest_Values) ProtoMessage() {}
 
 func (x *EnableHTTPSRequest_Values) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[19]
+	mi := &file_skep_v1_https_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1700,7 @@ type ACMEAccount_Order struct {
 
 func (x *ACMEAccount_Order) Reset() {
 	*x = ACMEAccount_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1712,7 @@ func (x *ACMEAccount_Order) String() string {
 func (*ACMEAccount_Order) ProtoMessage() {}
 
 func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[20]
+	mi := &file_skep_v1_https_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1725,7 @@ func (x *ACMEAccount_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ACMEAccount_Order.ProtoReflect.Descriptor instead.
 func (*ACMEAccount_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{17, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 0}
 }
 
 func (x *ACMEAccount_Order) GetAt() *timestamppb.Timestamp {
@@ -1728,7 +1764,7 @@ type HostCertificate_Issued struct {
 
 func (x *HostCertificate_Issued) Reset() {
 	*x = HostCertificate_Issued{}
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1776,7 @@ func (x *HostCertificate_Issued) String() string {
 func (*HostCertificate_Issued) ProtoMessage() {}
 
 func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[21]
+	mi := &file_skep_v1_https_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1789,7 @@ func (x *HostCertificate_Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Issued.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Issued) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 0}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *HostCertificate_Issued) GetChain() []byte {
@@ -1841,7 +1877,7 @@ type HostCertificate_Order struct {
 
 func (x *HostCertificate_Order) Reset() {
 	*x = HostCertificate_Order{}
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1889,7 @@ func (x *HostCertificate_Order) String() string {
 func (*HostCertificate_Order) ProtoMessage() {}
 
 func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[22]
+	mi := &file_skep_v1_https_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1902,7 @@ func (x *HostCertificate_Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Order.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Order) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 1}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 1}
 }
 
 func (x *HostCertificate_Order) GetKey() []byte {
@@ -1950,7 +1986,7 @@ type HostCertificate_Failure struct {
 
 func (x *HostCertificate_Failure) Reset() {
 	*x = HostCertificate_Failure{}
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +1998,7 @@ func (x *HostCertificate_Failure) String() string {
 func (*HostCertificate_Failure) ProtoMessage() {}
 
 func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[23]
+	mi := &file_skep_v1_https_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2011,7 @@ func (x *HostCertificate_Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Failure.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Failure) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 2}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 2}
 }
 
 func (x *HostCertificate_Failure) GetCount() uint32 {
@@ -2058,7 +2094,7 @@ type HostCertificate_ChallengeError struct {
 
 func (x *HostCertificate_ChallengeError) Reset() {
 	*x = HostCertificate_ChallengeError{}
-	mi := &file_skep_v1_https_proto_msgTypes[24]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2106,7 @@ func (x *HostCertificate_ChallengeError) String() string {
 func (*HostCertificate_ChallengeError) ProtoMessage() {}
 
 func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[24]
+	mi := &file_skep_v1_https_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2119,7 @@ func (x *HostCertificate_ChallengeError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_ChallengeError.ProtoReflect.Descriptor instead.
 func (*HostCertificate_ChallengeError) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 3}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 3}
 }
 
 func (x *HostCertificate_ChallengeError) GetChallenge() string {
@@ -2115,7 +2151,7 @@ type HostCertificate_Lookup struct {
 
 func (x *HostCertificate_Lookup) Reset() {
 	*x = HostCertificate_Lookup{}
-	mi := &file_skep_v1_https_proto_msgTypes[25]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2163,7 @@ func (x *HostCertificate_Lookup) String() string {
 func (*HostCertificate_Lookup) ProtoMessage() {}
 
 func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[25]
+	mi := &file_skep_v1_https_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2176,7 @@ func (x *HostCertificate_Lookup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_Lookup.ProtoReflect.Descriptor instead.
 func (*HostCertificate_Lookup) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 4}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 4}
 }
 
 func (x *HostCertificate_Lookup) GetAddresses() []string {
@@ -2178,7 +2214,7 @@ type HostCertificate_TXT struct {
 
 func (x *HostCertificate_TXT) Reset() {
 	*x = HostCertificate_TXT{}
-	mi := &file_skep_v1_https_proto_msgTypes[26]
+	mi := &file_skep_v1_https_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2226,7 @@ func (x *HostCertificate_TXT) String() string {
 func (*HostCertificate_TXT) ProtoMessage() {}
 
 func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_https_proto_msgTypes[26]
+	mi := &file_skep_v1_https_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2239,7 @@ func (x *HostCertificate_TXT) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostCertificate_TXT.ProtoReflect.Descriptor instead.
 func (*HostCertificate_TXT) Descriptor() ([]byte, []int) {
-	return file_skep_v1_https_proto_rawDescGZIP(), []int{18, 5}
+	return file_skep_v1_https_proto_rawDescGZIP(), []int{19, 5}
 }
 
 func (x *HostCertificate_TXT) GetName() string {
@@ -2350,7 +2386,8 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x14RenewAccountResponse\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\"\x15\n" +
-	"\x13GetLocalRootRequest\"8\n" +
+	"\x13GetLocalRootRequest\"\x18\n" +
+	"\x16RotateLocalRootRequest\"8\n" +
 	"\x14GetLocalRootResponse\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\"\xa4\x01\n" +
 	"\x11CertificateStatus\x12\x12\n" +
@@ -2453,7 +2490,7 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value\x127\n" +
 	"\tfailed_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bfailedAt\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\xec\x04\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error2\xd8\x05\n" +
 	"\x05HTTPS\x12a\n" +
 	"\vEnableHTTPS\x12\x1b.skep.v1.EnableHTTPSRequest\x1a\x1c.skep.v1.EnableHTTPSResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12d\n" +
@@ -2466,7 +2503,9 @@ const file_skep_v1_https_proto_rawDesc = "" +
 	"\aServeUI\x12\x17.skep.v1.ServeUIRequest\x1a\x18.skep.v1.ServeUIResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12f\n" +
 	"\fGetLocalRoot\x12\x1c.skep.v1.GetLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x19ʮ\xee\x98\x02\x13\n" +
-	"\rswarm-manager\x18\x01 \x01B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
+	"\rswarm-manager\x18\x01 \x01\x12j\n" +
+	"\x0fRotateLocalRoot\x12\x1f.skep.v1.RotateLocalRootRequest\x1a\x1d.skep.v1.GetLocalRootResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03B%Z#github.com/skep-dev/skep/api/skepv1b\x06proto3"
 
 var (
 	file_skep_v1_https_proto_rawDescOnce sync.Once
@@ -2481,7 +2520,7 @@ func file_skep_v1_https_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_https_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_skep_v1_https_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_skep_v1_https_proto_goTypes = []any{
 	(HTTPSKeys_Change)(0),                  // 0: skep.v1.HTTPSKeys.Change
 	(*HTTPSSettings)(nil),                  // 1: skep.v1.HTTPSSettings
@@ -2498,72 +2537,75 @@ var file_skep_v1_https_proto_goTypes = []any{
 	(*RenewAccountRequest)(nil),            // 12: skep.v1.RenewAccountRequest
 	(*RenewAccountResponse)(nil),           // 13: skep.v1.RenewAccountResponse
 	(*GetLocalRootRequest)(nil),            // 14: skep.v1.GetLocalRootRequest
-	(*GetLocalRootResponse)(nil),           // 15: skep.v1.GetLocalRootResponse
-	(*CertificateStatus)(nil),              // 16: skep.v1.CertificateStatus
-	(*HTTPSKeys)(nil),                      // 17: skep.v1.HTTPSKeys
-	(*ACMEAccount)(nil),                    // 18: skep.v1.ACMEAccount
-	(*HostCertificate)(nil),                // 19: skep.v1.HostCertificate
-	(*EnableHTTPSRequest_Values)(nil),      // 20: skep.v1.EnableHTTPSRequest.Values
-	(*ACMEAccount_Order)(nil),              // 21: skep.v1.ACMEAccount.Order
-	(*HostCertificate_Issued)(nil),         // 22: skep.v1.HostCertificate.Issued
-	(*HostCertificate_Order)(nil),          // 23: skep.v1.HostCertificate.Order
-	(*HostCertificate_Failure)(nil),        // 24: skep.v1.HostCertificate.Failure
-	(*HostCertificate_ChallengeError)(nil), // 25: skep.v1.HostCertificate.ChallengeError
-	(*HostCertificate_Lookup)(nil),         // 26: skep.v1.HostCertificate.Lookup
-	(*HostCertificate_TXT)(nil),            // 27: skep.v1.HostCertificate.TXT
-	(*timestamppb.Timestamp)(nil),          // 28: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),            // 29: google.protobuf.Duration
+	(*RotateLocalRootRequest)(nil),         // 15: skep.v1.RotateLocalRootRequest
+	(*GetLocalRootResponse)(nil),           // 16: skep.v1.GetLocalRootResponse
+	(*CertificateStatus)(nil),              // 17: skep.v1.CertificateStatus
+	(*HTTPSKeys)(nil),                      // 18: skep.v1.HTTPSKeys
+	(*ACMEAccount)(nil),                    // 19: skep.v1.ACMEAccount
+	(*HostCertificate)(nil),                // 20: skep.v1.HostCertificate
+	(*EnableHTTPSRequest_Values)(nil),      // 21: skep.v1.EnableHTTPSRequest.Values
+	(*ACMEAccount_Order)(nil),              // 22: skep.v1.ACMEAccount.Order
+	(*HostCertificate_Issued)(nil),         // 23: skep.v1.HostCertificate.Issued
+	(*HostCertificate_Order)(nil),          // 24: skep.v1.HostCertificate.Order
+	(*HostCertificate_Failure)(nil),        // 25: skep.v1.HostCertificate.Failure
+	(*HostCertificate_ChallengeError)(nil), // 26: skep.v1.HostCertificate.ChallengeError
+	(*HostCertificate_Lookup)(nil),         // 27: skep.v1.HostCertificate.Lookup
+	(*HostCertificate_TXT)(nil),            // 28: skep.v1.HostCertificate.TXT
+	(*timestamppb.Timestamp)(nil),          // 29: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),            // 30: google.protobuf.Duration
 }
 var file_skep_v1_https_proto_depIdxs = []int32{
 	5,  // 0: skep.v1.HTTPSSettings.acme:type_name -> skep.v1.ACMESettings
 	2,  // 1: skep.v1.HTTPSSettings.ui:type_name -> skep.v1.UISettings
 	2,  // 2: skep.v1.ServeUIRequest.ui:type_name -> skep.v1.UISettings
 	2,  // 3: skep.v1.ServeUIResponse.ui:type_name -> skep.v1.UISettings
-	16, // 4: skep.v1.ServeUIResponse.certificate:type_name -> skep.v1.CertificateStatus
-	20, // 5: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
-	20, // 6: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
-	20, // 7: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
+	17, // 4: skep.v1.ServeUIResponse.certificate:type_name -> skep.v1.CertificateStatus
+	21, // 5: skep.v1.EnableHTTPSRequest.constraints:type_name -> skep.v1.EnableHTTPSRequest.Values
+	21, // 6: skep.v1.EnableHTTPSRequest.trusted_proxies:type_name -> skep.v1.EnableHTTPSRequest.Values
+	21, // 7: skep.v1.EnableHTTPSRequest.trusted_headers:type_name -> skep.v1.EnableHTTPSRequest.Values
 	1,  // 8: skep.v1.EnableHTTPSResponse.settings:type_name -> skep.v1.HTTPSSettings
-	16, // 9: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
-	28, // 10: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	17, // 9: skep.v1.RenewCertificatesResponse.certificates:type_name -> skep.v1.CertificateStatus
+	29, // 10: skep.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
 	0,  // 11: skep.v1.HTTPSKeys.change:type_name -> skep.v1.HTTPSKeys.Change
-	29, // 12: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
-	21, // 13: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
-	22, // 14: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
-	23, // 15: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
-	24, // 16: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
-	26, // 17: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
-	27, // 18: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
-	28, // 19: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
-	28, // 20: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
-	28, // 21: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
-	28, // 22: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
-	28, // 23: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
-	28, // 24: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
-	28, // 25: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
-	28, // 26: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
-	28, // 27: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
-	28, // 28: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
-	28, // 29: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
-	28, // 30: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
-	28, // 31: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
-	25, // 32: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
-	28, // 33: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
-	28, // 34: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
+	30, // 12: skep.v1.ACMEAccount.clock_offset:type_name -> google.protobuf.Duration
+	22, // 13: skep.v1.ACMEAccount.orders:type_name -> skep.v1.ACMEAccount.Order
+	23, // 14: skep.v1.HostCertificate.current:type_name -> skep.v1.HostCertificate.Issued
+	24, // 15: skep.v1.HostCertificate.order:type_name -> skep.v1.HostCertificate.Order
+	25, // 16: skep.v1.HostCertificate.failure:type_name -> skep.v1.HostCertificate.Failure
+	27, // 17: skep.v1.HostCertificate.lookup:type_name -> skep.v1.HostCertificate.Lookup
+	28, // 18: skep.v1.HostCertificate.txt:type_name -> skep.v1.HostCertificate.TXT
+	29, // 19: skep.v1.HostCertificate.failed_validations:type_name -> google.protobuf.Timestamp
+	29, // 20: skep.v1.HostCertificate.extra_certificates:type_name -> google.protobuf.Timestamp
+	29, // 21: skep.v1.ACMEAccount.Order.at:type_name -> google.protobuf.Timestamp
+	29, // 22: skep.v1.HostCertificate.Issued.obtained:type_name -> google.protobuf.Timestamp
+	29, // 23: skep.v1.HostCertificate.Issued.not_after:type_name -> google.protobuf.Timestamp
+	29, // 24: skep.v1.HostCertificate.Issued.renew_at:type_name -> google.protobuf.Timestamp
+	29, // 25: skep.v1.HostCertificate.Issued.window_start:type_name -> google.protobuf.Timestamp
+	29, // 26: skep.v1.HostCertificate.Issued.window_end:type_name -> google.protobuf.Timestamp
+	29, // 27: skep.v1.HostCertificate.Issued.ask_at:type_name -> google.protobuf.Timestamp
+	29, // 28: skep.v1.HostCertificate.Order.started:type_name -> google.protobuf.Timestamp
+	29, // 29: skep.v1.HostCertificate.Failure.first:type_name -> google.protobuf.Timestamp
+	29, // 30: skep.v1.HostCertificate.Failure.last:type_name -> google.protobuf.Timestamp
+	29, // 31: skep.v1.HostCertificate.Failure.retry_after:type_name -> google.protobuf.Timestamp
+	26, // 32: skep.v1.HostCertificate.Failure.challenges:type_name -> skep.v1.HostCertificate.ChallengeError
+	29, // 33: skep.v1.HostCertificate.Lookup.unresolved_since:type_name -> google.protobuf.Timestamp
+	29, // 34: skep.v1.HostCertificate.TXT.failed_at:type_name -> google.protobuf.Timestamp
 	6,  // 35: skep.v1.HTTPS.EnableHTTPS:input_type -> skep.v1.EnableHTTPSRequest
 	8,  // 36: skep.v1.HTTPS.DisableHTTPS:input_type -> skep.v1.DisableHTTPSRequest
 	10, // 37: skep.v1.HTTPS.RenewCertificates:input_type -> skep.v1.RenewCertificatesRequest
 	12, // 38: skep.v1.HTTPS.RenewAccount:input_type -> skep.v1.RenewAccountRequest
 	3,  // 39: skep.v1.HTTPS.ServeUI:input_type -> skep.v1.ServeUIRequest
 	14, // 40: skep.v1.HTTPS.GetLocalRoot:input_type -> skep.v1.GetLocalRootRequest
-	7,  // 41: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
-	9,  // 42: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
-	11, // 43: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
-	13, // 44: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
-	4,  // 45: skep.v1.HTTPS.ServeUI:output_type -> skep.v1.ServeUIResponse
-	15, // 46: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
-	41, // [41:47] is the sub-list for method output_type
-	35, // [35:41] is the sub-list for method input_type
+	15, // 41: skep.v1.HTTPS.RotateLocalRoot:input_type -> skep.v1.RotateLocalRootRequest
+	7,  // 42: skep.v1.HTTPS.EnableHTTPS:output_type -> skep.v1.EnableHTTPSResponse
+	9,  // 43: skep.v1.HTTPS.DisableHTTPS:output_type -> skep.v1.DisableHTTPSResponse
+	11, // 44: skep.v1.HTTPS.RenewCertificates:output_type -> skep.v1.RenewCertificatesResponse
+	13, // 45: skep.v1.HTTPS.RenewAccount:output_type -> skep.v1.RenewAccountResponse
+	4,  // 46: skep.v1.HTTPS.ServeUI:output_type -> skep.v1.ServeUIResponse
+	16, // 47: skep.v1.HTTPS.GetLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	16, // 48: skep.v1.HTTPS.RotateLocalRoot:output_type -> skep.v1.GetLocalRootResponse
+	42, // [42:49] is the sub-list for method output_type
+	35, // [35:42] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name
@@ -2582,7 +2624,7 @@ func file_skep_v1_https_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_https_proto_rawDesc), len(file_skep_v1_https_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -27,6 +27,7 @@ const (
 	HTTPS_RenewAccount_FullMethodName      = "/skep.v1.HTTPS/RenewAccount"
 	HTTPS_ServeUI_FullMethodName           = "/skep.v1.HTTPS/ServeUI"
 	HTTPS_GetLocalRoot_FullMethodName      = "/skep.v1.HTTPS/GetLocalRoot"
+	HTTPS_RotateLocalRoot_FullMethodName   = "/skep.v1.HTTPS/RotateLocalRoot"
 )
 
 // HTTPSClient is the client API for HTTPS service.
@@ -45,6 +46,8 @@ type HTTPSClient interface {
 	ServeUI(ctx context.Context, in *ServeUIRequest, opts ...grpc.CallOption) (*ServeUIResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(ctx context.Context, in *GetLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
+	// RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
+	RotateLocalRoot(ctx context.Context, in *RotateLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error)
 }
 
 type hTTPSClient struct {
@@ -115,6 +118,16 @@ func (c *hTTPSClient) GetLocalRoot(ctx context.Context, in *GetLocalRootRequest,
 	return out, nil
 }
 
+func (c *hTTPSClient) RotateLocalRoot(ctx context.Context, in *RotateLocalRootRequest, opts ...grpc.CallOption) (*GetLocalRootResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetLocalRootResponse)
+	err := c.cc.Invoke(ctx, HTTPS_RotateLocalRoot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // HTTPSServer is the server API for HTTPS service.
 // All implementations must embed UnimplementedHTTPSServer
 // for forward compatibility.
@@ -131,6 +144,8 @@ type HTTPSServer interface {
 	ServeUI(context.Context, *ServeUIRequest) (*ServeUIResponse, error)
 	// GetLocalRoot returns the root certificate of the local authority.
 	GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error)
+	// RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
+	RotateLocalRoot(context.Context, *RotateLocalRootRequest) (*GetLocalRootResponse, error)
 	mustEmbedUnimplementedHTTPSServer()
 }
 
@@ -158,6 +173,9 @@ func (UnimplementedHTTPSServer) ServeUI(context.Context, *ServeUIRequest) (*Serv
 }
 func (UnimplementedHTTPSServer) GetLocalRoot(context.Context, *GetLocalRootRequest) (*GetLocalRootResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetLocalRoot not implemented")
+}
+func (UnimplementedHTTPSServer) RotateLocalRoot(context.Context, *RotateLocalRootRequest) (*GetLocalRootResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateLocalRoot not implemented")
 }
 func (UnimplementedHTTPSServer) mustEmbedUnimplementedHTTPSServer() {}
 func (UnimplementedHTTPSServer) testEmbeddedByValue()               {}
@@ -288,6 +306,24 @@ func _HTTPS_GetLocalRoot_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _HTTPS_RotateLocalRoot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateLocalRootRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(HTTPSServer).RotateLocalRoot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: HTTPS_RotateLocalRoot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(HTTPSServer).RotateLocalRoot(ctx, req.(*RotateLocalRootRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // HTTPS_ServiceDesc is the grpc.ServiceDesc for HTTPS service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -318,6 +354,10 @@ var HTTPS_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetLocalRoot",
 			Handler:    _HTTPS_GetLocalRoot_Handler,
+		},
+		{
+			MethodName: "RotateLocalRoot",
+			Handler:    _HTTPS_RotateLocalRoot_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

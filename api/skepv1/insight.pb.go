@@ -144,7 +144,7 @@ func (x TaskFault_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TaskFault_Kind.Descriptor instead.
 func (TaskFault_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3, 0}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4, 0}
 }
 
 // NodeReport lists the faults that only a node can observe.
@@ -169,9 +169,11 @@ type NodeReport struct {
 	// The IDs of the services for which the node's router has recently responded with a status 5xx, sorted.
 	FailingServices []string `protobuf:"bytes,11,rep,name=failing_services,json=failingServices,proto3" json:"failing_services,omitempty"`
 	// The sources of its tasks' bind mounts that may hold data and are not on a network file system, sorted.
-	LocalPaths    []string `protobuf:"bytes,12,rep,name=local_paths,json=localPaths,proto3" json:"local_paths,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LocalPaths []string `protobuf:"bytes,12,rep,name=local_paths,json=localPaths,proto3" json:"local_paths,omitempty"`
+	// Set if the node's disk has backups of the swarm together with their key.
+	ReadableBackups *ReadableBackups `protobuf:"bytes,13,opt,name=readable_backups,json=readableBackups,proto3" json:"readable_backups,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -288,6 +290,76 @@ func (x *NodeReport) GetLocalPaths() []string {
 	return nil
 }
 
+func (x *NodeReport) GetReadableBackups() *ReadableBackups {
+	if x != nil {
+		return x.ReadableBackups
+	}
+	return nil
+}
+
+// ReadableBackups are the backups of the swarm that the file backup.key in their directory opens.
+type ReadableBackups struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Directory string                 `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
+	// The names of the backups, sorted.
+	Files []string `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`
+	// True if the key is encrypted with an unlock key of the swarm.
+	Locked        bool `protobuf:"varint,3,opt,name=locked,proto3" json:"locked,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadableBackups) Reset() {
+	*x = ReadableBackups{}
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadableBackups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadableBackups) ProtoMessage() {}
+
+func (x *ReadableBackups) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadableBackups.ProtoReflect.Descriptor instead.
+func (*ReadableBackups) Descriptor() ([]byte, []int) {
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ReadableBackups) GetDirectory() string {
+	if x != nil {
+		return x.Directory
+	}
+	return ""
+}
+
+func (x *ReadableBackups) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *ReadableBackups) GetLocked() bool {
+	if x != nil {
+		return x.Locked
+	}
+	return false
+}
+
 // AnonymousVolume describes what a task has written to a volume that the next task does not get.
 type AnonymousVolume struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -307,7 +379,7 @@ type AnonymousVolume struct {
 
 func (x *AnonymousVolume) Reset() {
 	*x = AnonymousVolume{}
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -319,7 +391,7 @@ func (x *AnonymousVolume) String() string {
 func (*AnonymousVolume) ProtoMessage() {}
 
 func (x *AnonymousVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[1]
+	mi := &file_skep_v1_insight_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -332,7 +404,7 @@ func (x *AnonymousVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnonymousVolume.ProtoReflect.Descriptor instead.
 func (*AnonymousVolume) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{1}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *AnonymousVolume) GetTaskId() string {
@@ -388,7 +460,7 @@ type DismissedPaths struct {
 
 func (x *DismissedPaths) Reset() {
 	*x = DismissedPaths{}
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -400,7 +472,7 @@ func (x *DismissedPaths) String() string {
 func (*DismissedPaths) ProtoMessage() {}
 
 func (x *DismissedPaths) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[2]
+	mi := &file_skep_v1_insight_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -413,7 +485,7 @@ func (x *DismissedPaths) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DismissedPaths.ProtoReflect.Descriptor instead.
 func (*DismissedPaths) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{2}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DismissedPaths) GetPaths() []string {
@@ -438,7 +510,7 @@ type TaskFault struct {
 
 func (x *TaskFault) Reset() {
 	*x = TaskFault{}
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -450,7 +522,7 @@ func (x *TaskFault) String() string {
 func (*TaskFault) ProtoMessage() {}
 
 func (x *TaskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[3]
+	mi := &file_skep_v1_insight_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -463,7 +535,7 @@ func (x *TaskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFault.ProtoReflect.Descriptor instead.
 func (*TaskFault) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{3}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TaskFault) GetTaskId() string {
@@ -509,7 +581,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -521,7 +593,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[4]
+	mi := &file_skep_v1_insight_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -534,7 +606,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{4}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
 }
 
 type ObserveRequest struct {
@@ -545,7 +617,7 @@ type ObserveRequest struct {
 
 func (x *ObserveRequest) Reset() {
 	*x = ObserveRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -557,7 +629,7 @@ func (x *ObserveRequest) String() string {
 func (*ObserveRequest) ProtoMessage() {}
 
 func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[5]
+	mi := &file_skep_v1_insight_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -570,7 +642,7 @@ func (x *ObserveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObserveRequest.ProtoReflect.Descriptor instead.
 func (*ObserveRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{5}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
 }
 
 // Observations is what the current leader has observed. All times are by its clock.
@@ -598,7 +670,7 @@ type Observations struct {
 
 func (x *Observations) Reset() {
 	*x = Observations{}
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +682,7 @@ func (x *Observations) String() string {
 func (*Observations) ProtoMessage() {}
 
 func (x *Observations) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[6]
+	mi := &file_skep_v1_insight_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +695,7 @@ func (x *Observations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observations.ProtoReflect.Descriptor instead.
 func (*Observations) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{6}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Observations) GetReports() map[string]*NodeReport {
@@ -694,7 +766,7 @@ type ClonedNode struct {
 
 func (x *ClonedNode) Reset() {
 	*x = ClonedNode{}
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +778,7 @@ func (x *ClonedNode) String() string {
 func (*ClonedNode) ProtoMessage() {}
 
 func (x *ClonedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[7]
+	mi := &file_skep_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +791,7 @@ func (x *ClonedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClonedNode.ProtoReflect.Descriptor instead.
 func (*ClonedNode) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClonedNode) GetNodeId() string {
@@ -752,7 +824,7 @@ type FailingRoute struct {
 
 func (x *FailingRoute) Reset() {
 	*x = FailingRoute{}
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -764,7 +836,7 @@ func (x *FailingRoute) String() string {
 func (*FailingRoute) ProtoMessage() {}
 
 func (x *FailingRoute) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[8]
+	mi := &file_skep_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -777,7 +849,7 @@ func (x *FailingRoute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailingRoute.ProtoReflect.Descriptor instead.
 func (*FailingRoute) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FailingRoute) GetServiceId() string {
@@ -829,7 +901,7 @@ type ScaleStatus struct {
 
 func (x *ScaleStatus) Reset() {
 	*x = ScaleStatus{}
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +913,7 @@ func (x *ScaleStatus) String() string {
 func (*ScaleStatus) ProtoMessage() {}
 
 func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[9]
+	mi := &file_skep_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +926,7 @@ func (x *ScaleStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleStatus.ProtoReflect.Descriptor instead.
 func (*ScaleStatus) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScaleStatus) GetNotes() []string {
@@ -895,7 +967,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +979,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[10]
+	mi := &file_skep_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +992,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExplainRequest) GetTarget() string {
@@ -943,7 +1015,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1027,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[11]
+	mi := &file_skep_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1040,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExplainResponse) GetServiceId() string {
@@ -1019,7 +1091,7 @@ type TaskExplanation struct {
 
 func (x *TaskExplanation) Reset() {
 	*x = TaskExplanation{}
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1103,7 @@ func (x *TaskExplanation) String() string {
 func (*TaskExplanation) ProtoMessage() {}
 
 func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[12]
+	mi := &file_skep_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1116,7 @@ func (x *TaskExplanation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskExplanation.ProtoReflect.Descriptor instead.
 func (*TaskExplanation) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TaskExplanation) GetTaskId() string {
@@ -1132,7 +1204,7 @@ type Refusal struct {
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1216,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[13]
+	mi := &file_skep_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1229,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{13}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Refusal) GetFilter() string {
@@ -1211,7 +1283,7 @@ type Shortage struct {
 
 func (x *Shortage) Reset() {
 	*x = Shortage{}
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1295,7 @@ func (x *Shortage) String() string {
 func (*Shortage) ProtoMessage() {}
 
 func (x *Shortage) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[14]
+	mi := &file_skep_v1_insight_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1308,7 @@ func (x *Shortage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Shortage.ProtoReflect.Descriptor instead.
 func (*Shortage) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{14}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Shortage) GetNodeId() string {
@@ -1282,7 +1354,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1294,7 +1366,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[15]
+	mi := &file_skep_v1_insight_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1307,7 +1379,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{15}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
 }
 
 type OverviewResponse struct {
@@ -1340,7 +1412,7 @@ type OverviewResponse struct {
 
 func (x *OverviewResponse) Reset() {
 	*x = OverviewResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1424,7 @@ func (x *OverviewResponse) String() string {
 func (*OverviewResponse) ProtoMessage() {}
 
 func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[16]
+	mi := &file_skep_v1_insight_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1437,7 @@ func (x *OverviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewResponse.ProtoReflect.Descriptor instead.
 func (*OverviewResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{16}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OverviewResponse) GetClusterId() string {
@@ -1478,7 +1550,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1562,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[17]
+	mi := &file_skep_v1_insight_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1575,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{17}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Quorum) GetVoters() uint32 {
@@ -1562,7 +1634,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1574,7 +1646,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[18]
+	mi := &file_skep_v1_insight_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1587,7 +1659,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{18}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Problem) GetSeverity() Severity {
@@ -1711,7 +1783,7 @@ type ProblemChange struct {
 
 func (x *ProblemChange) Reset() {
 	*x = ProblemChange{}
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1723,7 +1795,7 @@ func (x *ProblemChange) String() string {
 func (*ProblemChange) ProtoMessage() {}
 
 func (x *ProblemChange) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[19]
+	mi := &file_skep_v1_insight_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1736,7 +1808,7 @@ func (x *ProblemChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemChange.ProtoReflect.Descriptor instead.
 func (*ProblemChange) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{19}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ProblemChange) GetService() string {
@@ -1810,7 +1882,7 @@ type LevelOverview struct {
 
 func (x *LevelOverview) Reset() {
 	*x = LevelOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1894,7 @@ func (x *LevelOverview) String() string {
 func (*LevelOverview) ProtoMessage() {}
 
 func (x *LevelOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[20]
+	mi := &file_skep_v1_insight_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1907,7 @@ func (x *LevelOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelOverview.ProtoReflect.Descriptor instead.
 func (*LevelOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LevelOverview) GetLevel() uint32 {
@@ -1877,14 +1949,16 @@ type NodeOverview struct {
 	// The protections that they lack.
 	UnprotectedBy []string `protobuf:"bytes,12,rep,name=unprotected_by,json=unprotectedBy,proto3" json:"unprotected_by,omitempty"`
 	// One of healthy, idle (drained or paused), changing, unknown and down.
-	Health        string `protobuf:"bytes,13,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Health string `protobuf:"bytes,13,opt,name=health,proto3" json:"health,omitempty"`
+	// As in NodeReport. Users who are limited to some stacks do not get it.
+	ReadableBackups *ReadableBackups `protobuf:"bytes,14,opt,name=readable_backups,json=readableBackups,proto3" json:"readable_backups,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeOverview) Reset() {
 	*x = NodeOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[21]
+	mi := &file_skep_v1_insight_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +1970,7 @@ func (x *NodeOverview) String() string {
 func (*NodeOverview) ProtoMessage() {}
 
 func (x *NodeOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[21]
+	mi := &file_skep_v1_insight_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +1983,7 @@ func (x *NodeOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeOverview.ProtoReflect.Descriptor instead.
 func (*NodeOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{21}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeOverview) GetId() string {
@@ -2003,6 +2077,13 @@ func (x *NodeOverview) GetHealth() string {
 	return ""
 }
 
+func (x *NodeOverview) GetReadableBackups() *ReadableBackups {
+	if x != nil {
+		return x.ReadableBackups
+	}
+	return nil
+}
+
 type ServiceOverview struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2027,7 +2108,7 @@ type ServiceOverview struct {
 
 func (x *ServiceOverview) Reset() {
 	*x = ServiceOverview{}
-	mi := &file_skep_v1_insight_proto_msgTypes[22]
+	mi := &file_skep_v1_insight_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2120,7 @@ func (x *ServiceOverview) String() string {
 func (*ServiceOverview) ProtoMessage() {}
 
 func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[22]
+	mi := &file_skep_v1_insight_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2133,7 @@ func (x *ServiceOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceOverview.ProtoReflect.Descriptor instead.
 func (*ServiceOverview) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{22}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ServiceOverview) GetId() string {
@@ -2142,7 +2223,7 @@ type SummarizeServicesRequest struct {
 
 func (x *SummarizeServicesRequest) Reset() {
 	*x = SummarizeServicesRequest{}
-	mi := &file_skep_v1_insight_proto_msgTypes[23]
+	mi := &file_skep_v1_insight_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2154,7 +2235,7 @@ func (x *SummarizeServicesRequest) String() string {
 func (*SummarizeServicesRequest) ProtoMessage() {}
 
 func (x *SummarizeServicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[23]
+	mi := &file_skep_v1_insight_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2167,7 +2248,7 @@ func (x *SummarizeServicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeServicesRequest.ProtoReflect.Descriptor instead.
 func (*SummarizeServicesRequest) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{23}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SummarizeServicesRequest) GetStack() string {
@@ -2187,7 +2268,7 @@ type SummarizeServicesResponse struct {
 
 func (x *SummarizeServicesResponse) Reset() {
 	*x = SummarizeServicesResponse{}
-	mi := &file_skep_v1_insight_proto_msgTypes[24]
+	mi := &file_skep_v1_insight_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2280,7 @@ func (x *SummarizeServicesResponse) String() string {
 func (*SummarizeServicesResponse) ProtoMessage() {}
 
 func (x *SummarizeServicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[24]
+	mi := &file_skep_v1_insight_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2293,7 @@ func (x *SummarizeServicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeServicesResponse.ProtoReflect.Descriptor instead.
 func (*SummarizeServicesResponse) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{24}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SummarizeServicesResponse) GetServices() []*ServiceSummary {
@@ -2242,7 +2323,7 @@ type ServiceSummary struct {
 
 func (x *ServiceSummary) Reset() {
 	*x = ServiceSummary{}
-	mi := &file_skep_v1_insight_proto_msgTypes[25]
+	mi := &file_skep_v1_insight_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2335,7 @@ func (x *ServiceSummary) String() string {
 func (*ServiceSummary) ProtoMessage() {}
 
 func (x *ServiceSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_insight_proto_msgTypes[25]
+	mi := &file_skep_v1_insight_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2348,7 @@ func (x *ServiceSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceSummary.ProtoReflect.Descriptor instead.
 func (*ServiceSummary) Descriptor() ([]byte, []int) {
-	return file_skep_v1_insight_proto_rawDescGZIP(), []int{25}
+	return file_skep_v1_insight_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ServiceSummary) GetId() string {
@@ -2337,7 +2418,7 @@ var File_skep_v1_insight_proto protoreflect.FileDescriptor
 
 const file_skep_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x16skep/v1/remedies.proto\x1a\x14skep/v1/routes.proto\"\xbe\x05\n" +
+	"\x15skep/v1/insight.proto\x12\askep.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/network.proto\x1a\x16skep/v1/remedies.proto\x1a\x14skep/v1/routes.proto\"\x83\x06\n" +
 	"\n" +
 	"NodeReport\x123\n" +
 	"\asent_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06sentAt\x12(\n" +
@@ -2353,10 +2434,15 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	" \x03(\v2\x18.skep.v1.AnonymousVolumeR\x10anonymousVolumes\x12)\n" +
 	"\x10failing_services\x18\v \x03(\tR\x0ffailingServices\x12\x1f\n" +
 	"\vlocal_paths\x18\f \x03(\tR\n" +
-	"localPaths\x1a?\n" +
+	"localPaths\x12C\n" +
+	"\x10readable_backups\x18\r \x01(\v2\x18.skep.v1.ReadableBackupsR\x0freadableBackups\x1a?\n" +
 	"\x11VolumeErrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"]\n" +
+	"\x0fReadableBackups\x12\x1c\n" +
+	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
+	"\x05files\x18\x02 \x03(\tR\x05files\x12\x16\n" +
+	"\x06locked\x18\x03 \x01(\bR\x06locked\"\xa9\x01\n" +
 	"\x0fAnonymousVolume\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x14\n" +
@@ -2507,7 +2593,7 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	"\rLevelOverview\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\rR\x06newest\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xff\x02\n" +
+	"\twaits_for\x18\x03 \x03(\tR\bwaitsFor\"\xc4\x03\n" +
 	"\fNodeOverview\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bhostname\x18\x02 \x01(\tR\bhostname\x12\x12\n" +
@@ -2522,7 +2608,8 @@ const file_skep_v1_insight_proto_rawDesc = "" +
 	" \x01(\tR\amessage\x12!\n" +
 	"\fprotected_by\x18\v \x03(\tR\vprotectedBy\x12%\n" +
 	"\x0eunprotected_by\x18\f \x03(\tR\runprotectedBy\x12\x16\n" +
-	"\x06health\x18\r \x01(\tR\x06health\"\xc3\x02\n" +
+	"\x06health\x18\r \x01(\tR\x06health\x12C\n" +
+	"\x10readable_backups\x18\x0e \x01(\v2\x18.skep.v1.ReadableBackupsR\x0freadableBackups\"\xc3\x02\n" +
 	"\x0fServiceOverview\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2587,110 +2674,113 @@ func file_skep_v1_insight_proto_rawDescGZIP() []byte {
 }
 
 var file_skep_v1_insight_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_skep_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_skep_v1_insight_proto_goTypes = []any{
 	(Severity)(0),                     // 0: skep.v1.Severity
 	(TaskFault_Kind)(0),               // 1: skep.v1.TaskFault.Kind
 	(*NodeReport)(nil),                // 2: skep.v1.NodeReport
-	(*AnonymousVolume)(nil),           // 3: skep.v1.AnonymousVolume
-	(*DismissedPaths)(nil),            // 4: skep.v1.DismissedPaths
-	(*TaskFault)(nil),                 // 5: skep.v1.TaskFault
-	(*ReportResponse)(nil),            // 6: skep.v1.ReportResponse
-	(*ObserveRequest)(nil),            // 7: skep.v1.ObserveRequest
-	(*Observations)(nil),              // 8: skep.v1.Observations
-	(*ClonedNode)(nil),                // 9: skep.v1.ClonedNode
-	(*FailingRoute)(nil),              // 10: skep.v1.FailingRoute
-	(*ScaleStatus)(nil),               // 11: skep.v1.ScaleStatus
-	(*ExplainRequest)(nil),            // 12: skep.v1.ExplainRequest
-	(*ExplainResponse)(nil),           // 13: skep.v1.ExplainResponse
-	(*TaskExplanation)(nil),           // 14: skep.v1.TaskExplanation
-	(*Refusal)(nil),                   // 15: skep.v1.Refusal
-	(*Shortage)(nil),                  // 16: skep.v1.Shortage
-	(*OverviewRequest)(nil),           // 17: skep.v1.OverviewRequest
-	(*OverviewResponse)(nil),          // 18: skep.v1.OverviewResponse
-	(*Quorum)(nil),                    // 19: skep.v1.Quorum
-	(*Problem)(nil),                   // 20: skep.v1.Problem
-	(*ProblemChange)(nil),             // 21: skep.v1.ProblemChange
-	(*LevelOverview)(nil),             // 22: skep.v1.LevelOverview
-	(*NodeOverview)(nil),              // 23: skep.v1.NodeOverview
-	(*ServiceOverview)(nil),           // 24: skep.v1.ServiceOverview
-	(*SummarizeServicesRequest)(nil),  // 25: skep.v1.SummarizeServicesRequest
-	(*SummarizeServicesResponse)(nil), // 26: skep.v1.SummarizeServicesResponse
-	(*ServiceSummary)(nil),            // 27: skep.v1.ServiceSummary
-	nil,                               // 28: skep.v1.NodeReport.VolumeErrorsEntry
-	nil,                               // 29: skep.v1.Observations.ReportsEntry
-	nil,                               // 30: skep.v1.Observations.NodeSinceEntry
-	nil,                               // 31: skep.v1.Observations.TaskStoppedEntry
-	nil,                               // 32: skep.v1.Observations.ScalingEntry
-	(*timestamppb.Timestamp)(nil),     // 33: google.protobuf.Timestamp
-	(*PathFault)(nil),                 // 34: skep.v1.PathFault
-	(*Remedy)(nil),                    // 35: skep.v1.Remedy
-	(*ListRoutesRequest)(nil),         // 36: skep.v1.ListRoutesRequest
-	(*ExplainRouteRequest)(nil),       // 37: skep.v1.ExplainRouteRequest
-	(*ListRoutesResponse)(nil),        // 38: skep.v1.ListRoutesResponse
-	(*ExplainRouteResponse)(nil),      // 39: skep.v1.ExplainRouteResponse
+	(*ReadableBackups)(nil),           // 3: skep.v1.ReadableBackups
+	(*AnonymousVolume)(nil),           // 4: skep.v1.AnonymousVolume
+	(*DismissedPaths)(nil),            // 5: skep.v1.DismissedPaths
+	(*TaskFault)(nil),                 // 6: skep.v1.TaskFault
+	(*ReportResponse)(nil),            // 7: skep.v1.ReportResponse
+	(*ObserveRequest)(nil),            // 8: skep.v1.ObserveRequest
+	(*Observations)(nil),              // 9: skep.v1.Observations
+	(*ClonedNode)(nil),                // 10: skep.v1.ClonedNode
+	(*FailingRoute)(nil),              // 11: skep.v1.FailingRoute
+	(*ScaleStatus)(nil),               // 12: skep.v1.ScaleStatus
+	(*ExplainRequest)(nil),            // 13: skep.v1.ExplainRequest
+	(*ExplainResponse)(nil),           // 14: skep.v1.ExplainResponse
+	(*TaskExplanation)(nil),           // 15: skep.v1.TaskExplanation
+	(*Refusal)(nil),                   // 16: skep.v1.Refusal
+	(*Shortage)(nil),                  // 17: skep.v1.Shortage
+	(*OverviewRequest)(nil),           // 18: skep.v1.OverviewRequest
+	(*OverviewResponse)(nil),          // 19: skep.v1.OverviewResponse
+	(*Quorum)(nil),                    // 20: skep.v1.Quorum
+	(*Problem)(nil),                   // 21: skep.v1.Problem
+	(*ProblemChange)(nil),             // 22: skep.v1.ProblemChange
+	(*LevelOverview)(nil),             // 23: skep.v1.LevelOverview
+	(*NodeOverview)(nil),              // 24: skep.v1.NodeOverview
+	(*ServiceOverview)(nil),           // 25: skep.v1.ServiceOverview
+	(*SummarizeServicesRequest)(nil),  // 26: skep.v1.SummarizeServicesRequest
+	(*SummarizeServicesResponse)(nil), // 27: skep.v1.SummarizeServicesResponse
+	(*ServiceSummary)(nil),            // 28: skep.v1.ServiceSummary
+	nil,                               // 29: skep.v1.NodeReport.VolumeErrorsEntry
+	nil,                               // 30: skep.v1.Observations.ReportsEntry
+	nil,                               // 31: skep.v1.Observations.NodeSinceEntry
+	nil,                               // 32: skep.v1.Observations.TaskStoppedEntry
+	nil,                               // 33: skep.v1.Observations.ScalingEntry
+	(*timestamppb.Timestamp)(nil),     // 34: google.protobuf.Timestamp
+	(*PathFault)(nil),                 // 35: skep.v1.PathFault
+	(*Remedy)(nil),                    // 36: skep.v1.Remedy
+	(*ListRoutesRequest)(nil),         // 37: skep.v1.ListRoutesRequest
+	(*ExplainRouteRequest)(nil),       // 38: skep.v1.ExplainRouteRequest
+	(*ListRoutesResponse)(nil),        // 39: skep.v1.ListRoutesResponse
+	(*ExplainRouteResponse)(nil),      // 40: skep.v1.ExplainRouteResponse
 }
 var file_skep_v1_insight_proto_depIdxs = []int32{
-	33, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
-	34, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
-	5,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
-	33, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
-	33, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
-	28, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
-	3,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
-	1,  // 7: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
-	33, // 8: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
-	29, // 9: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
-	30, // 10: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
-	31, // 11: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
-	33, // 12: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
-	32, // 13: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
-	10, // 14: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
-	9,  // 15: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
-	33, // 16: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
-	33, // 17: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
-	14, // 18: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
-	33, // 19: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
-	15, // 20: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
-	16, // 21: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
-	23, // 22: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
-	24, // 23: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
-	22, // 24: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
-	20, // 25: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
-	19, // 26: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
-	33, // 27: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
-	20, // 28: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
-	0,  // 29: skep.v1.Problem.severity:type_name -> skep.v1.Severity
-	33, // 30: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
-	20, // 31: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
-	21, // 32: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
-	35, // 33: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
-	33, // 34: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
-	33, // 35: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
-	27, // 36: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
-	2,  // 37: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
-	33, // 38: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
-	33, // 39: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
-	11, // 40: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
-	12, // 41: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
-	17, // 42: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
-	25, // 43: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
-	36, // 44: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
-	37, // 45: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
-	2,  // 46: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
-	7,  // 47: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
-	13, // 48: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
-	18, // 49: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
-	26, // 50: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
-	38, // 51: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
-	39, // 52: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
-	6,  // 53: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
-	8,  // 54: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
-	48, // [48:55] is the sub-list for method output_type
-	41, // [41:48] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	34, // 0: skep.v1.NodeReport.sent_at:type_name -> google.protobuf.Timestamp
+	35, // 1: skep.v1.NodeReport.paths:type_name -> skep.v1.PathFault
+	6,  // 2: skep.v1.NodeReport.tasks:type_name -> skep.v1.TaskFault
+	34, // 3: skep.v1.NodeReport.network_error_since:type_name -> google.protobuf.Timestamp
+	34, // 4: skep.v1.NodeReport.router_error_since:type_name -> google.protobuf.Timestamp
+	29, // 5: skep.v1.NodeReport.volume_errors:type_name -> skep.v1.NodeReport.VolumeErrorsEntry
+	4,  // 6: skep.v1.NodeReport.anonymous_volumes:type_name -> skep.v1.AnonymousVolume
+	3,  // 7: skep.v1.NodeReport.readable_backups:type_name -> skep.v1.ReadableBackups
+	1,  // 8: skep.v1.TaskFault.kind:type_name -> skep.v1.TaskFault.Kind
+	34, // 9: skep.v1.TaskFault.since:type_name -> google.protobuf.Timestamp
+	30, // 10: skep.v1.Observations.reports:type_name -> skep.v1.Observations.ReportsEntry
+	31, // 11: skep.v1.Observations.node_since:type_name -> skep.v1.Observations.NodeSinceEntry
+	32, // 12: skep.v1.Observations.task_stopped:type_name -> skep.v1.Observations.TaskStoppedEntry
+	34, // 13: skep.v1.Observations.now:type_name -> google.protobuf.Timestamp
+	33, // 14: skep.v1.Observations.scaling:type_name -> skep.v1.Observations.ScalingEntry
+	11, // 15: skep.v1.Observations.failing_routes:type_name -> skep.v1.FailingRoute
+	10, // 16: skep.v1.Observations.clones:type_name -> skep.v1.ClonedNode
+	34, // 17: skep.v1.FailingRoute.since:type_name -> google.protobuf.Timestamp
+	34, // 18: skep.v1.ScaleStatus.since:type_name -> google.protobuf.Timestamp
+	15, // 19: skep.v1.ExplainResponse.tasks:type_name -> skep.v1.TaskExplanation
+	34, // 20: skep.v1.TaskExplanation.since:type_name -> google.protobuf.Timestamp
+	16, // 21: skep.v1.TaskExplanation.refusals:type_name -> skep.v1.Refusal
+	17, // 22: skep.v1.Refusal.shortages:type_name -> skep.v1.Shortage
+	24, // 23: skep.v1.OverviewResponse.nodes:type_name -> skep.v1.NodeOverview
+	25, // 24: skep.v1.OverviewResponse.services:type_name -> skep.v1.ServiceOverview
+	23, // 25: skep.v1.OverviewResponse.level:type_name -> skep.v1.LevelOverview
+	21, // 26: skep.v1.OverviewResponse.details:type_name -> skep.v1.Problem
+	20, // 27: skep.v1.OverviewResponse.quorum:type_name -> skep.v1.Quorum
+	34, // 28: skep.v1.OverviewResponse.valid_until:type_name -> google.protobuf.Timestamp
+	21, // 29: skep.v1.OverviewResponse.notes:type_name -> skep.v1.Problem
+	0,  // 30: skep.v1.Problem.severity:type_name -> skep.v1.Severity
+	34, // 31: skep.v1.Problem.since:type_name -> google.protobuf.Timestamp
+	21, // 32: skep.v1.Problem.consequences:type_name -> skep.v1.Problem
+	22, // 33: skep.v1.Problem.change:type_name -> skep.v1.ProblemChange
+	36, // 34: skep.v1.Problem.remedies:type_name -> skep.v1.Remedy
+	34, // 35: skep.v1.ProblemChange.time:type_name -> google.protobuf.Timestamp
+	3,  // 36: skep.v1.NodeOverview.readable_backups:type_name -> skep.v1.ReadableBackups
+	34, // 37: skep.v1.ServiceOverview.short_since:type_name -> google.protobuf.Timestamp
+	28, // 38: skep.v1.SummarizeServicesResponse.services:type_name -> skep.v1.ServiceSummary
+	2,  // 39: skep.v1.Observations.ReportsEntry.value:type_name -> skep.v1.NodeReport
+	34, // 40: skep.v1.Observations.NodeSinceEntry.value:type_name -> google.protobuf.Timestamp
+	34, // 41: skep.v1.Observations.TaskStoppedEntry.value:type_name -> google.protobuf.Timestamp
+	12, // 42: skep.v1.Observations.ScalingEntry.value:type_name -> skep.v1.ScaleStatus
+	13, // 43: skep.v1.Insight.Explain:input_type -> skep.v1.ExplainRequest
+	18, // 44: skep.v1.Insight.Overview:input_type -> skep.v1.OverviewRequest
+	26, // 45: skep.v1.Insight.SummarizeServices:input_type -> skep.v1.SummarizeServicesRequest
+	37, // 46: skep.v1.Insight.ListRoutes:input_type -> skep.v1.ListRoutesRequest
+	38, // 47: skep.v1.Insight.ExplainRoute:input_type -> skep.v1.ExplainRouteRequest
+	2,  // 48: skep.v1.Insight.Report:input_type -> skep.v1.NodeReport
+	8,  // 49: skep.v1.Insight.Observe:input_type -> skep.v1.ObserveRequest
+	14, // 50: skep.v1.Insight.Explain:output_type -> skep.v1.ExplainResponse
+	19, // 51: skep.v1.Insight.Overview:output_type -> skep.v1.OverviewResponse
+	27, // 52: skep.v1.Insight.SummarizeServices:output_type -> skep.v1.SummarizeServicesResponse
+	39, // 53: skep.v1.Insight.ListRoutes:output_type -> skep.v1.ListRoutesResponse
+	40, // 54: skep.v1.Insight.ExplainRoute:output_type -> skep.v1.ExplainRouteResponse
+	7,  // 55: skep.v1.Insight.Report:output_type -> skep.v1.ReportResponse
+	9,  // 56: skep.v1.Insight.Observe:output_type -> skep.v1.Observations
+	50, // [50:57] is the sub-list for method output_type
+	43, // [43:50] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_insight_proto_init() }
@@ -2708,7 +2798,7 @@ func file_skep_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_insight_proto_rawDesc), len(file_skep_v1_insight_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1382,7 +1382,9 @@ func (x *RemoveUserRequest) GetName() string {
 type RemoveUserResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Teams that were created, so that the user's stacks do not pass to the users of a stack with a shorter name.
-	Kept          []string `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
+	Kept []string `protobuf:"bytes,1,rep,name=kept,proto3" json:"kept,omitempty"`
+	// The access that the user has created, and that stays valid.
+	Created       []*CreatedAccess `protobuf:"bytes,2,rep,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1424,6 +1426,85 @@ func (x *RemoveUserResponse) GetKept() []string {
 	return nil
 }
 
+func (x *RemoveUserResponse) GetCreated() []*CreatedAccess {
+	if x != nil {
+		return x.Created
+	}
+	return nil
+}
+
+// CreatedAccess is a user, a link, a join token or the API socket of a service.
+type CreatedAccess struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// user, link, token or socket.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// The name of the user, the link or the service, or the ID of the token.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Role string `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	// The command that revokes it.
+	Command       string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreatedAccess) Reset() {
+	*x = CreatedAccess{}
+	mi := &file_skep_v1_people_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreatedAccess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreatedAccess) ProtoMessage() {}
+
+func (x *CreatedAccess) ProtoReflect() protoreflect.Message {
+	mi := &file_skep_v1_people_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreatedAccess.ProtoReflect.Descriptor instead.
+func (*CreatedAccess) Descriptor() ([]byte, []int) {
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *CreatedAccess) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *CreatedAccess) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreatedAccess) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *CreatedAccess) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // WhoAmI describes the caller of a manager's API.
 type WhoAmI struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1447,7 +1528,7 @@ type WhoAmI struct {
 
 func (x *WhoAmI) Reset() {
 	*x = WhoAmI{}
-	mi := &file_skep_v1_people_proto_msgTypes[20]
+	mi := &file_skep_v1_people_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1459,7 +1540,7 @@ func (x *WhoAmI) String() string {
 func (*WhoAmI) ProtoMessage() {}
 
 func (x *WhoAmI) ProtoReflect() protoreflect.Message {
-	mi := &file_skep_v1_people_proto_msgTypes[20]
+	mi := &file_skep_v1_people_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1472,7 +1553,7 @@ func (x *WhoAmI) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmI.ProtoReflect.Descriptor instead.
 func (*WhoAmI) Descriptor() ([]byte, []int) {
-	return file_skep_v1_people_proto_rawDescGZIP(), []int{20}
+	return file_skep_v1_people_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WhoAmI) GetWho() string {
@@ -1630,9 +1711,15 @@ const file_skep_v1_people_proto_rawDesc = "" +
 	"\tauthority\x18\x01 \x01(\fR\tauthority\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\"'\n" +
 	"\x11RemoveUserRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"(\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"Z\n" +
 	"\x12RemoveUserResponse\x12\x12\n" +
-	"\x04kept\x18\x01 \x03(\tR\x04kept\"\xbc\x01\n" +
+	"\x04kept\x18\x01 \x03(\tR\x04kept\x120\n" +
+	"\acreated\x18\x02 \x03(\v2\x16.skep.v1.CreatedAccessR\acreated\"e\n" +
+	"\rCreatedAccess\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04role\x18\x03 \x01(\tR\x04role\x12\x18\n" +
+	"\acommand\x18\x04 \x01(\tR\acommand\"\xbc\x01\n" +
 	"\x06WhoAmI\x12\x10\n" +
 	"\x03who\x18\x01 \x01(\tR\x03who\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -1687,7 +1774,7 @@ func file_skep_v1_people_proto_rawDescGZIP() []byte {
 	return file_skep_v1_people_proto_rawDescData
 }
 
-var file_skep_v1_people_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_skep_v1_people_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_skep_v1_people_proto_goTypes = []any{
 	(*Person)(nil),                      // 0: skep.v1.Person
 	(*User)(nil),                        // 1: skep.v1.User
@@ -1709,79 +1796,81 @@ var file_skep_v1_people_proto_goTypes = []any{
 	(*RotateAuthorityResponse)(nil),     // 17: skep.v1.RotateAuthorityResponse
 	(*RemoveUserRequest)(nil),           // 18: skep.v1.RemoveUserRequest
 	(*RemoveUserResponse)(nil),          // 19: skep.v1.RemoveUserResponse
-	(*WhoAmI)(nil),                      // 20: skep.v1.WhoAmI
-	(*SignInRule)(nil),                  // 21: skep.v1.SignInRule
-	(*timestamppb.Timestamp)(nil),       // 22: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 23: google.protobuf.Duration
-	(*IdentityProvider)(nil),            // 24: skep.v1.IdentityProvider
-	(*ListProvidersRequest)(nil),        // 25: skep.v1.ListProvidersRequest
-	(*AddProviderRequest)(nil),          // 26: skep.v1.AddProviderRequest
-	(*RemoveProviderRequest)(nil),       // 27: skep.v1.RemoveProviderRequest
-	(*SignInRequest)(nil),               // 28: skep.v1.SignInRequest
-	(*BeginBrowserSignInRequest)(nil),   // 29: skep.v1.BeginBrowserSignInRequest
-	(*FinishBrowserSignInRequest)(nil),  // 30: skep.v1.FinishBrowserSignInRequest
-	(*EndBrowserSessionRequest)(nil),    // 31: skep.v1.EndBrowserSessionRequest
-	(*ListProvidersResponse)(nil),       // 32: skep.v1.ListProvidersResponse
-	(*ProviderInfo)(nil),                // 33: skep.v1.ProviderInfo
-	(*RemoveProviderResponse)(nil),      // 34: skep.v1.RemoveProviderResponse
-	(*SignInResponse)(nil),              // 35: skep.v1.SignInResponse
-	(*BeginBrowserSignInResponse)(nil),  // 36: skep.v1.BeginBrowserSignInResponse
-	(*FinishBrowserSignInResponse)(nil), // 37: skep.v1.FinishBrowserSignInResponse
-	(*EndBrowserSessionResponse)(nil),   // 38: skep.v1.EndBrowserSessionResponse
+	(*CreatedAccess)(nil),               // 20: skep.v1.CreatedAccess
+	(*WhoAmI)(nil),                      // 21: skep.v1.WhoAmI
+	(*SignInRule)(nil),                  // 22: skep.v1.SignInRule
+	(*timestamppb.Timestamp)(nil),       // 23: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 24: google.protobuf.Duration
+	(*IdentityProvider)(nil),            // 25: skep.v1.IdentityProvider
+	(*ListProvidersRequest)(nil),        // 26: skep.v1.ListProvidersRequest
+	(*AddProviderRequest)(nil),          // 27: skep.v1.AddProviderRequest
+	(*RemoveProviderRequest)(nil),       // 28: skep.v1.RemoveProviderRequest
+	(*SignInRequest)(nil),               // 29: skep.v1.SignInRequest
+	(*BeginBrowserSignInRequest)(nil),   // 30: skep.v1.BeginBrowserSignInRequest
+	(*FinishBrowserSignInRequest)(nil),  // 31: skep.v1.FinishBrowserSignInRequest
+	(*EndBrowserSessionRequest)(nil),    // 32: skep.v1.EndBrowserSessionRequest
+	(*ListProvidersResponse)(nil),       // 33: skep.v1.ListProvidersResponse
+	(*ProviderInfo)(nil),                // 34: skep.v1.ProviderInfo
+	(*RemoveProviderResponse)(nil),      // 35: skep.v1.RemoveProviderResponse
+	(*SignInResponse)(nil),              // 36: skep.v1.SignInResponse
+	(*BeginBrowserSignInResponse)(nil),  // 37: skep.v1.BeginBrowserSignInResponse
+	(*FinishBrowserSignInResponse)(nil), // 38: skep.v1.FinishBrowserSignInResponse
+	(*EndBrowserSessionResponse)(nil),   // 39: skep.v1.EndBrowserSessionResponse
 }
 var file_skep_v1_people_proto_depIdxs = []int32{
 	2,  // 0: skep.v1.User.certificates:type_name -> skep.v1.UserCertificate
-	21, // 1: skep.v1.User.sso:type_name -> skep.v1.SignInRule
-	22, // 2: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
-	22, // 3: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
+	22, // 1: skep.v1.User.sso:type_name -> skep.v1.SignInRule
+	23, // 2: skep.v1.UserCertificate.ends:type_name -> google.protobuf.Timestamp
+	23, // 3: skep.v1.UserCertificate.made:type_name -> google.protobuf.Timestamp
 	6,  // 4: skep.v1.ListUsersResponse.users:type_name -> skep.v1.UserInfo
 	1,  // 5: skep.v1.UserInfo.user:type_name -> skep.v1.User
-	22, // 6: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
+	23, // 6: skep.v1.UserInfo.created:type_name -> google.protobuf.Timestamp
 	8,  // 7: skep.v1.AddUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	21, // 8: skep.v1.AddUserRequest.sso:type_name -> skep.v1.SignInRule
-	23, // 9: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
+	22, // 8: skep.v1.AddUserRequest.sso:type_name -> skep.v1.SignInRule
+	24, // 9: skep.v1.CertificateRequest.life:type_name -> google.protobuf.Duration
 	2,  // 10: skep.v1.UserCertificateResponse.info:type_name -> skep.v1.UserCertificate
 	1,  // 11: skep.v1.UserCertificateResponse.user:type_name -> skep.v1.User
-	24, // 12: skep.v1.UserCertificateResponse.provider:type_name -> skep.v1.IdentityProvider
-	21, // 13: skep.v1.ChangeUserRequest.sso:type_name -> skep.v1.SignInRule
+	25, // 12: skep.v1.UserCertificateResponse.provider:type_name -> skep.v1.IdentityProvider
+	22, // 13: skep.v1.ChangeUserRequest.sso:type_name -> skep.v1.SignInRule
 	1,  // 14: skep.v1.ChangeUserResponse.user:type_name -> skep.v1.User
 	8,  // 15: skep.v1.RenewUserRequest.certificate:type_name -> skep.v1.CertificateRequest
-	22, // 16: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
-	4,  // 17: skep.v1.People.ListUsers:input_type -> skep.v1.ListUsersRequest
-	7,  // 18: skep.v1.People.AddUser:input_type -> skep.v1.AddUserRequest
-	10, // 19: skep.v1.People.ChangeUser:input_type -> skep.v1.ChangeUserRequest
-	12, // 20: skep.v1.People.RenewUser:input_type -> skep.v1.RenewUserRequest
-	13, // 21: skep.v1.People.RenewOwnCertificate:input_type -> skep.v1.RenewOwnCertificateRequest
-	14, // 22: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
-	16, // 23: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
-	18, // 24: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
-	25, // 25: skep.v1.People.ListProviders:input_type -> skep.v1.ListProvidersRequest
-	26, // 26: skep.v1.People.AddProvider:input_type -> skep.v1.AddProviderRequest
-	27, // 27: skep.v1.People.RemoveProvider:input_type -> skep.v1.RemoveProviderRequest
-	28, // 28: skep.v1.People.SignIn:input_type -> skep.v1.SignInRequest
-	29, // 29: skep.v1.People.BeginBrowserSignIn:input_type -> skep.v1.BeginBrowserSignInRequest
-	30, // 30: skep.v1.People.FinishBrowserSignIn:input_type -> skep.v1.FinishBrowserSignInRequest
-	31, // 31: skep.v1.People.EndBrowserSession:input_type -> skep.v1.EndBrowserSessionRequest
-	5,  // 32: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
-	9,  // 33: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
-	11, // 34: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
-	9,  // 35: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
-	9,  // 36: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
-	15, // 37: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
-	17, // 38: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
-	19, // 39: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
-	32, // 40: skep.v1.People.ListProviders:output_type -> skep.v1.ListProvidersResponse
-	33, // 41: skep.v1.People.AddProvider:output_type -> skep.v1.ProviderInfo
-	34, // 42: skep.v1.People.RemoveProvider:output_type -> skep.v1.RemoveProviderResponse
-	35, // 43: skep.v1.People.SignIn:output_type -> skep.v1.SignInResponse
-	36, // 44: skep.v1.People.BeginBrowserSignIn:output_type -> skep.v1.BeginBrowserSignInResponse
-	37, // 45: skep.v1.People.FinishBrowserSignIn:output_type -> skep.v1.FinishBrowserSignInResponse
-	38, // 46: skep.v1.People.EndBrowserSession:output_type -> skep.v1.EndBrowserSessionResponse
-	32, // [32:47] is the sub-list for method output_type
-	17, // [17:32] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	20, // 16: skep.v1.RemoveUserResponse.created:type_name -> skep.v1.CreatedAccess
+	23, // 17: skep.v1.WhoAmI.ends:type_name -> google.protobuf.Timestamp
+	4,  // 18: skep.v1.People.ListUsers:input_type -> skep.v1.ListUsersRequest
+	7,  // 19: skep.v1.People.AddUser:input_type -> skep.v1.AddUserRequest
+	10, // 20: skep.v1.People.ChangeUser:input_type -> skep.v1.ChangeUserRequest
+	12, // 21: skep.v1.People.RenewUser:input_type -> skep.v1.RenewUserRequest
+	13, // 22: skep.v1.People.RenewOwnCertificate:input_type -> skep.v1.RenewOwnCertificateRequest
+	14, // 23: skep.v1.People.OpenLink:input_type -> skep.v1.OpenLinkRequest
+	16, // 24: skep.v1.People.RotateAuthority:input_type -> skep.v1.RotateAuthorityRequest
+	18, // 25: skep.v1.People.RemoveUser:input_type -> skep.v1.RemoveUserRequest
+	26, // 26: skep.v1.People.ListProviders:input_type -> skep.v1.ListProvidersRequest
+	27, // 27: skep.v1.People.AddProvider:input_type -> skep.v1.AddProviderRequest
+	28, // 28: skep.v1.People.RemoveProvider:input_type -> skep.v1.RemoveProviderRequest
+	29, // 29: skep.v1.People.SignIn:input_type -> skep.v1.SignInRequest
+	30, // 30: skep.v1.People.BeginBrowserSignIn:input_type -> skep.v1.BeginBrowserSignInRequest
+	31, // 31: skep.v1.People.FinishBrowserSignIn:input_type -> skep.v1.FinishBrowserSignInRequest
+	32, // 32: skep.v1.People.EndBrowserSession:input_type -> skep.v1.EndBrowserSessionRequest
+	5,  // 33: skep.v1.People.ListUsers:output_type -> skep.v1.ListUsersResponse
+	9,  // 34: skep.v1.People.AddUser:output_type -> skep.v1.UserCertificateResponse
+	11, // 35: skep.v1.People.ChangeUser:output_type -> skep.v1.ChangeUserResponse
+	9,  // 36: skep.v1.People.RenewUser:output_type -> skep.v1.UserCertificateResponse
+	9,  // 37: skep.v1.People.RenewOwnCertificate:output_type -> skep.v1.UserCertificateResponse
+	15, // 38: skep.v1.People.OpenLink:output_type -> skep.v1.OpenLinkResponse
+	17, // 39: skep.v1.People.RotateAuthority:output_type -> skep.v1.RotateAuthorityResponse
+	19, // 40: skep.v1.People.RemoveUser:output_type -> skep.v1.RemoveUserResponse
+	33, // 41: skep.v1.People.ListProviders:output_type -> skep.v1.ListProvidersResponse
+	34, // 42: skep.v1.People.AddProvider:output_type -> skep.v1.ProviderInfo
+	35, // 43: skep.v1.People.RemoveProvider:output_type -> skep.v1.RemoveProviderResponse
+	36, // 44: skep.v1.People.SignIn:output_type -> skep.v1.SignInResponse
+	37, // 45: skep.v1.People.BeginBrowserSignIn:output_type -> skep.v1.BeginBrowserSignInResponse
+	38, // 46: skep.v1.People.FinishBrowserSignIn:output_type -> skep.v1.FinishBrowserSignInResponse
+	39, // 47: skep.v1.People.EndBrowserSession:output_type -> skep.v1.EndBrowserSessionResponse
+	33, // [33:48] is the sub-list for method output_type
+	18, // [18:33] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_skep_v1_people_proto_init() }
@@ -1798,7 +1887,7 @@ func file_skep_v1_people_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_skep_v1_people_proto_rawDesc), len(file_skep_v1_people_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

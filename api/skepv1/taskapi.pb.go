@@ -27,7 +27,9 @@ const (
 type SocketApproval struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The API access that admission control has accepted for the service: the newest, and the one before it.
-	Grants        []string `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
+	Grants []string `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
+	// Who set the newest, as named in the audit log. Empty if a version before 1.2.0 accepted it.
+	MadeBy        string `protobuf:"bytes,2,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -69,13 +71,21 @@ func (x *SocketApproval) GetGrants() []string {
 	return nil
 }
 
+func (x *SocketApproval) GetMadeBy() string {
+	if x != nil {
+		return x.MadeBy
+	}
+	return ""
+}
+
 var File_skep_v1_taskapi_proto protoreflect.FileDescriptor
 
 const file_skep_v1_taskapi_proto_rawDesc = "" +
 	"\n" +
-	"\x15skep/v1/taskapi.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/tunnels.proto\"(\n" +
+	"\x15skep/v1/taskapi.proto\x12\askep.v1\x1a\x14skep/v1/access.proto\x1a\x15skep/v1/tunnels.proto\"A\n" +
 	"\x0eSocketApproval\x12\x16\n" +
-	"\x06grants\x18\x01 \x03(\tR\x06grants2i\n" +
+	"\x06grants\x18\x01 \x03(\tR\x06grants\x12\x17\n" +
+	"\amade_by\x18\x02 \x01(\tR\x06madeBy2i\n" +
 	"\aTaskAPI\x12^\n" +
 	"\aConnect\x12\x14.skep.v1.TunnelFrame\x1a\x14.skep.v1.TunnelFrame\"#ʮ\xee\x98\x02\x1d\n" +
 	"\fswarm-worker\n" +

@@ -36,7 +36,9 @@ type JoinToken struct {
 	// How many nodes have joined with it.
 	Used uint32 `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
 	// The digest of the root certificate that the token pins, in the format of the cluster object.
-	CaCertHash    string `protobuf:"bytes,5,opt,name=ca_cert_hash,json=caCertHash,proto3" json:"ca_cert_hash,omitempty"`
+	CaCertHash string `protobuf:"bytes,5,opt,name=ca_cert_hash,json=caCertHash,proto3" json:"ca_cert_hash,omitempty"`
+	// Who created it, as named in the audit log. Empty if a version before 1.2.0 did.
+	MadeBy        string `protobuf:"bytes,6,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +104,13 @@ func (x *JoinToken) GetUsed() uint32 {
 func (x *JoinToken) GetCaCertHash() string {
 	if x != nil {
 		return x.CaCertHash
+	}
+	return ""
+}
+
+func (x *JoinToken) GetMadeBy() string {
+	if x != nil {
+		return x.MadeBy
 	}
 	return ""
 }
@@ -502,14 +511,15 @@ var File_skep_v1_token_proto protoreflect.FileDescriptor
 
 const file_skep_v1_token_proto_rawDesc = "" +
 	"\n" +
-	"\x13skep/v1/token.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\x9f\x01\n" +
+	"\x13skep/v1/token.proto\x12\askep.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14skep/v1/access.proto\"\xb8\x01\n" +
 	"\tJoinToken\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x124\n" +
 	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x12\n" +
 	"\x04uses\x18\x03 \x01(\rR\x04uses\x12\x12\n" +
 	"\x04used\x18\x04 \x01(\rR\x04used\x12 \n" +
 	"\fca_cert_hash\x18\x05 \x01(\tR\n" +
-	"caCertHash\"\xe5\x01\n" +
+	"caCertHash\x12\x17\n" +
+	"\amade_by\x18\x06 \x01(\tR\x06madeBy\"\xe5\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12+\n" +
 	"\x03ttl\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x12\n" +

@@ -1921,9 +1921,11 @@ const file_skep_v1_volumebackups_proto_rawDesc = "" +
 	"\abackups\x18\x04 \x03(\v2\x15.skep.v1.BackupStatusR\abackups\x12\x1a\n" +
 	"\bwarnings\x18\x05 \x03(\tR\bwarnings\x12+\n" +
 	"\x06copies\x18\x06 \x03(\v2\x13.skep.v1.ListedCopyR\x06copies\x12&\n" +
-	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\x9c\r\n" +
+	"\x06places\x18\a \x03(\v2\x0e.skep.v1.PlaceR\x06places2\x8c\x0e\n" +
 	"\rVolumeBackups\x12m\n" +
 	"\x0fAddBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
+	"\rswarm-manager\x18\x03\x12n\n" +
+	"\x10MoveBackupTarget\x12\x1f.skep.v1.AddBackupTargetRequest\x1a .skep.v1.AddBackupTargetResponse\"\x17ʮ\xee\x98\x02\x11\n" +
 	"\rswarm-manager\x18\x03\x12u\n" +
 	"\x11ListBackupTargets\x12!.skep.v1.ListBackupTargetsRequest\x1a\".skep.v1.ListBackupTargetsResponse\"\x19ʮ\xee\x98\x02\x13\n" +
 	"\rswarm-manager\x18\x01 \x01\x12h\n" +
@@ -2049,39 +2051,41 @@ var file_skep_v1_volumebackups_proto_depIdxs = []int32{
 	30, // 34: skep.v1.VolumeOverview.copies:type_name -> skep.v1.ListedCopy
 	31, // 35: skep.v1.VolumeOverview.places:type_name -> skep.v1.Place
 	1,  // 36: skep.v1.VolumeBackups.AddBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
-	3,  // 37: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
-	6,  // 38: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
-	5,  // 39: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
-	10, // 40: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
-	11, // 41: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
-	32, // 42: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
-	33, // 43: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
-	13, // 44: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
-	34, // 45: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
-	35, // 46: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
-	14, // 47: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
-	16, // 48: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
-	18, // 49: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
-	21, // 50: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
-	18, // 51: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
-	2,  // 52: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
-	4,  // 53: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
-	0,  // 54: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
-	4,  // 55: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
-	7,  // 56: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
-	12, // 57: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
-	36, // 58: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
-	36, // 59: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
-	17, // 60: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
-	37, // 61: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
-	38, // 62: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
-	15, // 63: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
-	17, // 64: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
-	19, // 65: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
-	29, // 66: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
-	22, // 67: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
-	52, // [52:68] is the sub-list for method output_type
-	36, // [36:52] is the sub-list for method input_type
+	1,  // 37: skep.v1.VolumeBackups.MoveBackupTarget:input_type -> skep.v1.AddBackupTargetRequest
+	3,  // 38: skep.v1.VolumeBackups.ListBackupTargets:input_type -> skep.v1.ListBackupTargetsRequest
+	6,  // 39: skep.v1.VolumeBackups.RemoveBackupTarget:input_type -> skep.v1.RemoveBackupTargetRequest
+	5,  // 40: skep.v1.VolumeBackups.RequestSwarmBackup:input_type -> skep.v1.RequestSwarmBackupRequest
+	10, // 41: skep.v1.VolumeBackups.RequestBackup:input_type -> skep.v1.RequestBackupRequest
+	11, // 42: skep.v1.VolumeBackups.RequestAllBackups:input_type -> skep.v1.RequestAllBackupsRequest
+	32, // 43: skep.v1.VolumeBackups.ListPlaces:input_type -> skep.v1.ListPlacesRequest
+	33, // 44: skep.v1.VolumeBackups.DismissPlaces:input_type -> skep.v1.DismissPlacesRequest
+	13, // 45: skep.v1.VolumeBackups.DeleteBackups:input_type -> skep.v1.DeleteBackupsRequest
+	34, // 46: skep.v1.VolumeBackups.ContinueRecovery:input_type -> skep.v1.ContinueRecoveryRequest
+	35, // 47: skep.v1.VolumeBackups.SkipRestore:input_type -> skep.v1.SkipRestoreRequest
+	14, // 48: skep.v1.VolumeBackups.CancelBackup:input_type -> skep.v1.CancelBackupRequest
+	16, // 49: skep.v1.VolumeBackups.ListBackupStatus:input_type -> skep.v1.ListBackupStatusRequest
+	18, // 50: skep.v1.VolumeBackups.ListVolumeBackups:input_type -> skep.v1.BackupSelector
+	21, // 51: skep.v1.VolumeBackups.RestoreVolume:input_type -> skep.v1.RestoreVolumeRequest
+	18, // 52: skep.v1.VolumeBackups.ReadDump:input_type -> skep.v1.BackupSelector
+	2,  // 53: skep.v1.VolumeBackups.AddBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	2,  // 54: skep.v1.VolumeBackups.MoveBackupTarget:output_type -> skep.v1.AddBackupTargetResponse
+	4,  // 55: skep.v1.VolumeBackups.ListBackupTargets:output_type -> skep.v1.ListBackupTargetsResponse
+	0,  // 56: skep.v1.VolumeBackups.RemoveBackupTarget:output_type -> skep.v1.BackupTarget
+	4,  // 57: skep.v1.VolumeBackups.RequestSwarmBackup:output_type -> skep.v1.ListBackupTargetsResponse
+	7,  // 58: skep.v1.VolumeBackups.RequestBackup:output_type -> skep.v1.BackupStatus
+	12, // 59: skep.v1.VolumeBackups.RequestAllBackups:output_type -> skep.v1.RequestAllBackupsResponse
+	36, // 60: skep.v1.VolumeBackups.ListPlaces:output_type -> skep.v1.PlaceList
+	36, // 61: skep.v1.VolumeBackups.DismissPlaces:output_type -> skep.v1.PlaceList
+	17, // 62: skep.v1.VolumeBackups.DeleteBackups:output_type -> skep.v1.ListBackupStatusResponse
+	37, // 63: skep.v1.VolumeBackups.ContinueRecovery:output_type -> skep.v1.RecoveryReport
+	38, // 64: skep.v1.VolumeBackups.SkipRestore:output_type -> skep.v1.SkipRestoreResponse
+	15, // 65: skep.v1.VolumeBackups.CancelBackup:output_type -> skep.v1.CancelBackupResponse
+	17, // 66: skep.v1.VolumeBackups.ListBackupStatus:output_type -> skep.v1.ListBackupStatusResponse
+	19, // 67: skep.v1.VolumeBackups.ListVolumeBackups:output_type -> skep.v1.ListVolumeBackupsResponse
+	29, // 68: skep.v1.VolumeBackups.RestoreVolume:output_type -> skep.v1.VolumeTransfer
+	22, // 69: skep.v1.VolumeBackups.ReadDump:output_type -> skep.v1.DumpPart
+	53, // [53:70] is the sub-list for method output_type
+	36, // [36:53] is the sub-list for method input_type
 	36, // [36:36] is the sub-list for extension type_name
 	36, // [36:36] is the sub-list for extension extendee
 	0,  // [0:36] is the sub-list for field type_name

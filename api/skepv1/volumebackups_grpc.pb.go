@@ -22,6 +22,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	VolumeBackups_AddBackupTarget_FullMethodName    = "/skep.v1.VolumeBackups/AddBackupTarget"
+	VolumeBackups_MoveBackupTarget_FullMethodName   = "/skep.v1.VolumeBackups/MoveBackupTarget"
 	VolumeBackups_ListBackupTargets_FullMethodName  = "/skep.v1.VolumeBackups/ListBackupTargets"
 	VolumeBackups_RemoveBackupTarget_FullMethodName = "/skep.v1.VolumeBackups/RemoveBackupTarget"
 	VolumeBackups_RequestSwarmBackup_FullMethodName = "/skep.v1.VolumeBackups/RequestSwarmBackup"
@@ -45,6 +46,9 @@ const (
 type VolumeBackupsClient interface {
 	// AddBackupTarget checks a target from the nodes, and stores it.
 	AddBackupTarget(ctx context.Context, in *AddBackupTargetRequest, opts ...grpc.CallOption) (*AddBackupTargetResponse, error)
+	// MoveBackupTarget gives a target another location and recovery key, and its secret if the request has one. Its other
+	// settings and its name stay. The backups at the old location are not copied.
+	MoveBackupTarget(ctx context.Context, in *AddBackupTargetRequest, opts ...grpc.CallOption) (*AddBackupTargetResponse, error)
 	// ListBackupTargets returns the targets without their keys. Only admins see locations.
 	ListBackupTargets(ctx context.Context, in *ListBackupTargetsRequest, opts ...grpc.CallOption) (*ListBackupTargetsResponse, error)
 	// RemoveBackupTarget removes a target that no service uses. Its backups stay.
@@ -89,6 +93,16 @@ func (c *volumeBackupsClient) AddBackupTarget(ctx context.Context, in *AddBackup
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AddBackupTargetResponse)
 	err := c.cc.Invoke(ctx, VolumeBackups_AddBackupTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *volumeBackupsClient) MoveBackupTarget(ctx context.Context, in *AddBackupTargetRequest, opts ...grpc.CallOption) (*AddBackupTargetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddBackupTargetResponse)
+	err := c.cc.Invoke(ctx, VolumeBackups_MoveBackupTarget_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -260,6 +274,9 @@ type VolumeBackups_ReadDumpClient = grpc.ServerStreamingClient[DumpPart]
 type VolumeBackupsServer interface {
 	// AddBackupTarget checks a target from the nodes, and stores it.
 	AddBackupTarget(context.Context, *AddBackupTargetRequest) (*AddBackupTargetResponse, error)
+	// MoveBackupTarget gives a target another location and recovery key, and its secret if the request has one. Its other
+	// settings and its name stay. The backups at the old location are not copied.
+	MoveBackupTarget(context.Context, *AddBackupTargetRequest) (*AddBackupTargetResponse, error)
 	// ListBackupTargets returns the targets without their keys. Only admins see locations.
 	ListBackupTargets(context.Context, *ListBackupTargetsRequest) (*ListBackupTargetsResponse, error)
 	// RemoveBackupTarget removes a target that no service uses. Its backups stay.
@@ -302,6 +319,9 @@ type UnimplementedVolumeBackupsServer struct{}
 
 func (UnimplementedVolumeBackupsServer) AddBackupTarget(context.Context, *AddBackupTargetRequest) (*AddBackupTargetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AddBackupTarget not implemented")
+}
+func (UnimplementedVolumeBackupsServer) MoveBackupTarget(context.Context, *AddBackupTargetRequest) (*AddBackupTargetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveBackupTarget not implemented")
 }
 func (UnimplementedVolumeBackupsServer) ListBackupTargets(context.Context, *ListBackupTargetsRequest) (*ListBackupTargetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListBackupTargets not implemented")
@@ -383,6 +403,24 @@ func _VolumeBackups_AddBackupTarget_Handler(srv interface{}, ctx context.Context
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(VolumeBackupsServer).AddBackupTarget(ctx, req.(*AddBackupTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _VolumeBackups_MoveBackupTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddBackupTargetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(VolumeBackupsServer).MoveBackupTarget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: VolumeBackups_MoveBackupTarget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(VolumeBackupsServer).MoveBackupTarget(ctx, req.(*AddBackupTargetRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -660,6 +698,10 @@ var VolumeBackups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AddBackupTarget",
 			Handler:    _VolumeBackups_AddBackupTarget_Handler,
+		},
+		{
+			MethodName: "MoveBackupTarget",
+			Handler:    _VolumeBackups_MoveBackupTarget_Handler,
 		},
 		{
 			MethodName: "ListBackupTargets",
