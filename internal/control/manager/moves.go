@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skep-dev/skep/api"
@@ -11,13 +12,14 @@ import (
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/moves"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // moveInterval is the least time between two decisions about moves, each of which looks at all tasks.
 const moveInterval = 2 * time.Second
 
-// mover is the controller that requests moves for rebalancing and affinity. It decides nothing while no service has a
-// label for them.
+// mover is the controller that requests moves for rebalancing, affinity and git jobs. It decides nothing while no
+// service has a label for them, and no job is misplaced.
 type mover struct {
 	labeled map[string]bool // service IDs
 	// began is when the controller started, and available when nodes have begun to take tasks since.
@@ -49,6 +51,9 @@ func (m *Manager) runMoves(ctx context.Context) error {
 		for _, e := range events {
 			c.note(e)
 		}
+		if slices.ContainsFunc(events, concernsGitJobs) {
+			c.noteGitJobs(cursor.Snapshot())
+		}
 		now := time.Now()
 		if c.next.IsZero() || c.next.After(now) {
 			continue
@@ -75,6 +80,19 @@ func (c *mover) restart(s *store.Snapshot) {
 		if moves.Automatic(service) {
 			c.labeled[service.GetId()], c.next = true, c.began.Add(moveInterval)
 		}
+	}
+	c.noteGitJobs(s)
+}
+
+// concernsGitJobs reports whether an event may misplace a git job, or give it another node.
+func concernsGitJobs(e model.Event) bool {
+	t, _ := e.New.(*api.Task)
+	return e.Table == model.Nodes || t.GetSpec().GetContainer().GetImage() == model.GitImage || teams.Concerns(e)
+}
+
+func (c *mover) noteGitJobs(s *store.Snapshot) {
+	if len(teams.MisplacedGitJobs(s)) > 0 {
+		c.next = model.Earlier(c.next, time.Now().Add(moveInterval))
 	}
 }
 

@@ -2,11 +2,14 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/deployments"
 	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/problemcode"
+	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/variables"
 )
 
@@ -84,6 +87,25 @@ func gitNotes(e *evaluation) (notes []*skepv1.Problem) {
 			continue
 		}
 		notes = append(notes, note)
+	}
+	return notes
+}
+
+// gitJobNotes names the stacks whose job runs on a node that their team may not use.
+func gitJobNotes(e *evaluation) (notes []*skepv1.Problem) {
+	for _, t := range teams.MisplacedGitJobs(e.State) {
+		job := t.GetServiceAnnotations().GetName()
+		stack := strings.TrimPrefix(job, model.GitJobPrefix)
+		if gitsource.Records().Resource(e.State, stack) == nil { // it is outside the scope
+			continue
+		}
+		team := teams.Of(e.State.Whole()).NodeTeam(job).GetName()
+		notes = append(notes, &skepv1.Problem{
+			Code: problemcode.GitJobMisplaced, Kind: OfSwarm, Subject: "stack " + stack, Command: "skep team show " + team,
+			Text: fmt.Sprintf("stack %s: its job %s has the stack's credentials and variables on node %s, which team %s may not use. "+
+				"It moves as soon as a node of the team can run it: that must be available, and have the program skep-git",
+				stack, job, model.NodeName(e.State.Whole().Node(t.GetNodeId())), team),
+		})
 	}
 	return notes
 }

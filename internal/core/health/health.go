@@ -106,7 +106,8 @@ func noteSources() []source {
 	return []source{
 		deploymentNotes, volumeFindingNotes, bindNotes, protectionNotes, anonymousNotes, backupRemarks, backupWaitNotes, inputNotes,
 		uncoveredNotes, leftoverNotes,
-		addressNotes, endedBackupNotes, gitNotes, keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
+		addressNotes, endedBackupNotes, gitNotes, gitJobNotes,
+		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
 		standbyManagerNotes,
 	}
 }

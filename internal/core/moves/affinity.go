@@ -11,6 +11,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/orch"
 	"github.com/skep-dev/skep/internal/core/sched"
 	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/teams"
 )
 
 // Violation is a running task that its service's affinity labels would not place on its node.
@@ -86,13 +87,21 @@ func nodesOf(s *store.Snapshot, serviceID string, inactive bool) (nodes map[stri
 	return nodes, ready
 }
 
-// enforceAffinity requests moves of the tasks that violate a label and fit elsewhere, and withdraws the requests for
-// those that no longer violate one.
-func enforceAffinity(v View) model.Plan {
+// enforcePlacement requests moves of the misplaced tasks that fit elsewhere: those that violate a label, and git jobs
+// outside the nodes of their teams. It withdraws the requests for tasks that are no longer misplaced.
+func enforcePlacement(v View) model.Plan {
 	var p model.Plan
 	rules := affinity.Of(v.State)
 	var scheduler *sched.State // built only if a task is misplaced
 	misplaced := map[string]bool{}
+	move := func(t *api.Task) {
+		if scheduler == nil {
+			scheduler = v.Scheduler(v.State.Whole().Tasks())
+		}
+		if scheduler.FitsElsewhere(v.State.Service(t.GetServiceId()), t) {
+			p.Changes = append(p.Changes, request(t, workload.AnyNode))
+		}
+	}
 	for service := range v.State.Services() {
 		for _, found := range Violations(v.State, rules, service) {
 			t := found.Task
@@ -101,13 +110,14 @@ func enforceAffinity(v View) model.Plan {
 			if found.Fixed != "" || found.yields || workload.MoveTo(t) != "" || workload.IsCanary(t) || workload.Inactive(t) {
 				continue
 			}
-			if scheduler == nil {
-				scheduler = v.Scheduler(v.State.Whole().Tasks())
-			}
-			if scheduler.FitsElsewhere(service, t) {
-				p.Changes = append(p.Changes, request(t, workload.AnyNode))
-			}
+			move(t)
 		}
+	}
+	for _, t := range teams.MisplacedGitJobs(v.State) {
+		if !misplaced[t.GetId()] && workload.MoveTo(t) == "" {
+			move(t)
+		}
+		misplaced[t.GetId()] = true
 	}
 	for t := range v.State.Tasks() {
 		if workload.MoveTo(t) == workload.AnyNode && t.GetDesiredState() <= api.TaskState_RUNNING && !misplaced[t.GetId()] {

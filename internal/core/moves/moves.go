@@ -1,5 +1,6 @@
-// Package moves decides which running tasks should be on other nodes: to balance the swarm, or to satisfy the labels
-// skep.with and skep.apart. It asks core/sched, with its real filters, where they would fit.
+// Package moves decides which running tasks should be on other nodes: to balance the swarm, to satisfy the labels
+// skep.with and skep.apart, or to keep git jobs on the nodes of their teams. It asks core/sched, with its real filters,
+// where they would fit.
 //
 // A decision is a request, in a label of the task. Package core/orch carries it out by the service's update settings.
 // The deciders are pure functions, and keep no state.
@@ -44,10 +45,10 @@ func rebalances(s *api.Service) bool {
 	return s.GetSpec().GetAnnotations().GetLabels()[workload.RebalanceLabel] == "true"
 }
 
-// Decide requests the moves that the services' labels call for. available returns since when a node has taken tasks,
-// by the same clock as now.
+// Decide requests the moves that the services' labels and teams call for. available returns since when a node has
+// taken tasks, by the same clock as now.
 func Decide(v View, available func(nodeID string) time.Time, now time.Time) model.Plan {
-	p := enforceAffinity(v)
+	p := enforcePlacement(v)
 	var services []*api.Service
 	for s := range v.State.Services() {
 		if rebalances(s) {

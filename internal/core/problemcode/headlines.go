@@ -127,6 +127,7 @@ func Headlines() map[string]string {
 		GitPaused:                "following the branch is paused",
 		GitCommitWaiting:         "a commit is waiting",
 		GitWarnings:              "a commit was deployed with warnings",
+		GitJobMisplaced:          "its git job is outside the team's nodes",
 		NodeRepaired:             "damaged files were set aside",
 		DefaultsAvailable:        "newer defaults are available",
 	}

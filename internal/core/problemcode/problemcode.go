@@ -183,6 +183,7 @@ const (
 	GitPaused           = "git-paused"
 	GitCommitWaiting    = "git-commit-waiting"
 	GitWarnings         = "git-warnings"
+	GitJobMisplaced     = "git-job-misplaced"
 	NodeRepaired        = "node-repaired"
 	DefaultsAvailable   = "defaults-available"
 )

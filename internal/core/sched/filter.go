@@ -21,7 +21,10 @@ const (
 	portFilter     = "HostPort"
 )
 
-const readyFilter = "Ready"
+const (
+	readyFilter = "Ready"
+	teamFilter  = "Team"
+)
 
 // filter is one criterion for rejecting nodes.
 type filter struct {
@@ -64,7 +67,7 @@ func (s *State) newPipeline(t *api.Task) pipeline {
 		}, encrypts(t)},
 	)
 	all = append(all, s.clusterVolumes(t)...)
-	return slices.DeleteFunc(all, func(f filter) bool { return f.fits == nil })
+	return s.keepGitJob(t, slices.DeleteFunc(all, func(f filter) bool { return f.fits == nil }))
 }
 
 func plural(format string) func(int) string {

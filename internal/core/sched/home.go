@@ -30,12 +30,12 @@ func before(a, b *api.Task) bool {
 }
 
 // noteHome records the newest started task of a slot, if it may have left data on its node. This is the fallback for
-// volumes without a record.
+// volumes without a record, and for git jobs.
 func (s *State) noteHome(t *api.Task) {
 	if !model.Started(t) || t.GetSlot() == 0 {
 		return
 	}
-	keeps := volumespec.Stays(t.GetServiceAnnotations()) ||
+	keeps := isGitJob(t) || volumespec.Stays(t.GetServiceAnnotations()) ||
 		slices.ContainsFunc(t.GetSpec().GetContainer().GetMounts(), func(m *api.Mount) bool {
 			return m.GetType() == api.Mount_VOLUME || m.GetType() == api.Mount_BIND
 		})

@@ -39,8 +39,8 @@ func (s *State) defaultsOf(t *api.Task) containeropt.Hardening {
 
 // teamNodes rejects the nodes that a task's team may not use.
 func (s *State) teamNodes(t *api.Task) filter {
-	team := s.rules.Teams.Team(t.GetServiceAnnotations().GetName())
-	return filter{"Team", plural("team " + team.GetName() + " may not use %s"), constraints(team.GetNodes())}
+	team := s.rules.Teams.NodeTeam(t.GetServiceAnnotations().GetName())
+	return filter{teamFilter, plural("team " + team.GetName() + " may not use %s"), constraints(team.GetNodes())}
 }
 
 // tryAll marks all pending tasks for a retry.

@@ -19,7 +19,7 @@ func NodesOf(s *store.Snapshot, service string) []string {
 	if len(s.Policy().GetTeams()) == 0 {
 		return nil
 	}
-	return Of(s).Team(service).GetNodes()
+	return Of(s).NodeTeam(service).GetNodes()
 }
 
 // Constraints returns all constraints on the nodes of a service: its own and its team's.
