@@ -49,10 +49,10 @@ func TestEnvFile(t *testing.T) {
 	f.Sh(t, "skep env set staging REPLICAS=3-"+marker)
 	f.WantFailure(t, "skep git sync staging", `"<REPLICAS>" is not a number`)
 	f.Push(t, "third", "compose.yaml", "services: {web: {image: 'IMAGE', hostname: a, volumes: ['/$REPLICAS:/a']}}")
-	f.WantFailure(t, "skep git sync staging", "/<REPLICAS>")
+	f.WantFailure(t, "skep git sync staging", "skep allow mount /3-")
 	viewer := f.asUser(t, "vic", "--role viewer")
 	seen := f.Want(t, viewer+`skep git ls staging; skep status || true; skep logs skep-git_staging; skep history staging; skep events
-		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=test", "<REPLICAS>")
+		skep --json ls; unset -f skep; docker service inspect staging_web staging_worker`, "API_KEY=test", "/<value of REPLICAS>")
 	if strings.Contains(seen, marker) {
 		t.Error("a viewer sees a stored value")
 	}

@@ -40,7 +40,7 @@ func cleanWarnings(messages []*skepv1.Warning) []*skepv1.Warning {
 	list = warning.Union(list)
 	slices.SortStableFunc(list, func(a, b warning.Warning) int { return cmp.Compare(rank(a), rank(b)) })
 	if kept := maxWarnings - 1; len(list) > maxWarnings {
-		list = append(list[:kept], warning.Warning{Code: warning.Note, Text: fmt.Sprintf("%d more are in the job's log", len(list)-kept)})
+		list = append(list[:kept], warning.Warning{Code: warning.Note, Text: fmt.Sprintf("%d more are in the log", len(list)-kept)})
 	}
 	return warning.ToProto(list)
 }

@@ -159,7 +159,7 @@ func (j *job) conclude() {
 	switch status.GetState() {
 	case skepv1.GitStatus_DEPLOYED:
 		status.Attempts, status.Deployed = 0, status.GetAttempted()
-		j.logf("deployed %s", gitsource.ShortID(status.GetAttempted()))
+		j.logResult("deployed "+gitsource.ShortID(status.GetAttempted()), "")
 		return
 	case skepv1.GitStatus_HELD:
 		status.Attempts = 0
@@ -172,7 +172,20 @@ func (j *job) conclude() {
 	default:
 		status.Output = a.outcome.Output
 	}
-	j.logf("%s: %s", gitsource.Verdict(status), status.GetError())
+	j.logResult(gitsource.Verdict(status), status.GetError())
+}
+
+// logResult logs the verdict on an attempt. Its cause may quote a build, so that is left to the summary, if it has one.
+func (j *job) logResult(verdict, cause string) {
+	switch id := j.status.GetSummaryId(); {
+	case id != "":
+		j.logf("%s: see `skep deployments %s %s`", verdict, j.order.GetRecord().GetSource().GetStack(),
+			deployments.ShortID(&skepv1.DeploymentSummary{Id: id}))
+	case cause != "":
+		j.logf("%s: %s", verdict, cause)
+	default:
+		j.logf("%s", verdict)
+	}
 }
 
 // judge returns the state of a commit after an attempt. A failure before any change has disturbed nothing, and its

@@ -93,14 +93,16 @@ func deployInChild(ctx context.Context, r deployRequest, log io.Writer) outcome 
 		return refusal(f.Refused)
 	}
 	if len(s.GetFiles()) == 0 && !hasComposeFile(dir) { // the search would continue in the directories above
-		return refusal(fmt.Sprintf(
-			"the repository has no compose.yaml in %q: add one, or run `skep git add` again with --path or --file", cmp.Or(s.GetPath(), ".")))
+		return refusal(fmt.Sprintf("the repository has no compose.yaml in %q: add one, or repeat your `skep git add` command "+
+			"with --path or --file", cmp.Or(s.GetPath(), ".")))
 	}
 	limit := deployTimeout + s.GetTimeout().AsDuration()
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	c := exec.CommandContext(ctx, gitsource.ClientProgram, deployArgs(r)...)
-	c.Dir, c.Stderr = dir, log
+	if c.Dir = dir; r.summaryID == "" { // the log of a summary is closed to viewers, and that of the job is not
+		c.Stderr = log
+	}
 	c.Env = []string{"HOME=" + gitsource.WorkDir, "SKEP_COMMIT=" + f.Commit.GetId()}
 	notes := warning.List(warning.Note, f.Notes...)
 	for _, note := range notes {

@@ -131,3 +131,21 @@ func TestRestartKeepsTheLeadersVerdict(t *testing.T) {
 		}
 	})
 }
+
+// Viewers can read the job's log, and the cause of a failure may quote a build.
+func TestLogNamesTheSummaryInPlaceOfTheCause(t *testing.T) {
+	for id, want := range map[string]string{
+		"0123456789": "commit b failed: see `skep deployments shop 01234567`\n",
+		"":           "commit b failed: output of the build\n",
+	} {
+		var log strings.Builder
+		j := &job{
+			log: &log, order: &skepv1.GitOrder{Record: &skepv1.GitRecord{Source: &skepv1.GitSource{Stack: "shop"}}},
+			status: &skepv1.GitStatus{SummaryId: id, Attempted: &skepv1.GitCommit{Id: "b"}},
+			active: &attempt{outcome: refusal("output of the build")},
+		}
+		if j.conclude(); log.String() != want {
+			t.Errorf("got %q, want %q", log.String(), want)
+		}
+	}
+}
