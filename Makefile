@@ -231,7 +231,7 @@ full-hosts: deps-full-hosts e2e-programs ## installation, an upgrade from 1.0.0 
 full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, commits at the size limit, and the cost of idle repositories (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/git
 
-full-sso: deps-full-sso build $(BIN)/gotestsum ## single sign-on and the web UI's name, with real providers and Chromium, through failures (root)
+full-sso: deps-full-sso build $(BIN)/gotestsum $(BIN)/dex ## single sign-on and the web UI's name, with real providers and Chromium, through failures (root)
 	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security
 	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/ui
 
@@ -406,6 +406,10 @@ $(BIN)/actionlint: tools/actionlint/go.mod
 $(BIN)/pebble: tools/pebble/go.mod
 	@mkdir -p $(BIN)
 	cd tools/pebble && $(GOBUILD) -o ../../$(BIN)/pebble github.com/letsencrypt/pebble/v2/cmd/pebble
+
+$(BIN)/dex: tools/dex/go.mod
+	@mkdir -p $(BIN)
+	cd tools/dex && $(GOBUILD) -o ../../$(BIN)/dex github.com/dexidp/dex/cmd/dex
 
 $(BIN)/oauth2proxy: tools/oauth2-proxy/go.mod
 	@mkdir -p $(BIN)

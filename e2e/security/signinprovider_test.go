@@ -102,7 +102,7 @@ func TestSignInWithClientSecret(t *testing.T) {
 		alice        = "You are user devs (alice@example.com)"
 	)
 
-	s.admin(s.manual("People", "sh"))
+	s.addPeople()
 	s.run(login, alice)
 	s.admin(add+confidential+"; skep user renew devs -o - >devs.login", "http://127.0.0.1:8250/callback/")
 	s.run("! "+login, "--client-secret-file")
@@ -120,10 +120,15 @@ func TestSignInWithClientSecret(t *testing.T) {
 	}
 }
 
+// addPeople follows the manual, with the scope that oidc-provider needs for groups.
+func (s *signInShell) addPeople() {
+	s.admin(strings.Replace(s.manual("People", "sh"), "--client-id skep", "--client-id skep --scope groups", 1))
+}
+
 // signInPeople has a member of the group and another person sign in with Chromium.
 func (s *signInShell) signInPeople() {
 	const alice = "user devs (alice@example.com)"
-	s.admin(s.manual("People", "sh"))
+	s.addPeople()
 	s.write("xdg-open", `#!/bin/sh
 env -u DISPLAY -u TMPDIR timeout 120 chromium --headless --no-sandbox --disable-gpu --disable-background-networking \
 	--ignore-certificate-errors --user-data-dir="$(mktemp -d)" --dump-dom "$1" >page.new

@@ -106,6 +106,9 @@ func (c Claims) describe() string {
 			parts[len(parts)-1] += " (not verified, so a rule must require another claim)"
 		}
 	}
+	if c.isLeftOut("groups") {
+		return strings.Join(parts, "; ") + ". It has left out the claim groups: " + overageAdvice
+	}
 	return strings.Join(parts, "; ")
 }
 

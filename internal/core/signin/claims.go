@@ -61,6 +61,16 @@ func (c Claims) text(name string) string {
 	return ""
 }
 
+// overageAdvice explains a claim for which isLeftOut is true.
+const overageAdvice = "Entra ID does so for a member of more than 200 groups. Have its administrator send only the groups that are " +
+	"assigned to the application, or require the claim roles or oid instead"
+
+// isLeftOut reports whether the provider refers to another source in place of a claim. Skep reads no such source.
+func (c Claims) isLeftOut(name string) bool {
+	sources, _ := c["_claim_names"].(map[string]any)
+	return sources[name] != nil && c[name] == nil
+}
+
 func (c Claims) hasVerifiedEmail() bool {
 	return c.text("email") != "" && c.text("email_verified") == "true"
 }
@@ -84,6 +94,8 @@ func (c Claims) match(u *skepv1.User) error {
 
 func (c Claims) matchOne(user, name, want string) error {
 	switch values := c.values(name); {
+	case len(values) == 0 && c.isLeftOut(name):
+		return denyf("the provider has left out the claim %s, which user %s requires: "+overageAdvice, name, user)
 	case len(values) == 0:
 		return denyf("the token lacks the claim %s, which user %s requires: check its spelling in `skep user ls`, "+
 			"and the provider's scopes, or have the provider add it to ID tokens", name, user)

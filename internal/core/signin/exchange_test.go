@@ -115,3 +115,16 @@ func TestDeploymentOutlivesItsCertificate(t *testing.T) {
 		wantAccess("sign in again")
 	})
 }
+
+func TestGroupsThatEntraLeavesOut(t *testing.T) {
+	s, csr := newSwarm(t, "skep", "groups=shop"), fakeidp.NewCSR(t)
+	nonce, err := signin.Binding(s.audience, "u", csr)
+	wantError(t, err, "")
+	claims := fakeidp.Person(nonce).With(fakeidp.Claims{"_claim_names": map[string]any{"groups": "src1"}})
+	delete(claims, "groups")
+	wantError(t, s.update(func(tx *store.Tx) error {
+		_, err := signin.StartBrowserSession(tx, rand.Reader, signin.ProviderOf(tx.Snapshot(), s.user), claims.Verified(t), nonce, "cookie")
+		return err
+	}), "It has left out the claim groups: Entra ID does so for a member of more than 200 groups")
+	s.exchange(claims, csr, "the provider has left out the claim groups, which user u requires")
+}

@@ -54,6 +54,9 @@ func TestGate(t *testing.T) {
 		!strings.Contains(w.Body.String(), "--port") {
 		t.Errorf("another host name: %d %s", w.Code, w.Body)
 	}
+	if w := request(g, "GET", here, "/", ""); !strings.Contains(w.Header().Get("Cache-Control"), "no-transform") {
+		t.Errorf("a proxy may rewrite the gate's pages: %v", w.Header())
+	}
 	w := request(g, "POST", here, "/", first)
 	page, cookie := w.Body.String(), w.Header().Get("Set-Cookie")
 	if w.Code != http.StatusOK || !strings.Contains(cookie, "HttpOnly; SameSite=Strict") {

@@ -79,7 +79,7 @@ func wantsHTML(r *http.Request) bool { return strings.Contains(r.Header.Get("Acc
 // show responds with a page.
 func (g renderer) show(w http.ResponseWriter, r *http.Request, p page) {
 	h := w.Header()
-	h.Set("Cache-Control", "no-store")
+	h.Set("Cache-Control", "no-store, no-transform") // Cloudflare would hide email addresses, for a script that the policy blocks
 	if p.Temporary {
 		h.Set("Retry-After", "1") // open pages keep reconnecting
 	}

@@ -118,7 +118,8 @@ func (g *team) finishSignIn(w http.ResponseWriter, r *http.Request) {
 			cause = fmt.Sprintf(" (`%s`)", code)
 		}
 		g.refuseSignIn(w, r, a, forbidden("The provider did not sign you in",
-			"You have cancelled, or the provider has refused"+cause+". Try again, or ask an administrator to check this application there."))
+			"You have cancelled, or the provider has refused"+cause+". Try again, or ask an administrator "+
+				"to check this application there, and its scopes with `skep sso ls --check`."))
 		return
 	}
 	session, refusal := g.sso.Finish(r, a, CookieOf(r, g.cookie))

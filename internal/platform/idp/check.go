@@ -6,31 +6,41 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/signin"
 )
 
-// Check reads the configuration and the keys of a provider, and returns why it cannot be used.
-func Check(ctx context.Context, p *skepv1.IdentityProvider) error {
+// Check reads the configuration and the keys of a provider, and returns why it cannot be used. The warnings name what
+// may make sign-ins fail.
+func Check(ctx context.Context, p *skepv1.IdentityProvider) (warnings []string, _ error) {
 	client := NewClient(p)
 	provider, err := Discover(ctx, client, p.GetIssuer())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var config struct {
 		KeysURL string `json:"jwks_uri"`
+		Scopes  any    `json:"scopes_supported"` // sign-ins work even if it is malformed
 	}
 	if err := provider.Claims(&config); err != nil {
-		return fmt.Errorf("read the configuration of %s: %w", p.GetIssuer(), err)
+		return nil, fmt.Errorf("read the configuration of %s: %w", p.GetIssuer(), err)
 	}
 	if signin.ForPeople(p) && provider.Endpoint().AuthURL == "" {
-		return fmt.Errorf("%s has no sign-in page for people, so it takes no client ID", p.GetIssuer())
+		return nil, fmt.Errorf("%s has no sign-in page for people, so it takes no client ID", p.GetIssuer())
 	}
 	if err := checkKeys(ctx, client, config.KeysURL); err != nil {
-		return fmt.Errorf("read the keys of %s: %w", p.GetIssuer(), err)
+		return nil, fmt.Errorf("read the keys of %s: %w", p.GetIssuer(), err)
 	}
-	return nil
+	listed, _ := config.Scopes.([]any)
+	for _, scope := range p.GetScopes() {
+		if len(listed) > 0 && !slices.Contains(listed, any(scope)) { // a provider need not list all
+			warnings = append(warnings, fmt.Sprintf("it does not list the scope %s, and may refuse every sign-in: "+
+				"if it does, repeat its `skep sso add` command with --replace and without that scope", scope))
+		}
+	}
+	return warnings, nil
 }
 
 func checkKeys(ctx context.Context, client *http.Client, url string) error {

@@ -70,11 +70,13 @@ func TestCheck(t *testing.T) {
 	for path, want := range map[string]string{
 		"": "<nil>", "/": "must be given exactly", "/redirect": "must use HTTPS", "/plain": "must use HTTPS", "/large": "too large", "/x": "404",
 	} {
-		if err := idp.Check(t.Context(), &skepv1.IdentityProvider{Issuer: p.Issuer + path, Ca: p.CA}); !strings.Contains(fmt.Sprint(err), want) {
+		_, err := idp.Check(t.Context(), &skepv1.IdentityProvider{Issuer: p.Issuer + path, Ca: p.CA})
+		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", path, err, want)
 		}
 	}
-	if err := idp.Check(t.Context(), &skepv1.IdentityProvider{Issuer: p.Issuer}); !strings.Contains(fmt.Sprint(err), "unknown authority") {
+	_, err := idp.Check(t.Context(), &skepv1.IdentityProvider{Issuer: p.Issuer})
+	if !strings.Contains(fmt.Sprint(err), "unknown authority") {
 		t.Errorf("without its CA: %v", err)
 	}
 }

@@ -99,7 +99,8 @@ func explainRedemption(p *skepv1.IdentityProvider, err error) error {
 	if !errorCode.MatchString(reason) {
 		reason = "no error code"
 	}
-	advice := "have an admin check the client's ID, secret and redirect URIs, and correct them with `skep sso add --replace`"
+	advice := "have an admin check the client's ID, secret and redirect URIs: " +
+		"`skep sso rotate " + p.GetName() + " --client-secret-file FILE` replaces the secret, and `skep sso add --replace` the ID"
 	switch {
 	case reason == "invalid_grant":
 		advice = "it may be used or expired, so sign in again"

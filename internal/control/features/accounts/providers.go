@@ -28,7 +28,8 @@ func (o *Server) ListProviders(ctx context.Context, req *skepv1.ListProvidersReq
 		resp.Providers = append(resp.Providers, info)
 		if req.GetCheck() {
 			checks.Go(func() {
-				if err := idp.Check(ctx, p); err != nil {
+				var err error
+				if info.Warnings, err = idp.Check(ctx, p); err != nil {
 					info.Error = err.Error()
 				}
 			})
@@ -50,12 +51,13 @@ func (o *Server) AddProvider(ctx context.Context, req *skepv1.AddProviderRequest
 	if err := o.change(ctx, func(tx *store.Tx) error { return checkAddition(tx.Snapshot(), req) }); err != nil {
 		return nil, wire.ToStatus(err)
 	}
-	if err := idp.Check(ctx, p); err != nil {
+	warnings, err := idp.Check(ctx, p)
+	if err != nil {
 		return nil, wire.ToStatus(model.Errorf(model.Precondition,
 			"provider %s: %v: check --issuer and --ca-file, and that the managers can reach it", p.GetName(), err))
 	}
-	info := &skepv1.ProviderInfo{Provider: p}
-	err := o.change(ctx, func(tx *store.Tx) error {
+	info := &skepv1.ProviderInfo{Provider: p, Warnings: warnings}
+	err = o.change(ctx, func(tx *store.Tx) error {
 		if err := checkAddition(tx.Snapshot(), req); err != nil {
 			return err
 		}
@@ -92,7 +94,8 @@ func checkAddition(s *store.Snapshot, req *skepv1.AddProviderRequest) error {
 		return err
 	}
 	if name := req.GetProvider().GetName(); !req.GetReplace() && signin.Providers().Get(s, name) != nil {
-		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it", name)
+		return model.Errorf(model.Exists, "provider %s exists: add --replace to change it, "+
+			"or replace only its secret with `skep sso rotate`", name)
 	}
 	if err := signin.CheckProvider(req.GetProvider()); err != nil {
 		return err

@@ -180,7 +180,9 @@ func checkUI(s *store.Snapshot, host string, now time.Time) error {
 	}
 	for _, site := range routes.SitesOf(s, s.ServicesWithLabel(routes.CertificateLabel)...) {
 		if secret := site.CertificateSecret; secret != nil && certs.CheckNotForUI(secret.GetSpec().GetData(), host) != nil {
-			return model.Errorf(model.Exists, "the certificate in secret %s of service %s %s", model.NameOf(secret), site.Name(), advice)
+			return model.Errorf(model.Exists, "the certificate in secret %s of service %s %s. Behind Cloudflare, that name needs "+
+				"a DNS record without the proxy; to use the proxy, supply a certificate without the wildcard",
+				model.NameOf(secret), site.Name(), advice)
 		}
 	}
 	for _, name := range []string{host, routes.WildcardFor(host)} { // of removed routes

@@ -89,7 +89,7 @@ func checkRedirect(query url.Values, issuer string) error {
 	case query.Has("iss") && query.Get("iss") != issuer: // RFC 9207: the code must not go to another provider
 		return fmt.Errorf("the response came from %.200q instead: ask an admin for a new login file", query.Get("iss"))
 	case query.Get("code") == "":
-		return fmt.Errorf("it returned the error %.100q (%.200q): try again, or ask its administrator",
+		return fmt.Errorf("it returned the error %.100q (%.200q): try again, or have an admin run `skep sso ls --check`",
 			query.Get("error"), query.Get("error_description"))
 	}
 	return nil
