@@ -22,6 +22,11 @@ func (c *Client) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetReque
 	return call[skepv1.UpdateTargetResponse](ctx, c, post("/notifications/"+url.PathEscape(req.GetName()), nil, req))
 }
 
+// RotateTarget replaces the URLs or the signing key of a target, and keeps its settings and undelivered messages.
+func (c *Client) RotateTarget(ctx context.Context, req *skepv1.RotateTargetRequest) (*skepv1.RotateTargetResponse, error) {
+	return call[skepv1.RotateTargetResponse](ctx, c, post("/notifications/"+url.PathEscape(req.GetName())+"/rotate", nil, req))
+}
+
 // RemoveTarget removes a target of notifications.
 func (c *Client) RemoveTarget(ctx context.Context, name string) (*skepv1.RemoveTargetResponse, error) {
 	return call[skepv1.RemoveTargetResponse](ctx, c, del("/notifications/"+url.PathEscape(name), nil))

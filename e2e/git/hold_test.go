@@ -84,7 +84,7 @@ func TestPromptForGrants(t *testing.T) {
 	f.WantFailure(t, "skep git sync --plan shop", "the stack needs:\n  "+grant, "create  service shop_db")
 	f.WantFailure(t, answering("true", add+" --file absent.yaml"), "cannot be deployed", "is paused")
 	f.Sh(t, "skep git resume shop")
-	f.WantFailure(t, answering("echo y", add+" --yes"), grant, "nothing was changed")
+	f.WantFailure(t, answering("echo y", add+" --yes --file="), grant, "nothing was changed")
 	f.WantFailure(t, "echo y | "+add, grant, "nothing was changed")
 	f.Want(t, answering("echo y", add), "Grant these to everyone who can push", "runs "+commit)
 	f.Want(t, "touch "+media+"/film; skep exec shop_mail ls /media; skep git ls shop", "film", "Profiles:   mail")

@@ -111,7 +111,8 @@ func TestMonorepoOverHTTPS(t *testing.T) {
 	f.WantFailure(t, add, "--ca-file")
 	f.WantFailure(t, add+" --ca-file "+f.ServerDir+"/ca.pem", "requires a token")
 	f.WantFailure(t, add+credentials+" --branch master", "no branch master", `"main"`)
-	f.WantFailure(t, add+" --path sites", "no compose.yaml")
+	f.WantFailure(t, add, "add --branch master to keep them, or --branch= to reset them")
+	f.WantFailure(t, add+" --branch= --path sites", "no compose.yaml")
 	f.Want(t, add, "stack blog runs "+first)
 
 	other := f.Push(t, "Elsewhere", "README", "text")

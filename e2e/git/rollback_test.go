@@ -146,7 +146,8 @@ func TestApplyVariables(t *testing.T) {
 	f.WantFailure(t, "skep env apply shop", "no recorded commit")
 	f.Want(t, f.Commands(t, "docs/use/git.md", "Deploying by hand"), "its next commit replaces")
 	f.Want(t, "skep git set shop --protect=false; "+deploy, "follows the branch main", "`skep git set shop --protect`")
-	f.Want(t, "skep git add shop $(skep git ls shop | grep -o 'https://.*'); skep git ls shop", "Protected:  no", "On failure: roll back")
+	f.Want(t, "skep git add shop --branch main $(skep git ls shop | grep -o 'https://.*'); skep git ls shop",
+		"Protected:  no", "On failure: roll back")
 	f.Want(t, f.Commands(t, "docs/use/git.md", "Connections from before Skep 1.1"), "Protected:  yes")
 }
 

@@ -21,6 +21,7 @@ func TestFromV11(t *testing.T) {
 		newOldSite(t, u),
 		newOldStoredValue(t, u),
 		newOldReleases(t, u),
+		newOldCredentials(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 

@@ -94,6 +94,8 @@ type target struct {
 	// id is that of its resource, which distinguishes it from a later target with the same name.
 	id    string
 	since map[string]time.Time
+	// settings are those of the last evaluation.
+	settings *skepv1.NotifyTarget
 	// sending and beating are set while a request is in flight.
 	sending, beating bool
 	retry, beat      time.Time
@@ -194,6 +196,9 @@ func (t *term) evaluate(ctx context.Context) error {
 		}
 		one := cmp.Or(known[resource.GetId()], &target{name: r.GetTarget().GetName(), id: resource.GetId()})
 		t.targets[one.id], t.next = one, model.Earlier(t.next, t.evaluated.Add(interval))
+		if !proto.Equal(one.settings, r.GetTarget()) { // a new URL or key need not wait for the delay that the old one has caused
+			one.settings, one.retry, one.beat, one.delay = r.GetTarget(), time.Time{}, time.Time{}, 0
+		}
 		if r.GetTarget().GetUrl() != "" {
 			view, stacks := s, r.GetTarget().GetStacks()
 			if len(stacks) > 0 {
@@ -231,10 +236,10 @@ func (t *term) write(ctx context.Context, one *target, old, updated *skepv1.Noti
 		if current == nil {
 			return nil
 		}
-		if !proto.Equal(current.GetTarget(), updated.GetTarget()) {
-			updated.Target = current.GetTarget()
+		if current.GetTarget().GetDeployments() != updated.GetTarget().GetDeployments() {
 			notify.StartDeployments(updated, tx.Snapshot(), tx.Now())
 		}
+		updated.Target = current.GetTarget()
 		return notify.Records().Put(tx, rand.Reader, one.name, updated)
 	})
 	if err != nil && model.KindOf(err) != model.Unavailable && ctx.Err() == nil { // this must not end the term

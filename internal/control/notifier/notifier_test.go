@@ -226,3 +226,23 @@ func TestRejectedMessageBlocksNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestNewURLGetsTheQueuedMessagesSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSwarm(t, textTarget("ops"))
+		w.hooks.status.Store(0)
+		var term sync.WaitGroup
+		defer term.Wait()
+		term.Go(func() { w.lead(t, 14*time.Minute) })
+		time.Sleep(13 * time.Minute) // the next attempt is minutes away
+		w.hooks.status.Store(http.StatusOK)
+		req := &skepv1.RotateTargetRequest{Name: "ops", Url: "https://hooks.example/new"}
+		if _, err := w.server.RotateTarget(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(11 * time.Second)
+		if got := strings.Join(w.hooks.take("/new"), "\n"); !strings.Contains(got, "shop_web") {
+			t.Errorf("the new URL got %q", got)
+		}
+	})
+}

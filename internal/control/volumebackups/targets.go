@@ -134,8 +134,8 @@ func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 		return model.Errorf(model.Exists, "backup target %s exists, with another location or recovery key: choose another name", target.GetName())
 	}
 	if all := backups.AllTarget(s); target.GetAll() && all != nil && all.GetName() != target.GetName() {
-		return model.Errorf(model.Exists, "backup target %s has --all, and only one can: add that again without the flag, or remove it",
-			all.GetName())
+		return model.Errorf(model.Exists, "backup target %s has --all, and only one can: add that again with --all=false --swarm, "+
+			"or remove it", all.GetName())
 	}
 	return nil
 }

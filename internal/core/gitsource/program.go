@@ -43,5 +43,5 @@ func hasHooks(labels map[string]string) bool {
 // changedJobError says why a job with a changed setting does not work, and how to repair it.
 func changedJobError(stack, setting string) string {
 	return "its job " + JobName(stack) + " gets no credentials, because a user has changed its " + setting +
-		": an admin can restore it by running `skep git add` again, and should replace the token or deploy key"
+		": an admin can restore it by running `skep git add` again, and should replace the token or deploy key with `skep git rotate`"
 }

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"net/url"
 	"regexp"
 	"slices"
@@ -67,6 +68,27 @@ func Check(t *skepv1.NotifyTarget) error {
 		}
 	}
 	return nil
+}
+
+// Rotate gives a target the credentials of a request. It fails if the target has no such credential to replace, and the
+// target must not be stored then.
+func Rotate(t *skepv1.NotifyTarget, req *skepv1.RotateTargetRequest) error {
+	lacks := func(what string) error {
+		return model.Invalidf("notification target %s has no %s to replace: see `skep notify rotate --help`", t.GetName(), what)
+	}
+	switch {
+	case req.GetUrl()+req.GetKey()+req.GetHeartbeatUrl() == "":
+		return model.Invalidf("notification target %s: give a new URL, signing key or heartbeat URL", t.GetName())
+	case req.GetUrl() != "" && t.GetUrl() == "":
+		return lacks("URL for messages")
+	case req.GetKey() != "" && t.GetKey() == "":
+		return lacks("signing key")
+	case req.GetHeartbeatUrl() != "" && t.GetHeartbeatUrl() == "":
+		return lacks("heartbeat URL")
+	}
+	t.Url, t.Key = cmp.Or(req.GetUrl(), t.GetUrl()), cmp.Or(req.GetKey(), t.GetKey())
+	t.HeartbeatUrl = cmp.Or(req.GetHeartbeatUrl(), t.GetHeartbeatUrl())
+	return Check(t)
 }
 
 func validURL(text string) bool {

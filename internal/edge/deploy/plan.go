@@ -36,7 +36,7 @@ func (p *Deployment) Check(plan *skepv1.StackPlan, wantID string) error {
 		}
 		if p.o.Unattended && step.GetAction() == specdiff.PlanLeave && step.GetNote() == "" {
 			p.warn(warning.ServiceLeft, fmt.Sprintf("note: service %s is not in the files, and keeps running: "+
-				"run `skep rm --service %[1]s`, or `skep git add` again with --prune", step.GetName()))
+				"run `skep rm --service %[1]s`, or repeat your `skep git add` command with --prune", step.GetName()))
 		}
 		for _, w := range warning.OfStep(step) {
 			p.warn(w.Code, w.Text)

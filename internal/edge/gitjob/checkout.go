@@ -49,7 +49,8 @@ func digest(c *object.Commit, paths []string) (string, error) {
 	for _, name := range paths {
 		entry, err := tree.FindEntry(name)
 		if err != nil {
-			return c.Hash.String(), fmt.Errorf("the repository has no %q: add it, or run `skep git add` again with other paths", name)
+			return c.Hash.String(), fmt.Errorf("the repository has no %q: add it, or repeat your `skep git add` command with other paths",
+				name)
 		}
 		_, _ = fmt.Fprintln(sum, name, entry.Mode, entry.Hash) // a hash takes all
 	}

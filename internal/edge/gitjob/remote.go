@@ -165,7 +165,7 @@ func findBranch(refs []*plumbing.Reference, branch string) (*plumbing.Reference,
 	if branch != "" {
 		missing = "branch " + branch
 	}
-	return nil, fmt.Errorf("the repository has no %s: push it, or run `skep git add` again with --branch and one of %q",
+	return nil, fmt.Errorf("the repository has no %s: push it, or repeat your `skep git add` command with --branch and one of %q",
 		missing, others[:min(len(others), 5)])
 }
 
@@ -194,17 +194,17 @@ func (r *remote) unreachable(err error) fetched {
 	case strings.Contains(text, "object-format=sha256"): // the library quotes the capabilities that it cannot parse
 		text = "the repository has the object format SHA-256, but Skep reads only SHA-1: deploy it from CI with `skep deploy`"
 	case isRefused && isAzureSSH(r.source):
-		text = "Azure DevOps accepts no Ed25519 deploy key: run `skep git add` again with the HTTPS URL and --token-file"
+		text = "Azure DevOps accepts no Ed25519 deploy key: repeat your `skep git add` command with the HTTPS URL and --token-file"
 	case isRefused && gitsource.UsesSSH(r.source):
 		text = "the server refuses the deploy key: add it to the repository; `skep git ls " + stack + "` shows it"
 	case isRefused && !r.hasToken():
-		text = "the server requires a token: run `skep git add` again with --token-file"
+		text = "the server requires a token: run `skep git rotate " + stack + " --token-file FILE`"
 	case isRefused:
-		text = "the server refuses the token: run `skep git add` again with a valid one in --token-file" + r.userAdvice()
+		text = "the server refuses the token: replace it with `skep git rotate " + stack + " --token-file FILE`" + r.userAdvice()
 	case isHidden:
 		text = "the server has no such repository, or the deploy key or token may not read it: check the URL " + r.url()
 	case untrusted:
-		text += ": if the server has a private CA, run `skep git add` again with --ca-file"
+		text += ": if the server has a private CA, repeat your `skep git add` command with --ca-file"
 	}
 	if reason := serverReason(err); reason != "" {
 		text += ". The server says: " + reason

@@ -132,6 +132,6 @@ func (p *project) checkWatched(name string) error {
 	if dir := path.Dir(name); !containsProject(dir) {
 		watch = p.inRoot(dir)
 	}
-	return fmt.Errorf("a commit that changes only %s would not be deployed: run `skep git add` again with --watch %s",
+	return fmt.Errorf("a commit that changes only %s would not be deployed: repeat your `skep git add` command with --watch %s",
 		Shown(name), quoted(watch))
 }

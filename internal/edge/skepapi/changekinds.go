@@ -45,7 +45,7 @@ func WrittenKinds() map[string]string {
 	add(model.StackKind, "POST stacks/{name}/return")
 	add(model.DeploymentKind, "DELETE stacks/{name}/deployment")
 	add(model.VariablesKind, "POST variables/{name}")
-	add(model.GitKind, putGit, "POST git/{name}/control", "DELETE git/{name}")
+	add(model.GitKind, putGit, "POST git/{name}/control git/{name}/rotate", "DELETE git/{name}")
 	add(model.LimitKind, "POST limits", "DELETE limits/{name}")
 	add(model.VolumeKind, "POST volumes/remove volumes/archive")
 	add(model.VolumeIndexKind, "POST volumes/assign volumes/release volumes/dismiss")

@@ -43,6 +43,13 @@ func (a *API) gitEndpoints() []Endpoint {
 			auditBody(r, public)
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/git/{name}/rotate", Role: users.Admin, MaxBody: mediumBody,
+			Summary: "replaced the git credential of stack",
+			Doc:     "Replaces the token or the deploy key of a stack and keeps its settings, as `skep git rotate`.",
+		}, skepv1.NewGitClient, skepv1.GitClient.RotateGit, func(r *http.Request, req *skepv1.RotateGitRequest) {
+			req.Stack = r.PathValue("name")
+		}),
+		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/git/{name}", Role: users.Admin,
 			Summary: "removed the git branch of stack",
 			Doc:     "Disconnects a stack from its branch, and deletes the credentials and the job. The stack keeps running.",

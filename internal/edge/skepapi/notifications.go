@@ -27,6 +27,13 @@ func (a *API) notificationEndpoints() []Endpoint {
 			req.Name = r.PathValue("name")
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/notifications/{name}/rotate", Role: users.Admin, MaxBody: mediumBody,
+			Summary: "replaced a credential of notification target",
+			Doc:     "Replaces the URLs or the signing key of a target and keeps its settings, as `skep notify rotate`.",
+		}, skepv1.NewNotificationsClient, skepv1.NotificationsClient.RotateTarget, func(r *http.Request, req *skepv1.RotateTargetRequest) {
+			req.Name = r.PathValue("name")
+		}),
+		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/notifications/{name}", Role: users.Admin,
 			Summary: "removed notification target",
 			Doc:     "Removes a target and its undelivered messages.",

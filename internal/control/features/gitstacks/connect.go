@@ -78,6 +78,10 @@ func (o *Server) change(r *skepv1.GitRecord, source *skepv1.GitSource, token str
 	if !gitsource.UsesSSH(source) || len(r.GetKeySeed()) > 0 {
 		return nil
 	}
+	return o.newDeployKey(r)
+}
+
+func (o *Server) newDeployKey(r *skepv1.GitRecord) error {
 	r.KeySeed = make([]byte, ed25519.SeedSize)
 	_, err := io.ReadFull(o.random, r.GetKeySeed())
 	return model.Wrap(model.Internal, err, "generate the deploy key")
@@ -124,6 +128,9 @@ func (o *Server) ensureJob(ctx context.Context, stack string) (string, error) {
 	job := s.Service(gitsource.Records().Get(s, stack).GetServiceId())
 	if job != nil && gitsource.ChangedProgram(stack, job.GetSpec().GetAnnotations(), job.GetSpec().GetTask()) == "" {
 		return job.GetId(), nil
+	}
+	if err := gitsource.CheckTeamNodes(s, stack); err != nil {
+		return "", err
 	}
 	// A changed job is replaced and not updated, so that no rollback returns to it. An interrupted request also leaves one.
 	if err := o.removeJob(ctx, s, stack); err != nil {

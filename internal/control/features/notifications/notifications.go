@@ -63,7 +63,8 @@ func (o *Server) AddTarget(ctx context.Context, req *skepv1.AddTargetRequest) (*
 			return err
 		}
 		if notify.Records().Resource(s, t.GetName()) != nil {
-			return model.Errorf(model.Exists, "notification target %s already exists: remove it first (skep notify rm %[1]s)", t.GetName())
+			return model.Errorf(model.Exists, "notification target %s already exists: replace its URL or key with "+
+				"`skep notify rotate %[1]s`, or remove it first (skep notify rm %[1]s)", t.GetName())
 		}
 		if t.Deployments == nil && deployments.HasSummaries(s) && t.GetUrl() != "" {
 			t.Deployments = new(true)
@@ -103,6 +104,24 @@ func (o *Server) UpdateTarget(ctx context.Context, req *skepv1.UpdateTargetReque
 		return nil, wire.ToStatus(err)
 	}
 	return new(skepv1.UpdateTargetResponse), nil
+}
+
+// RotateTarget replaces the URLs or the key of a target. Its settings and its undelivered messages stay.
+func (o *Server) RotateTarget(ctx context.Context, req *skepv1.RotateTargetRequest) (*skepv1.RotateTargetResponse, error) {
+	err := o.state.Update(ctx, func(tx *store.Tx) error {
+		r := notify.Records().Get(tx.Snapshot(), req.GetName())
+		if r == nil {
+			return notFound(req.GetName())
+		}
+		if err := notify.Rotate(r.GetTarget(), req); err != nil {
+			return err
+		}
+		return notify.Records().Put(tx, o.random, req.GetName(), r)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	return new(skepv1.RotateTargetResponse), nil
 }
 
 // ListTargets describes the targets, by name.

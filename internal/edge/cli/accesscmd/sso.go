@@ -25,7 +25,7 @@ login file.`,
     --claim repository_id=4711 --claim environment=production -o shop.login
   skep sso ls`,
 	}
-	c.AddCommand(ssoAddCommand(a), ssoLsCommand(a), ssoRmCommand(a))
+	c.AddCommand(ssoAddCommand(a), ssoLsCommand(a), ssoRotateCommand(a), ssoRmCommand(a))
 	return c
 }
 
@@ -55,6 +55,7 @@ func ssoLsCommand(a *cmdutil.App) *cobra.Command {
 			}
 			errs := []error{a.PrintResponse(answer, func() error { return printProviders(a, answer.GetProviders()) })}
 			for _, info := range answer.GetProviders() {
+				warnOfProvider(a, info)
 				if info.GetError() != "" {
 					errs = append(errs, fmt.Errorf("provider %s: %s", info.GetProvider().GetName(), info.GetError()))
 				}
@@ -64,6 +65,12 @@ func ssoLsCommand(a *cmdutil.App) *cobra.Command {
 	}
 	c.Flags().BoolVar(&check, "check", false, "have the leader read the configuration and the keys of each provider")
 	return c
+}
+
+func warnOfProvider(a *cmdutil.App, info *skepv1.ProviderInfo) {
+	for _, text := range info.GetWarnings() {
+		a.Warn("provider " + info.GetProvider().GetName() + ": " + text)
+	}
 }
 
 func printProviders(a *cmdutil.App, list []*skepv1.ProviderInfo) error {

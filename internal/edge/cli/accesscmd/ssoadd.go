@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,10 +42,13 @@ register a client at the provider, with the redirect URIs that this command prin
 secret, pass it with --client-secret-file. It stays on the managers, and no command shows it.
 
 --replace replaces all settings of a provider, except that the same issuer and client ID keep their
-secret. Its users then need new login files, and another issuer or client ID revokes their certificates.`,
+secret. It lists the settings that you omit, and asks or warns. The provider's users then need new login
+files, and another issuer or client ID revokes their certificates. skep sso rotate replaces only the secret.
+
+Some providers send groups only with --scope groups. Google, Entra ID, GitLab and Keycloak refuse that scope.`,
 		Example: `  skep sso add github --issuer https://token.actions.githubusercontent.com
   skep sso add gitlab --issuer https://gitlab.com
-  skep sso add corp --issuer https://id.example.com --client-id skep --scope groups
+  skep sso add corp --issuer https://id.example.com --client-id skep
   skep sso add google --issuer https://accounts.google.com --client-id ID --client-secret-file secret`,
 		Args: cmdutil.Args(1, 1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -54,11 +56,12 @@ secret. Its users then need new login files, and another issuer or client ID rev
 			if err := o.read(c, a); err != nil {
 				return err
 			}
-			if err := o.keepSecret(c.Context(), a); err != nil {
+			if err := o.prepareReplacement(c, a); err != nil {
 				return err
 			}
 			return cmdutil.Show(c.Context(), a, cmdutil.With((*skepclient.Client).AddProvider, o.req), func(info *skepv1.ProviderInfo) error {
 				printAddedProvider(c.Context(), a, p, info.GetUsers())
+				warnOfProvider(a, info)
 				return nil
 			})
 		},
@@ -94,27 +97,51 @@ func (o *providerOptions) read(c *cobra.Command, a *cmdutil.App) (err error) {
 	if err := signin.CheckProvider(p); err != nil || !p.GetHasSecret() {
 		return err
 	}
-	if o.req.ClientSecret, err = readClientSecret(a, o.secretFile); err != nil {
+	o.req.ClientSecret, err = loadClientSecret(a, p, o.secretFile)
+	return err
+}
+
+// prepareReplacement confirms the settings that a replaced provider loses. It keeps its secret, if its issuer and
+// client stay the same.
+func (o *providerOptions) prepareReplacement(c *cobra.Command, a *cmdutil.App) error {
+	if !o.req.GetReplace() {
+		return nil
+	}
+	p := o.req.GetProvider()
+	old, err := findProvider(c.Context(), a, p.GetName())
+	if err != nil {
+		return err
+	}
+	p.HasSecret = p.GetHasSecret() || !o.noSecret && old.GetHasSecret() && signin.SameClient(old, p)
+	return a.ConfirmResets(c, "provider "+p.GetName(), true, []cmdutil.Setting{
+		{Flag: "client-id", IsSet: old.GetClientId() != "", Values: []string{old.GetClientId()}},
+		{Flag: "callback-port", IsSet: old.GetCallbackPort() != 0, Values: []string{fmt.Sprint(old.GetCallbackPort())}},
+		{Flag: "scope", IsSet: len(old.GetScopes()) > 0, Values: old.GetScopes()},
+		{Flag: "ca-file", IsSet: len(old.GetCa()) > 0, Values: []string{"FILE"}},
+	})
+}
+
+// findProvider returns the provider with a name, or nil.
+func findProvider(ctx context.Context, a *cmdutil.App, name string) (*skepv1.IdentityProvider, error) {
+	answer, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListProviders, false))
+	for _, info := range answer.GetProviders() {
+		if info.GetProvider().GetName() == name {
+			return info.GetProvider(), nil
+		}
+	}
+	return nil, err
+}
+
+// loadClientSecret reads and validates the file of --client-secret-file.
+func loadClientSecret(a *cmdutil.App, p *skepv1.IdentityProvider, path string) (string, error) {
+	secret, err := readClientSecret(a, path)
+	if err != nil {
 		if failed, ok := errors.AsType[*fs.PathError](err); ok {
 			err = failed.Err // the path may be the secret itself
 		}
-		return fmt.Errorf("--client-secret-file: %w: name a file that contains the secret, or - for standard input", err)
+		return "", fmt.Errorf("--client-secret-file: %w: name a file that contains the secret, or - for standard input", err)
 	}
-	return signin.CheckSecret(p, o.req.GetClientSecret())
-}
-
-// keepSecret has a replaced provider keep its secret, if its issuer and client stay the same.
-func (o *providerOptions) keepSecret(ctx context.Context, a *cmdutil.App) error {
-	p := o.req.GetProvider()
-	if !o.req.GetReplace() || p.GetHasSecret() || o.noSecret {
-		return nil
-	}
-	answer, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListProviders, false))
-	p.HasSecret = slices.ContainsFunc(answer.GetProviders(), func(info *skepv1.ProviderInfo) bool {
-		old := info.GetProvider()
-		return old.GetName() == p.GetName() && old.GetHasSecret() && signin.SameClient(old, p)
-	})
-	return err
+	return secret, signin.CheckSecret(p, secret)
 }
 
 func readClientSecret(a *cmdutil.App, path string) (string, error) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,8 +47,10 @@ skep git sync --accept.
 A new connection rolls back the stateless services of a failed commit, and asks before a deployment by
 hand. skep git set describes and changes both.
 
-Run the command again to change the settings. It keeps those two and the deploy key, and for the same
-server also the token, the host key and the root certificates. It replaces all others.
+Repeat the command to change the settings. It keeps those two and the deploy key, and for the same server
+also the token, the host key and the root certificates. It lists the others that you omit, and asks before
+it resets them. A script gets a warning, but must reset --branch, --path and --file with an empty value.
+To replace only the token or the deploy key, use skep git rotate.
 
 Services with the key build need skep allow builds --stack STACK. Variables come from skep env.`,
 		Example: `  skep git add shop git@github.com:acme/shop.git --branch main
@@ -58,6 +61,7 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			source.Stack, source.Url, source.Every = given[0], given[1], durationpb.New(every)
 			source.Timeout = durationpb.New(cmdutil.ExplicitTimeout(c, timeout))
+			source.Files = slices.DeleteFunc(source.GetFiles(), func(file string) bool { return file == "" })
 			req := &skepv1.PutGitRequest{Source: source}
 			if req.RollsBack, req.Protect, err = flags.values(c); err != nil {
 				return err
@@ -71,7 +75,11 @@ Services with the key build need skep allow builds --stack STACK. Variables come
 			if err := gitsource.Normalize(source); err != nil {
 				return err
 			}
-			return add(c.Context(), a, req, yes)
+			was, err := confirmResets(c, a, req, yes)
+			if err != nil {
+				return err
+			}
+			return add(c.Context(), a, req, was, yes)
 		},
 	}
 	f := c.Flags()

@@ -16,16 +16,13 @@ import (
 )
 
 // add connects a stack, and leads the user through its first plan and check. While a user can still decline, the stack
-// is paused.
-func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, yes bool) error {
+// is paused. was is nil for a new connection.
+func add(ctx context.Context, a *cmdutil.App, req *skepv1.PutGitRequest, was *skepv1.GitInfo, yes bool) error {
 	stack, followed := req.GetSource().GetStack(), gitsource.HideUsers(req.GetSource().GetUrl())
-	before, _ := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).ListGit, stack)) // none for a new one
-	for _, was := range before.GetStacks() {
-		if url := gitsource.HideUsers(was.GetSource().GetUrl()); url != followed {
-			followed += ", in place of " + url
-		}
+	if url := gitsource.HideUsers(was.GetSource().GetUrl()); was != nil && url != followed {
+		followed += ", in place of " + url
 	}
-	wasPaused := slices.ContainsFunc(before.GetStacks(), (*skepv1.GitInfo).GetPaused)
+	wasPaused := was.GetPaused()
 	req.Pause = a.Interactive() && !yes && canPlan(ctx, a)
 	info, err := cmdutil.Call(ctx, a, cmdutil.With((*skepclient.Client).PutGit, req))
 	if err != nil {

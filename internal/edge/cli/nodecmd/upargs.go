@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
 // fromStdin is the value of --join that reads the token from standard input.
@@ -50,20 +51,12 @@ func (c commandLine) with(flag string) string {
 			values = many.GetSlice()
 		}
 		for _, v := range values {
-			words = append(words, "--"+f.Name+"="+shellWord(v))
+			words = append(words, "--"+f.Name+"="+cmdutil.ShellWord(v))
 		}
 	})
 	words = append(words, "--"+flag)
 	for _, arg := range c.flags.Args() {
-		words = append(words, shellWord(arg))
+		words = append(words, cmdutil.ShellWord(arg))
 	}
 	return strings.Join(words, " ")
-}
-
-// shellWord quotes text for a shell, if necessary.
-func shellWord(text string) string {
-	if regexp.MustCompile(`^[\w@%+=:,./-]+$`).MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

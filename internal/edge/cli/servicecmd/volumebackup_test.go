@@ -1,6 +1,7 @@
 package servicecmd_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -105,5 +106,26 @@ func TestRestoreUnderNameInUse(t *testing.T) {
 	out, err := clitest.Run(t, host, "volume", "restore", "data", "--as", "copy", "--plan")
 	if err != nil || !strings.Contains(out, "staging.1 keeps its copy on node w1: switch to the restored one with `skep volume assign staging.1 w2`") {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestRepeatedTargetAdd(t *testing.T) {
+	identity, err := age.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := backupManager(t, map[string]string{
+		"GET /targets":  `{"targets": [{"name": "nas", "location": "rest:https://nas.example", "secret": "login", "swarm": true}]}`,
+		"POST /targets": `{}`,
+	})
+	for flags, want := range map[string]string{
+		"--secret other":               "nothing was changed: add --swarm to keep them, or --swarm=false to reset them",
+		"--swarm":                      "to keep them, repeat it with --secret login\nadded",
+		"--secret other --swarm=false": "added",
+	} {
+		args := strings.Fields("volume target add nas rest:https://nas.example --key - " + flags)
+		if out, err := clitest.RunWithInput(t, identity.String(), host, args...); !strings.Contains(fmt.Sprint(out, err), want) {
+			t.Errorf("%s: got %q, %v", flags, out, err)
+		}
 	}
 }

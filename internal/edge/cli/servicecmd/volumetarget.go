@@ -3,7 +3,6 @@ package servicecmd
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"filippo.io/age"
@@ -15,6 +14,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/volumes"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/localfile"
+	"github.com/skep-dev/skep/internal/edge/deploy"
 )
 
 func volumeTargetCommand(a *cmdutil.App) *cobra.Command {
@@ -45,20 +45,23 @@ lists what is covered, and what is not.
 
 Backups are encrypted with a recovery key. For a new location, -o writes a new key to a file. Keep that
 outside the swarm: without it no backup can be read once the swarm is lost, and with it all can. For a
-location that has backups, or to change the settings of a target, pass its key with --key.
+location that has backups, or to change the settings of a target, pass its key with --key. The command
+lists the settings that you omit, and asks or warns. A script needs --swarm=false to end those backups.
 
 The secret of an S3 target has the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, and may set
 other variables that begin with AWS_. That of a REST server has RESTIC_REST_USERNAME=… and
-RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the server's host keys.`,
+RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the server's host keys.
+To replace the credentials, run skep secret rotate.`,
 		Example: `  skep volume target add offsite s3:https://s3.example/bucket --secret s3_keys -o recovery.key --all
   skep volume target add nas /mnt/backups --key recovery.key --swarm`,
 		Args: cmdutil.Args(2, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			target.Name, target.Location = given[0], given[1]
-			if _, err := backups.ParseLocation(target.GetLocation()); err != nil { // before credentials in it reach the audit log
+			location, err := backups.ParseLocation(target.GetLocation()) // before credentials in it reach the audit log
+			if err != nil {
 				return fmt.Errorf("backup target %s: %w", given[0], err)
 			}
-			if err := keepAll(c, a, target); err != nil {
+			if err := prepareTarget(c, a, target, location); err != nil {
 				return err
 			}
 			switch {
@@ -102,19 +105,31 @@ RESTIC_REST_PASSWORD=…. That of an SFTP server has a private SSH key and the s
 	return c
 }
 
-// keepAll lets a target that is added again keep --all, unless the flag is given. With --all, it checks that the leader
-// would not ignore that.
-func keepAll(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget) error {
-	if !c.Flags().Changed("all") {
-		list, _ := cmdutil.Call(c.Context(), a, (*skepclient.Client).ListBackupTargets) // adding the target reports an error
-		target.All = slices.ContainsFunc(list.GetTargets(), func(t *skepv1.BackupTarget) bool {
-			return t.GetAll() && strings.EqualFold(t.GetName(), target.GetName())
-		})
+// prepareTarget lets a target that is added again keep --all, unless the flag is given, and confirms the settings that
+// it loses. With --all, it checks that the leader would not ignore that.
+func prepareTarget(c *cobra.Command, a *cmdutil.App, target *skepv1.BackupTarget, location string) error {
+	list, err := cmdutil.Call(c.Context(), a, (*skepclient.Client).ListBackupTargets)
+	if err != nil && deploy.Transient(err) { // adding the target reports other errors
+		return err
+	}
+	for _, old := range list.GetTargets() {
+		if !strings.EqualFold(old.GetName(), target.GetName()) || old.GetLocation() != location { // the leader refuses another location
+			continue
+		}
+		if !c.Flags().Changed("all") {
+			target.All = old.GetAll()
+		}
+		if err := a.ConfirmResets(c, "backup target "+old.GetName(), true, []cmdutil.Setting{
+			{Flag: "secret", IsSet: old.GetSecret() != "", Values: []string{old.GetSecret()}},
+			{Flag: "swarm", IsSet: old.GetSwarm() && !target.GetAll(), Reset: "--swarm=false"},
+		}); err != nil {
+			return err
+		}
 	}
 	if !target.GetAll() {
 		return nil
 	}
-	_, err := cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListPlaces, false))
+	_, err = cmdutil.Call(c.Context(), a, cmdutil.With((*skepclient.Client).ListPlaces, false))
 	return err
 }
 

@@ -32,7 +32,8 @@ The label skep.notify=none mutes a service.`,
   skep notify test ops`,
 		RunE: cmdutil.RequireSubcommand,
 	}
-	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifySetCommand(a), notifyTestCommand(a))
+	c.AddCommand(notifyAddCommand(a), notifyLsCommand(a), notifyRmCommand(a), notifyRotateCommand(a), notifySetCommand(a),
+		notifyTestCommand(a))
 	return c
 }
 
@@ -63,21 +64,10 @@ swarm is silent.`,
 			if len(given) > 1 {
 				t.Url, t.Format = given[1], cmp.Or(t.GetFormat(), notify.JSON)
 			}
-			if t.GetUrl() == "-" {
-				if keyFile == "-" {
-					return errors.New("only one of the URL and the key can be read from standard input")
-				}
-				if t.Url, err = a.ReadKey("-"); err != nil {
-					return err
-				}
-			}
-			if t.Key, err = a.ReadKey(keyFile); err != nil {
+			if t.Url, t.Key, err = readURLAndKey(a, t.GetUrl(), keyFile); err != nil {
 				return err
 			}
-			added := struct {
-				Name string `json:"name"`
-				Key  string `json:"key,omitempty"`
-			}{Name: t.GetName()}
+			added := changedTarget{Name: t.GetName()}
 			if keyFile == "" && t.GetFormat() == notify.JSON {
 				t.Key = rand.Text()
 				added.Key = t.GetKey()
@@ -90,14 +80,7 @@ swarm is silent.`,
 				return err
 			}
 			warnOfEmptyStacks(c.Context(), a, t.GetStacks())
-			if a.JSON {
-				return a.PrintJSON(added)
-			}
-			a.Infof("added notification target %s: try it with `skep notify test %[1]s`", t.GetName())
-			if added.Key != "" {
-				a.Infof("its signing key, which is not shown again: %s", added.Key)
-			}
-			return nil
+			return added.print(a, "added")
 		},
 	}
 	f := c.Flags()
@@ -107,6 +90,37 @@ swarm is silent.`,
 	f.BoolVar(&withDeployments, "deployments", true, "send the result of each deployment")
 	f.StringVar(&keyFile, "key-file", "", "file with the key that signs messages, or - for standard input")
 	return c
+}
+
+// readURLAndKey returns a URL, which is read from standard input if it is "-", and the key in a file, if one is named.
+func readURLAndKey(a *cmdutil.App, given, keyFile string) (url, key string, err error) {
+	if url = given; url == "-" {
+		if keyFile == "-" {
+			return "", "", errors.New("only one of the URL and the key can be read from standard input")
+		}
+		if url, err = a.ReadKey("-"); err != nil {
+			return "", "", err
+		}
+	}
+	key, err = a.ReadKey(keyFile)
+	return url, key, err
+}
+
+// changedTarget is the result of a command that sets credentials. Key is set only if the command has generated it.
+type changedTarget struct {
+	Name string `json:"name"`
+	Key  string `json:"key,omitempty"`
+}
+
+func (t changedTarget) print(a *cmdutil.App, done string) error {
+	if a.JSON {
+		return a.PrintJSON(t)
+	}
+	a.Infof("%s notification target %s: try it with `skep notify test %[2]s`", done, t.Name)
+	if t.Key != "" {
+		a.Infof("its signing key, which is not shown again: %s", t.Key)
+	}
+	return nil
 }
 
 func notifySetCommand(a *cmdutil.App) *cobra.Command {

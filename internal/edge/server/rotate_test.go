@@ -1,0 +1,130 @@
+package server_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/feature"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/notify"
+	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/clitest"
+	"github.com/skep-dev/skep/internal/sim/fakeidp"
+	"github.com/skep-dev/skep/internal/sim/fixture"
+)
+
+// adminShell runs commands without a terminal.
+type adminShell struct {
+	*testing.T
+	*daemon
+
+	host string
+}
+
+func newAdminShell(t *testing.T) adminShell {
+	t.Helper()
+	d := newDaemon(t, false)
+	d.found(t, true)
+	fixture.RaiseLevel(t, d.state, feature.LevelNewest)
+	return adminShell{t, d, strings.Replace(serve(t, d).URL, "http://", "tcp://", 1)}
+}
+
+// want runs a command, and expects texts in its output, which ends with "error: " and its error.
+func (s adminShell) want(input, command string, texts ...string) string {
+	s.Helper()
+	out, err := clitest.RunWithInput(s.T, input, s.host, strings.Fields(command)...)
+	out += fmt.Sprint("error: ", err)
+	wantAll(s.T, out, texts...)
+	return out
+}
+
+const noError = "error: <nil>"
+
+func TestRepeatedGitAdd(t *testing.T) {
+	s := newAdminShell(t)
+	source := &skepv1.GitSource{
+		Stack: "shop", Url: "https://git.example/shop", Branch: "production", Path: "my shop", Files: []string{"a.yaml", "b.yaml"},
+		Prune: true,
+	}
+	must[*store.Snapshot](t)(s.state.Update(t.Context(), func(tx *store.Tx) error {
+		_ = gitsource.Normalize(source)
+		return gitsource.Records().Put(tx, rand.Reader, "shop", &skepv1.GitRecord{Source: source, Token: "old", Paused: true})
+	}))
+	record := func() *skepv1.GitRecord { return gitsource.Records().Get(s.state.View(), "shop") }
+	const add = "git add shop https://git.example/shop "
+	s.want("new", add+"--yes --token-file -", "`skep git rotate shop --token-file FILE`",
+		"add --branch production --path 'my shop' --file a.yaml --file b.yaml --prune to keep them, or --branch= --path= --file= to reset")
+	s.want("", add+"--branch= --path=", "nothing was changed: add --file a.yaml --file b.yaml --prune to keep them, or --file= to")
+	s.want("new", "git rotate shop --token-file -", "replaced the token", "not been tested", noError)
+	if r := record(); !proto.Equal(r.GetSource(), source) || r.GetToken() != "new" {
+		t.Errorf("got %v", r)
+	}
+	s.want("", add+"--branch= --path= --file=", "WARNING: this command resets", "repeat it with --prune\n", noError)
+	if r := record().GetSource(); r.GetBranch()+r.GetPath() != "" || len(r.GetFiles()) > 0 || r.GetPrune() {
+		t.Errorf("got %v", r)
+	}
+	if out := s.want("", add, noError); strings.Contains(out, "WARNING") {
+		t.Errorf("nothing is reset, but:\n%s", out)
+	}
+}
+
+func TestRotateNotificationTarget(t *testing.T) {
+	s := newAdminShell(t)
+	target := func() *skepv1.NotifyTarget { return notify.Records().Get(s.state.View(), "ops").GetTarget() }
+	s.want("", "notify add ops https://hooks.example/a --stack shop --deployments=false --heartbeat https://monitor.example/a", noError)
+	s.want("", "notify add ops https://hooks.example/b", "`skep notify rotate ops`")
+	want := target()
+	check := func(input, arguments, text string, change func(out string)) {
+		t.Helper()
+		if change(s.want(input, "notify rotate ops "+arguments, text)); !proto.Equal(want, target()) {
+			t.Errorf("%s: got %v, want %v", arguments, target(), want)
+		}
+	}
+	check("https://hooks.example/b", "-", noError, func(string) { want.Url = "https://hooks.example/b" })
+	check("", "--heartbeat https://monitor.example/b", noError, func(string) { want.HeartbeatUrl = "https://monitor.example/b" })
+	check("sixteen-characters", "--key-file -", noError, func(string) { want.Key = "sixteen-characters" })
+	check("", "", noError, func(out string) { want.Key = strings.Fields(out[strings.LastIndex(out, "again: "):])[1] })
+	check("short", "https://hooks.example/c --key-file -", "at least 16 characters", func(string) {})
+	check("", "--heartbeat=", "give a new URL", func(string) {})
+	s.want("", "notify add chat https://hooks.example/a --format slack", noError)
+	s.want("", "notify rotate chat", "has no signing key to replace")
+}
+
+func TestRotateClientSecret(t *testing.T) {
+	s, p, ca := newAdminShell(t), fakeidp.New(t), filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, p.CA, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.Mux.HandleFunc("/corp/", func(w http.ResponseWriter, _ *http.Request) {
+		p.Respond(w, map[string]any{
+			"issuer": p.Issuer + "/corp", "jwks_uri": p.Issuer + "/keys", "authorization_endpoint": p.Issuer + "/auth",
+			"scopes_supported": []string{"openid", "roles"},
+		})
+	})
+	provider := func() *skepv1.IdentityProvider { return signin.Providers().Get(s.state.View(), "corp") }
+	add := "sso add corp --replace --client-id skep --issuer " + p.Issuer + "/corp --ca-file " + ca
+	const unlisted = "WARNING: provider corp: it does not list the scope groups"
+	out := s.want("old", add+" --scope groups,roles --callback-port 8250 --client-secret-file -", unlisted, noError)
+	if strings.Count(out, "WARNING") > 1 {
+		t.Errorf("too many warnings:\n%s", out)
+	}
+	s.want("", "sso ls --check", unlisted, noError)
+	want := provider()
+	s.want("new", "sso rotate corp --client-secret-file -", noError)
+	if got := provider(); !proto.Equal(got, want) || signin.SecretOf(s.state.View(), got) != "new" {
+		t.Errorf("got %v, want %v with the new secret", got, want)
+	}
+	s.want("", add+" --scope roles", "to keep them, repeat it with --callback-port 8250\n", "with a secret", noError)
+	s.want("", add+" --no-client-secret", "repeat it with --scope roles\n", noError)
+	s.want("new", "sso rotate corp --client-secret-file -", "has no client secret to replace")
+	s.want("new", "sso rotate other --client-secret-file -", `no identity provider "other"`)
+}
