@@ -30,6 +30,10 @@ func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Servic
 	if why == unsuitable(old) {
 		why = ""
 	}
+	if why == "" && asksToRerun(service) && !asksToRerun(old) && !s.Allows(feature.LevelRecovery) {
+		why = "label " + workload.RollbackLabel + "=" + history.RollbackRerun + " needs Skep " + feature.SinceVersion(feature.LevelRecovery) +
+			" on every manager: upgrade them"
+	}
 	if why == "" && affinity.Labeled(service) && !sameLabels(old, service, workload.WithLabel, workload.ApartLabel, stackname.Label) {
 		if err := affinity.Check(s, service); err != nil {
 			why = err.Error()
@@ -39,6 +43,10 @@ func checkMoves(ctx context.Context, s *store.Snapshot, old, service *api.Servic
 		return model.Invalidf("service %s: %s", model.NameOf(service), why)
 	}
 	return nil
+}
+
+func asksToRerun(service *api.Service) bool {
+	return service.GetSpec().GetAnnotations().GetLabels()[workload.RollbackLabel] == history.RollbackRerun
 }
 
 func sameLabels(a, b *api.Service, keys ...string) bool {

@@ -19,6 +19,9 @@ import (
 func (o *Ops) Restore(ctx context.Context, plan *rollback.Plan, version *api.Version, last func(*store.Tx) error) error {
 	ctx = admission.Restoring(admission.SkipImageAccess(ctx))
 	write := func(tx *store.Tx) error {
+		if err := checkUnmodified(tx.Snapshot(), plan); err != nil {
+			return err
+		}
 		for _, step := range plan.Steps { // first, because they may have the ports and routes of the others
 			if step.Writes && step.Spec == nil {
 				if err := tx.Remove(model.Services, step.Service.GetId()); err != nil {
@@ -39,6 +42,21 @@ func (o *Ops) Restore(ctx context.Context, plan *rollback.Plan, version *api.Ver
 	return err
 }
 
+// checkUnmodified fails if a service has got another spec since a plan. That includes those which the plan does not write,
+// because the rollback would succeed while they run another release.
+func checkUnmodified(s *store.Snapshot, plan *rollback.Plan) error {
+	for _, step := range plan.Steps {
+		if step.Service == nil || step.Stays {
+			continue
+		}
+		now := s.Service(step.Service.GetId())
+		if now == nil || !proto.Equal(autoscale.Unscaled(now.GetSpec()), autoscale.Unscaled(step.Service.GetSpec())) {
+			return model.Errorf(model.Precondition, "service %s was modified concurrently, and nothing was changed: try again", step.Name)
+		}
+	}
+	return nil
+}
+
 // restore creates or updates the service of a step, with its current registry credentials.
 func (o *Ops) restore(ctx context.Context, tx *store.Tx, step *rollback.Step, version *api.Version) error {
 	spec := model.Clone(step.Spec)
@@ -53,12 +71,10 @@ func (o *Ops) restore(ctx context.Context, tx *store.Tx, step *rollback.Step, ve
 		return err
 	}
 	now := tx.Snapshot().Service(step.Service.GetId())
-	if now == nil || !proto.Equal(autoscale.Unscaled(now.GetSpec()), autoscale.Unscaled(step.Service.GetSpec())) {
-		return model.Errorf(model.Precondition, "service %s was modified concurrently, and nothing was changed", step.Name)
-	}
 	if c := spec.GetTask().GetContainer(); c != nil {
 		c.PullOptions = now.GetSpec().GetTask().GetContainer().GetPullOptions()
 	}
-	_, err := updateService(ctx, tx, &api.UpdateServiceRequest{ServiceId: now.GetId(), ServiceVersion: cmp.Or(version, now.GetMeta().GetVersion())}, spec)
+	req := &api.UpdateServiceRequest{ServiceId: now.GetId(), ServiceVersion: cmp.Or(version, now.GetMeta().GetVersion())}
+	_, err := updateService(ctx, tx, req, spec)
 	return err
 }

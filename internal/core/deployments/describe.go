@@ -88,9 +88,10 @@ func RollbackLabel(d *skepv1.DeploymentSummary) string {
 }
 
 // BrokenText says which services a failed deployment has left broken, and how to return. It is "" if that is unknown, or
-// if a rollback has followed.
+// if a fix or a rollback of the stack has followed.
 func BrokenText(d *skepv1.DeploymentSummary) string {
-	if len(d.GetBroken()) == 0 || d.GetUndoneBy() != "" {
+	isUndone := d.GetUndoneBy() != "" && d.GetUndoneService() == ""
+	if len(d.GetBroken()) == 0 || d.GetRepaired() || isUndone {
 		return ""
 	}
 	text := "service " + d.GetBroken()[0] + " is still broken"

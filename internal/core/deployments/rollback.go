@@ -82,3 +82,23 @@ func (r Rollback) title() string {
 	}
 	return title
 }
+
+// MarkRepaired notes in the summaries before one that has succeeded that their services are no longer broken. The rollback
+// of one service says nothing about the others.
+func MarkRepaired(tx *store.Tx, random io.Reader, d *skepv1.DeploymentSummary) error {
+	if d.GetState() != Deployed {
+		return nil
+	}
+	isEarlier, only := false, d.GetRollback().GetService()
+	for _, other := range Summaries(tx.Snapshot(), d.GetStack()) {
+		isCovered := only == "" || slices.Equal(other.GetBroken(), []string{only})
+		if isEarlier && isCovered && len(other.GetBroken()) > 0 && !other.GetRepaired() {
+			other.Repaired = true
+			if err := PutSummary(tx, random, other); err != nil {
+				return err
+			}
+		}
+		isEarlier = isEarlier || other.GetId() == d.GetId()
+	}
+	return nil
+}

@@ -224,7 +224,7 @@ func (e *evaluation) degrade(problems []*skepv1.Problem) {
 	}
 	for _, v := range e.services {
 		if p := named[v.GetName()]; p != nil && (v.GetHealth() == Healthy || v.GetHealth() == Changing) {
-			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), p.GetSubject()+": ")
+			v.Health, v.Reason = Degraded, strings.TrimPrefix(p.GetText(), "service "+v.GetName()+": ")
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -51,6 +52,7 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 		return nil
 	}
 	var stale Groups
+	formers := map[string]*api.Secret{} // one for each group
 	for _, v := range e.services {
 		spec := e.State.Service(v.GetId()).GetSpec()                      // v.record has the spec with which a run in progress began
 		if workload.RunsToCompletion(spec) && !workload.Scheduled(spec) { // it does not start again with that value
@@ -58,12 +60,15 @@ func secretProblems(e *evaluation) []*skepv1.Problem {
 		}
 		for _, former := range e.formerSecrets(spec) {
 			if variables.RestoreAdvice(e.State, former) != "" {
-				stale.Add(former.GetId(), v.GetName(), time.Time{})
+				// Services have separate secrets for one variable, and running its command twice would undo it.
+				key := cmp.Or(variables.RestoreCommand(e.State, former), former.GetId())
+				formers[key] = cmp.Or(formers[key], former)
+				stale.Add(key, v.GetName(), time.Time{})
 			}
 		}
 	}
-	return stale.Problems(Type{problemcode.SecretRotationUndone, Soon, OfServices}, func(id string, names []string) *skepv1.Problem {
-		former := e.State.Secret(id)
+	return stale.Problems(Type{problemcode.SecretRotationUndone, Soon, OfServices}, func(key string, names []string) *skepv1.Problem {
+		former := formers[key]
 		return &skepv1.Problem{
 			Text: fmt.Sprintf("%s: a previous value of secret %s is in use, and the next deployment applies the current one. To prevent that, %s",
 				subject("service", names), secretspec.FormerValueOf(former), variables.RestoreAdvice(e.State, former)),

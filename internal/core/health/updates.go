@@ -68,7 +68,7 @@ func (e *evaluation) judgeUpdate(v *service) {
 // rollbackCommand returns the command that undoes the unfinished rollout of a service, or "" if none would.
 func (e *evaluation) rollbackCommand(v *service) string {
 	req := rollback.Request{Service: v.record}
-	if _, err := rollback.For(e.State, req); err == nil && !rollout.Returns(v.rollout) { // which that command could undo
+	if plan, err := rollback.For(e.State, req); err == nil && !plan.UndoesRollback && !rollout.Returns(v.rollout) {
 		return "skep rollback SERVICE"
 	}
 	return rollback.Advise(e.State, req).Command()

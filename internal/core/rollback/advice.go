@@ -41,14 +41,16 @@ func Advise(s *store.Snapshot, req Request) Advice {
 			continue
 		}
 		advice := Advice{Name: sc.name(), Revision: sc.list[at].Number}
-		if d == otherSpecs && sc.plan(at).Changes() {
+		plan := sc.plan(at)
+		if d == otherSpecs && plan.Changes() {
 			return advice
 		}
 		withValues := *sc
 		if withValues.Secrets, advice.Secrets = true, true; sc.hasDeployedValues(sc.list[at]) && withValues.plan(at).Changes() {
 			return advice
 		}
-		if !sc.isRolledBack() { // what has changed stays, and an earlier release is not what has worked last
+		keepsFailure := slices.ContainsFunc(plan.Steps, func(step *Step) bool { return step.Stays && hasFailed(s, step.Service) })
+		if !sc.isRolledBack() || keepsFailure { // what has changed stays, and an earlier release is not what has worked last
 			break
 		}
 	}

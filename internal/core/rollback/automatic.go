@@ -85,14 +85,20 @@ func writesData(spec *api.ServiceSpec) bool {
 	})
 }
 
-// Touched returns the services that still have the specs of a deployment, or that were rolled back from them.
-func Touched(s *store.Snapshot, d *skepv1.DeploymentSummary) (list []*api.Service) {
+// Touched returns the services that still have the specs of a deployment, that were rolled back from them, or that it has
+// left as they were, and that have failed. run is the leader's deployment, or nil.
+func Touched(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment) (list []*api.Service) {
 	names := history.RolledBackFrom(s, d.GetStack(), deployments.Revisions(d))
 	for _, change := range history.ChangesOf(s, d.GetStack(), deployments.Revisions(d)) {
 		names = append(names, change.Name)
 	}
+	for _, deployed := range run.GetServices() {
+		if service := s.Service(s.IDByName(model.Services, deployed.GetName())); service != nil && hasFailed(s, service) {
+			names = append(names, deployed.GetName())
+		}
+	}
 	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Compact(names) {
 		if service := s.Service(s.IDByName(model.Services, name)); service != nil {
 			list = append(list, service)
 		}
@@ -101,13 +107,14 @@ func Touched(s *store.Snapshot, d *skepv1.DeploymentSummary) (list []*api.Servic
 }
 
 // NoteBroken adds to the summary of a failed deployment which of its services have not recovered, and how to return.
-func NoteBroken(s *store.Snapshot, d *skepv1.DeploymentSummary) {
+// down names those for which a wait has failed, as it does for a task that finds no node.
+func NoteBroken(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.Deployment, down []string) {
 	if d.GetState() != deployments.Failed || !s.Allows(feature.LevelRecovery) {
 		return
 	}
-	d.Broken = nil
-	for _, service := range Touched(s, d) {
-		if hasFailed(s, service) {
+	d.Broken, d.Advice, d.Repaired = nil, "", false
+	for _, service := range Touched(s, d, run) {
+		if hasFailed(s, service) || slices.Contains(down, model.NameOf(service)) {
 			d.Broken = append(d.Broken, model.NameOf(service))
 		}
 	}

@@ -148,20 +148,23 @@ func (sc *scope) noteValues(p *Plan, step *Step, target *api.ServiceSpec) {
 			p.Kept = keepValue(p.Kept, name)
 			step.Notes = append(step.Notes, "secret "+name+" keeps its value; --secrets restores the earlier one")
 		case step.Writes && history.RotatedAway(sc.s, r):
-			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value"+howToKeep(sc.s, former))
+			step.Notes = append(step.Notes, "secret "+name+" gets its earlier value"+p.howToKeep(sc.s, former))
 		}
 	}
 }
 
-// howToKeep says how to prevent that the next deployment replaces a restored value again, if it would.
-func howToKeep(s *store.Snapshot, former *api.Secret) string {
+// howToKeep says how to prevent that the next deployment replaces a restored value again, if it would. A plan says that once
+// for each variable, because running the command twice would undo it.
+func (p *Plan) howToKeep(s *store.Snapshot, former *api.Secret) string {
 	if former == nil || !variables.Fills(s, former) {
 		return ""
 	}
-	if advice := variables.RestoreAdvice(s, former); advice != "" {
-		return "; before the next deployment, " + advice
+	advice := variables.RestoreAdvice(s, former)
+	if advice == "" || slices.Contains(p.advised, advice) {
+		return ""
 	}
-	return ""
+	p.advised = append(p.advised, advice)
+	return "; before the next deployment, " + advice
 }
 
 // CheckSupport fails if a dry run has asked for the values of secrets, and a manager was too old to see that. Such a

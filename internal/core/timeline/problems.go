@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/skep-dev/skep/api/skepv1"
@@ -152,7 +153,7 @@ func Leaderless(s *store.Snapshot, nodeID string, from, to time.Time) []*skepv1.
 func ending(began *skepv1.Event, at time.Time) *skepv1.Event {
 	e := model.Clone(began)
 	lasted := max(0, at.Sub(began.GetTime().AsTime())).Round(time.Second)
-	e.Id, e.Time, e.Type = 0, timestamppb.New(at), problemEnded
+	e.Id, e.Time, e.Type, e.Lasted = 0, timestamppb.New(at), problemEnded, durationpb.New(lasted)
 	e.Text = oneLine("Problem ended after " + lasted.String() + ": " + strings.TrimPrefix(began.GetText(), beganPrefix))
 	return e
 }
@@ -176,6 +177,8 @@ func hideDetails(e *skepv1.Event) {
 	case problemBegan:
 		e.Text = beganPrefix + summary(e)
 	case problemEnded:
-		e.Text = "Problem ended: " + summary(e)
+		if e.Text = "Problem ended: " + summary(e); e.GetLasted() != nil {
+			e.Text = "Problem ended after " + e.GetLasted().AsDuration().String() + ": " + summary(e)
+		}
 	}
 }

@@ -65,6 +65,18 @@ func (u usage) has(name string) bool {
 	return false
 }
 
+// hasOutsideValues reports whether a variable has a use other than in the value of a variable or of a secret, as the host
+// name in a secret URL has in a route.
+func (u usage) hasOutsideValues(name string) bool {
+	for at, names := range u {
+		isValue := at.section == "secrets" || strings.HasPrefix(at.setting, "environment.")
+		if !isValue && slices.Contains(names, name) {
+			return true
+		}
+	}
+	return false
+}
+
 // trace is the result of following the stored variables through the files.
 type trace struct {
 	uses usage

@@ -83,7 +83,8 @@ func (e *environments) withholdSecrets() {
 	secrecies, secrets := e.secrecies(), e.secretValues()
 	e.plain = map[string]bool{}
 	for name, value := range e.stored.Values {
-		e.plain[name] = secrecies[name] != wholeSecret && !hasAny(value, secrets)
+		isPublic := secrecies[name] == 0 || secrecies[name] == partOfSecret && e.trace.uses.hasOutsideValues(name)
+		e.plain[name] = isPublic && !hasAny(value, secrets)
 	}
 	for key, one := range e.services {
 		var withheld, exposed []string

@@ -154,6 +154,6 @@ func (p *Deployment) afterPruning(err error) error {
 	if len(p.pruned) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w\nthe deployment has already removed %s: `skep rollback %s` undoes that",
+	return fmt.Errorf("%w\nthe deployment has already removed %s: `skep rollback %s` undoes that, and with --jobs also for jobs",
 		err, strings.Join(p.pruned, ", "), p.stack.Name)
 }

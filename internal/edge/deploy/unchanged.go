@@ -41,6 +41,8 @@ func (p *Deployment) skipUnchanged(ctx context.Context, s swarm.Service, ready *
 		return false, fmt.Errorf("refresh service %s: %w", name, err)
 	}
 	switch {
+	case failure != nil && paused && rollout.Returns(r): // another rollback would undo this one
+		return false, fmt.Errorf("%w\nthe files do not change %s, so it stays paused: deploy a fix, or run `skep resume %s`", failure, name, name)
 	case failure != nil && paused:
 		return false, fmt.Errorf("%w\nthe files do not change %s, so it stays paused: deploy a fix, "+
 			"or run `skep rollback %s` or `skep resume %s`", failure, name, name, name)

@@ -61,6 +61,11 @@ func WaitFor(ctx context.Context, d *client.Client, targets []Target, show Progr
 	return follow(ctx, feedOf(d), watchesFor(targets), show)
 }
 
+// WaitForWithin is WaitFor with a timeout as in Options.
+func WaitForWithin(ctx context.Context, d *client.Client, targets []Target, timeout time.Duration, show Progress) error {
+	return followWithin(ctx, timeout, feedOf(d), watchesFor(targets), show)
+}
+
 func watchesFor(targets []Target) []*watch {
 	watches := make([]*watch, len(targets))
 	for i, t := range targets {

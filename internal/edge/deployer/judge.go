@@ -114,6 +114,8 @@ type verdict struct {
 	run      *skepv1.Deployment
 	progress []string
 	outcome  deploy.Outcome
+	// down names the services that did not run after the automatic rollbacks.
+	down []string
 }
 
 // settle ends a phase, unless ctx ends first.
@@ -178,7 +180,7 @@ func (d Deployer) awaitRollouts(ctx context.Context, run *skepv1.Deployment) ver
 
 // conclude stores a verdict. After a failure, it first stops the migrations, and rolls back.
 func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) {
-	if v.state == deployments.Failed || v.state == deployments.TimedOut {
+	if v.isGivenUp(d.State.View()) {
 		if v, err = d.stopJobs(ctx, p, v); err != nil {
 			return err
 		}
@@ -188,7 +190,7 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 			return err
 		}
 	}
-	mask := variables.NewMask(variables.Records().Get(d.State.View(), p.stack).GetValues(), p.stack)
+	mask := variables.MaskOf(variables.Records().Get(d.State.View(), p.stack))
 	v.reason = mask.Error(errors.New(v.reason)).Error() // with the note that explains the names
 	if err := d.writeLog(ctx, p, mask.Text(v.log())); err != nil {
 		return err
@@ -206,9 +208,18 @@ func (d Deployer) conclude(ctx context.Context, p phase, v verdict) (err error) 
 		summary.HasCanaries = v.outcome.HasCanaries
 		deployments.AddWarnings(summary, warnings)
 		deployments.End(tx, summary, v.state, v.reason)
-		rollback.NoteBroken(tx.Snapshot(), summary)
-		return nil
+		rollback.NoteBroken(tx.Snapshot(), summary, v.run, v.down)
+		return deployments.MarkRepaired(tx, rand.Reader, summary)
 	})
+}
+
+// isGivenUp reports whether a deployment has not succeeded, and no other one has taken over its jobs.
+func (v verdict) isGivenUp(s *store.Snapshot) bool {
+	if v.state == deployments.Replaced && v.run != nil {
+		newest := deployments.Summaries(s, v.run.GetStack())
+		return len(newest) > 0 && newest[0].GetRollback() != nil
+	}
+	return v.state == deployments.Failed || v.state == deployments.TimedOut || v.state == deployments.Stopped
 }
 
 // stopJobs ends the attempts of a deployment's failed jobs, and adds that to its verdict. A later leader can repeat it.

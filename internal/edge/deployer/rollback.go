@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -35,7 +36,7 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 			}
 		}
 		names = history.RolledBackFrom(tx.Snapshot(), p.stack, deployments.Revisions(summary))
-		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary)
+		summary.RolledBack, touched = names, rollback.Touched(tx.Snapshot(), summary, v.run)
 		return nil
 	}
 	err := d.change(ctx, p, start)
@@ -47,9 +48,11 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	}
 	v.state = deployments.RolledBack
 	for name, err := range d.awaitRecovery(ctx, v.run, touched) {
-		v.state = deployments.Failed
+		v.state, v.down = deployments.Failed, append(v.down, name)
 		if slices.Contains(names, name) {
 			v.reason += "\nthe rollback has not succeeded either: " + err.Error()
+		} else if !strings.Contains(v.reason, "service "+name) {
+			v.reason += "\n" + err.Error()
 		}
 	}
 	return v, ctx.Err()

@@ -46,7 +46,7 @@ Skep 1.1.0 have neither until you run this command.
 
 With --on-failure rollback, the services of a failed commit return to their previous versions. Services
 that write to a volume or a bind mount do not, and neither do jobs, migrations, new services and services
-with their own failure_action.
+with their own failure_action. With the defaults of 1.2, scheduled jobs and services that start first do.
 
 With --protect, skep deploy and the web UI ask before they replace the commit that runs. Scripts need
 skep deploy --override-git. This prevents mistakes, and is not a permission.`,

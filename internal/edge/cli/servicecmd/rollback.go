@@ -99,7 +99,7 @@ func (r *rollbackRun) run(ctx context.Context) error {
 	if len(targets) == 0 {
 		return nil
 	}
-	return deploy.WaitFor(limited, r.docker, targets, r.a.Live().Show)
+	return deploy.WaitForWithin(ctx, r.docker, targets, r.options.GetTimeout().AsDuration(), r.a.Live().Show)
 }
 
 // start prints the plan, and then carries it out unless only that is asked for.
