@@ -40,3 +40,8 @@ func (c *Client) ServeUI(ctx context.Context, req *skepv1.ServeUIRequest) (*skep
 func (c *Client) LocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
 	return call[skepv1.GetLocalRootResponse](ctx, c, get("/https/root", nil))
 }
+
+// RotateLocalRoot replaces the local authority and the certificates that it has issued, and returns the new root.
+func (c *Client) RotateLocalRoot(ctx context.Context) (*skepv1.GetLocalRootResponse, error) {
+	return call[skepv1.GetLocalRootResponse](ctx, c, post("/https/root", nil, new(skepv1.RotateLocalRootRequest)))
+}

@@ -18,6 +18,11 @@ func (c *Client) AddBackupTarget(ctx context.Context, req *skepv1.AddBackupTarge
 	return call[skepv1.AddBackupTargetResponse](ctx, c, post("/volumes/targets", nil, req))
 }
 
+// MoveBackupTarget gives a target another location and recovery key. Its backups are not copied.
+func (c *Client) MoveBackupTarget(ctx context.Context, req *skepv1.AddBackupTargetRequest) (*skepv1.AddBackupTargetResponse, error) {
+	return call[skepv1.AddBackupTargetResponse](ctx, c, post("/volumes/targets/move", nil, req))
+}
+
 // RemoveBackupTarget removes a target that no service uses. Its backups stay.
 func (c *Client) RemoveBackupTarget(ctx context.Context, name string) (*skepv1.BackupTarget, error) {
 	return call[skepv1.BackupTarget](ctx, c, del("/volumes/targets/"+url.PathEscape(name), nil))

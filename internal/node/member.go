@@ -30,6 +30,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/ports"
 	"github.com/skep-dev/skep/internal/node/address"
 	"github.com/skep-dev/skep/internal/node/discovery"
+	"github.com/skep-dev/skep/internal/node/recovery"
 	"github.com/skep-dev/skep/internal/platform/backoff"
 	"github.com/skep-dev/skep/internal/platform/enroll"
 	"github.com/skep-dev/skep/internal/platform/keystore"
@@ -132,6 +133,7 @@ func newMember(cfg *Config, dir string, saved address.Saved, keys *keystore.Stor
 		Docker:     hostfs.Docker{DataRoot: cfg.DataRoot},
 		LogArchive: &logarchive.Archive{Dir: filepath.Join(dir, "worker", "logs"), MaxAge: cfg.LogRetention},
 		GitImage:   cfg.GitImage, Revoked: m.revoked, Memory: cfg.Memory,
+		ReadableBackups: recovery.WatchReadable(cfg.DataRoot),
 	})
 	return m, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/skep-dev/skep/internal/control/features/accounts"
 	"github.com/skep-dev/skep/internal/control/features/defaults"
 	"github.com/skep-dev/skep/internal/control/features/disks"
+	"github.com/skep-dev/skep/internal/control/features/formermanagers"
 	"github.com/skep-dev/skep/internal/control/features/gitstacks"
 	"github.com/skep-dev/skep/internal/control/features/hostpaths"
 	"github.com/skep-dev/skep/internal/control/features/httpsadmin"
@@ -63,6 +64,7 @@ func Register(s grpc.ServiceRegistrar, config ops.Config, nodes Nodes) {
 	skepv1.RegisterDeploymentsServer(s, deployments)
 	skepv1.RegisterDisksServer(s, disks.New(state, rand.Reader))
 	skepv1.RegisterReleaseDefaultsServer(s, newdefaults.New(state, rand.Reader))
+	skepv1.RegisterFormerManagersServer(s, formermanagers.New(state))
 	skepv1.RegisterGitServer(s, gitstacks.New(state, control, rand.Reader))
 	skepv1.RegisterHistoryServer(s, history)
 	skepv1.RegisterHostPathsServer(s, hostpaths.New(state, nodes.Call))

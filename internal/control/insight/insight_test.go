@@ -143,6 +143,8 @@ func TestOverview(t *testing.T) {
 		{Code: "quorum-at-risk", Severity: skepv1.Severity_SEVERITY_SHORT, Kind: "swarm", Text: want.GetProblems()[1]},
 	}
 	want.Details[0].Command, want.Details[1].Command = "skep events hostn2", "skep nodes"
+	want.Details[0].Subject, want.Details[0].Headline = "node hostn2 (n2)", "down"
+	want.Details[1].Subject, want.Details[1].Headline = "the swarm", "2 of 3 managers are reachable"
 	for _, p := range want.GetDetails() {
 		p.Cause = p.GetText() // neither has consequences
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/control/txn"
+	"github.com/skep-dev/skep/internal/core/exposure"
 	"github.com/skep-dev/skep/internal/core/feature"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/model/nodespec"
@@ -96,6 +97,9 @@ func (o *Ops) UpdateNode(ctx context.Context, req *api.UpdateNodeRequest) (*api.
 			delete(updated.GetSpec().GetAnnotations().GetLabels(), nodespec.DrainLabel)
 		}
 		updated.Meta = withVersion(old.GetMeta(), req.GetNodeVersion())
+		if err := exposure.RoleChanged(tx, o.random, old, updated); err != nil {
+			return err
+		}
 		return tx.Update(updated)
 	})
 	if err != nil {
@@ -171,6 +175,9 @@ func (o *Ops) RemoveNode(ctx context.Context, req *api.RemoveNodeRequest) (*api.
 			return model.Errorf(model.Precondition, "node %s is not down and can't be removed", n.GetId())
 		}
 		if err := o.blacklist(tx, n); err != nil {
+			return err
+		}
+		if err := exposure.NodeRemoved(tx, o.random, n); err != nil {
 			return err
 		}
 		return volumeops.RemoveNode(tx, o.random, n.GetId())

@@ -255,7 +255,7 @@ func (t *term) write(ctx context.Context, ids []string) (int, error) {
 				break
 			}
 		}
-		return users.ApproveSockets(tx, rand.Reader) // it forgets removed services
+		return users.ApproveSockets(tx, rand.Reader, "") // it forgets removed services
 	})
 	switch {
 	case ctx.Err() != nil:

@@ -69,7 +69,7 @@ func Admit(ctx context.Context, tx *store.Tx, author string) error {
 	if err := admission.Check(ctx, tx); err != nil || !tx.Snapshot().Allows(feature.LevelPolicies) {
 		return err
 	}
-	if err := users.ApproveSockets(tx, rand.Reader); err != nil {
+	if err := users.ApproveSockets(tx, rand.Reader, author); err != nil {
 		return err
 	}
 	person := wire.PrincipalOf(ctx)

@@ -53,7 +53,7 @@ func (c *Controller) recordCheck(ctx context.Context, began *skepv1.BackupStatus
 			result.Error = failure.Error()
 		}
 		return c.edit(tx, backups.SeriesOf(began), func(status *skepv1.BackupStatus) {
-			if status.GetTarget() == began.GetTarget() {
+			if sameLocation(status, began) {
 				backups.Checked(status, began, list, result)
 			}
 		})

@@ -78,11 +78,12 @@ type job struct {
 	cancel context.CancelFunc
 }
 
-// obsolete reports whether a user has canceled the job, changed the command that it may hang in, or ended its backups.
-// now is what the inventory has in place of its slot, or the zero value.
+// obsolete reports whether a user has canceled the job, changed the command that it may hang in, moved its target, or
+// ended its backups. now is what the inventory has in place of its slot, or the zero value.
 func (j job) obsolete(now backups.Slot) bool {
 	label := map[bool]string{false: volumespec.BackupDumpLabel, true: volumespec.BackupTestLabel}[j.queue.Tests]
-	return now.Record == nil || attempts(now.Status) != attempts(j.slot.Status) || now.Labels[label] != j.slot.Labels[label]
+	isMoved := now.Target.GetName() == j.slot.Target.GetName() && now.Target.GetLocation() != j.slot.Target.GetLocation()
+	return now.Record == nil || isMoved || attempts(now.Status) != attempts(j.slot.Status) || now.Labels[label] != j.slot.Labels[label]
 }
 
 // term is the state of one term of leadership.

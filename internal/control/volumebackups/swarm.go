@@ -96,8 +96,8 @@ func (c *Controller) copySwarm(ctx context.Context, target *skepv1.BackupTarget,
 	}
 	result.EndedAt = timestamppb.New(c.cfg.Clock())
 	_, err := c.cfg.State.Update(ctx, func(tx *store.Tx) error {
-		now, _ := backups.Target(tx.Snapshot(), target.GetName()) // it may have been removed
-		if now == nil {
+		now, _ := backups.Target(tx.Snapshot(), target.GetName()) // it may have been removed or moved
+		if now.GetLocation() != target.GetLocation() {
 			return nil
 		}
 		result.Requests = min(result.GetRequests(), now.GetSwarmRequests()) // it may have been added again
@@ -119,6 +119,9 @@ func (c *Controller) storeSwarm(
 	data, err := c.cfg.Swarm(ctx)
 	if err != nil {
 		return err
+	}
+	if now, _ := backups.Target(c.cfg.State.View(), target.GetName()); now.GetRecoveryKey() != target.GetRecoveryKey() {
+		return errors.New("the target has been moved or removed") // the state may have its new key
 	}
 	tags := []string{swarmTag}
 	if target.GetAll() { // first, so that the target has what the state names

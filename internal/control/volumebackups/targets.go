@@ -131,7 +131,8 @@ func checkNode(n *api.Node, repo *skepv1.BackupRepository) error {
 func checkNew(s *store.Snapshot, target *skepv1.BackupTarget) error {
 	old, _ := backups.Target(s, target.GetName()) // nil if there is none
 	if old != nil && (old.GetLocation() != target.GetLocation() || old.GetRecoveryKey() != target.GetRecoveryKey()) {
-		return model.Errorf(model.Exists, "backup target %s exists, with another location or recovery key: choose another name", target.GetName())
+		return model.Errorf(model.Exists, "backup target %s exists, with another location or recovery key: choose another name, "+
+			"or replace both with `skep volume target move`", target.GetName())
 	}
 	if all := backups.AllTarget(s); target.GetAll() && all != nil && all.GetName() != target.GetName() {
 		return model.Errorf(model.Exists, "backup target %s has --all, and only one can: add that again with --all=false --swarm, "+

@@ -94,7 +94,7 @@ func (c *Controller) work(ctx context.Context, slot backups.Slot, work backups.W
 	}
 	_, err = c.cfg.State.Update(ctx, func(tx *store.Tx) error {
 		return c.finish(tx, slot.Series(), func(status *skepv1.BackupStatus) {
-			if status.GetTarget() == slot.Target.GetName() && attempts(status) == attempts(slot.Status) {
+			if sameLocation(status, slot.Status) && attempts(status) == attempts(slot.Status) {
 				status.Suspect = suspect
 				backups.Finish(status, slot.Status, work, result)
 			}

@@ -189,6 +189,7 @@ func Levels() []LevelSpec {
 			model.DismissedPlacesKind,
 			model.RestoreHoldKind,
 			model.RecoveryKind,
+			model.FormerManagerKind,
 		}, Settings: []protoreflect.FullName{
 			"skep.v1.BackupTarget.all", "skep.v1.DefaultsRelease.release", "skep.v1.Rollout.abandoned",
 			"skep.v1.StackVariables.previous", "skep.v1.SetVariablesRequest.restore",

@@ -108,7 +108,7 @@ func noteSources() []source {
 		uncoveredNotes, leftoverNotes,
 		addressNotes, endedBackupNotes, gitNotes, gitJobNotes,
 		keptStandbyNotes, skippedFileNotes, readOnlyCopyNotes, repairNotes, defaultsNotes,
-		standbyManagerNotes,
+		standbyManagerNotes, exposureNotes, workerBackupNotes,
 	}
 }
 

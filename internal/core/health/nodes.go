@@ -64,6 +64,9 @@ func (e *evaluation) nodes() []*skepv1.NodeOverview {
 			State: strings.ToLower(n.GetStatus().GetState().String()), Availability: strings.ToLower(n.GetSpec().GetAvailability().String()),
 			Address: n.GetStatus().GetAddr(), Message: n.GetStatus().GetMessage(), Health: e.nodeHealth(n),
 		}
+		if !e.State.Scoped() {
+			o.ReadableBackups = e.Observed.GetReports()[n.GetId()].GetReadableBackups()
+		}
 		o.ProtectedBy, o.UnprotectedBy = nodespec.ProtectionsOf(n.GetDescription())
 		if m := memberOn(n, e.Members); m != nil {
 			o.Leader, o.Reachability = m.GetStatus().GetLeader(), strings.ToLower(m.GetStatus().GetReachability().String())

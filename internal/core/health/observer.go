@@ -67,7 +67,7 @@ func (o *Observer) Apply(e model.Event, now time.Time) {
 // Report replaces the report of a node. It takes ownership of r, and converts its times to the leader's clock.
 func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 	entries := len(r.GetPaths()) + len(r.GetTasks()) + len(r.GetVolumeErrors()) + len(r.GetAnonymousVolumes()) + len(r.GetLocalPaths())
-	if entries == 0 && r.GetNetworkError()+r.GetRouterError() == "" {
+	if entries == 0 && r.GetNetworkError()+r.GetRouterError() == "" && r.GetReadableBackups() == nil {
 		delete(o.reports, nodeID)
 		return
 	}
@@ -77,6 +77,9 @@ func (o *Observer) Report(nodeID string, r *skepv1.NodeReport, now time.Time) {
 	r.Paths, r.Tasks = r.GetPaths()[:min(len(r.GetPaths()), MaxFaults)], r.GetTasks()[:min(len(r.GetTasks()), MaxFaults)]
 	r.AnonymousVolumes = r.GetAnonymousVolumes()[:min(len(r.GetAnonymousVolumes()), maxAnonymous)]
 	r.LocalPaths = r.GetLocalPaths()[:min(len(r.GetLocalPaths()), maxLocalPaths)]
+	if b := r.GetReadableBackups(); b != nil {
+		b.Files = b.GetFiles()[:min(len(b.GetFiles()), MaxFaults)]
+	}
 	for _, f := range r.GetPaths() {
 		f.Since = convert(f.GetSince())
 	}

@@ -97,6 +97,7 @@ func All() []Kind {
 		{model.LevelKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.ReleaseDefaultsKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{model.EventsKind, Swarm, Viewers, NoInput, Unlisted, nil}, // each event has its own owner
+		{model.FormerManagerKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.NotifyKind, Swarm, NoUser, NoInput, Unlisted, nil},
 		{model.RestoredStateKind, Swarm, Everyone, NoInput, Unlisted, nil},
 		{pki.TokenKind, Swarm, Auditors, NoInput, Unlisted, nil},

@@ -36,6 +36,9 @@ func records() store.Collection[*skepv1.RegistryLogin] {
 	}
 }
 
+// All returns the stored credentials.
+func All(s *store.Snapshot) []*skepv1.RegistryLogin { return records().List(s, "") }
+
 // Registry returns the registry of an image reference, following Docker's rules.
 func Registry(image string) string {
 	first, _, ok := strings.Cut(image, "/")

@@ -44,6 +44,8 @@ const (
 	BindUsesKind = "skep.bind-uses"
 	// AutoPruneKind is the kind and name of the resource that says whether nodes remove images when space is low.
 	AutoPruneKind = "skep.auto-prune"
+	// FormerManagerKind is the kind of the resources that say which credentials a demoted manager knew.
+	FormerManagerKind = "skep.former-manager"
 	// ReleaseDefaultsKind is the kind and name of the resource that says which release's defaults the swarm has.
 	ReleaseDefaultsKind = "skep.release-defaults"
 	// VolumeSettingsKind is the kind and name of the resource that says whether services wait for their data by default.

@@ -1,6 +1,8 @@
 package users
 
 import (
+	"strings"
+
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/store"
@@ -29,4 +31,10 @@ func Who(user, identity string) string {
 		return "user " + user
 	}
 	return "user " + user + " (" + identity + ")"
+}
+
+// IsWho reports whether a name in the audit log is a result of Who for a user.
+func IsWho(who, user string) bool {
+	name, _, _ := strings.Cut(who, " (")
+	return strings.EqualFold(name, Who(user, ""))
 }

@@ -17,8 +17,9 @@ func approvals() store.Collection[*skepv1.SocketApproval] {
 	return store.Collection[*skepv1.SocketApproval]{Kind: model.SocketApprovalKind, Description: "a service's approved API access"}
 }
 
-// ApproveSockets records the grants that an admitted transaction sets, and forgets those of removed services.
-func ApproveSockets(tx *store.Tx, random io.Reader) error {
+// ApproveSockets records the grants that an admitted transaction sets, with their author, and forgets those of removed
+// services.
+func ApproveSockets(tx *store.Tx, random io.Reader, author string) error {
 	for _, e := range slices.Clone(tx.Events()) {
 		if e.Table != model.Services {
 			continue
@@ -30,7 +31,7 @@ func ApproveSockets(tx *store.Tx, random io.Reader) error {
 		if r := approvals().Resource(tx.Snapshot(), e.ID()); service == nil && r != nil {
 			err = tx.Remove(model.Resources, r.GetId())
 		} else if is.Level != apigrant.None && !is.Equal(was) {
-			approval := &skepv1.SocketApproval{Grants: []string{is.String()}}
+			approval := &skepv1.SocketApproval{Grants: []string{is.String()}, MadeBy: author}
 			if approved(tx.Snapshot(), e.ID(), was) { // running tasks have it, and an automatic rollback returns to it
 				approval.Grants = append(approval.Grants, was.String())
 			}
@@ -41,6 +42,11 @@ func ApproveSockets(tx *store.Tx, random io.Reader) error {
 		}
 	}
 	return nil
+}
+
+// SocketAuthor returns who has given a service its API access, or "" if that is not recorded.
+func SocketAuthor(s *store.Snapshot, serviceID string) string {
+	return approvals().Get(s.Whole(), serviceID).GetMadeBy()
 }
 
 func approved(s *store.Snapshot, serviceID string, g apigrant.Grant) bool {

@@ -57,6 +57,7 @@ func samples() map[string]kindSample {
 		"skep.ended-deployments":  {new(skepv1.EndedDeployments), "shop"},
 		"skep.events":             {new(skepv1.EventChunk), "0"},
 		"skep.follow":             {new(skepv1.FollowRecord), "ID"},
+		"skep.former-manager":     {new(skepv1.FormerManager), "n9"},
 		"skep.git":                {new(skepv1.GitRecord), "shop"},
 		"skep.heartbeat":          {new(emptypb.Empty), ""},
 		"skep.host-dir":           {new(skepv1.HostDirectory), "digest"},

@@ -67,7 +67,7 @@ func (a *API) Sections() []Section {
 		{"Users", a.userEndpoints()},
 		{"Single sign-on", a.signInEndpoints()},
 		{"Audit log", a.auditEndpoints()},
-		{"Nodes", slices.Concat(a.nodeEndpoints(), a.releaseDefaultsEndpoints(), a.diskEndpoints())},
+		{"Nodes", slices.Concat(a.nodeEndpoints(), a.formerManagerEndpoints(), a.releaseDefaultsEndpoints(), a.diskEndpoints())},
 		{"Drains, rebalancing and canaries", a.moveEndpoints()},
 		{"Backups", a.backupEndpoints()},
 	}

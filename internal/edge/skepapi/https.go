@@ -50,5 +50,10 @@ func (a *API) httpsEndpoints() []Endpoint {
 			Pattern: "GET /skep/v1/https/root", Role: users.Viewer, Auditors: true, Scope: httpapi.Filtered,
 			Doc: "Returns the root certificate of the local authority for `.localhost`, `.test` and `.internal`.",
 		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.GetLocalRoot, nil),
+		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/https/root", Role: users.Admin,
+			Summary: "replaced the local authority",
+			Doc:     "Replaces the local authority and the certificates that it has issued, and returns the new root certificate.",
+		}, skepv1.NewHTTPSClient, skepv1.HTTPSClient.RotateLocalRoot, nil),
 	}
 }

@@ -39,6 +39,12 @@ func (a *API) volumeBackupEndpoints() []Endpoint {
 			authz.SetObject(r, req.GetTarget().GetName())
 		}),
 		forward(a, Endpoint{
+			Pattern: "POST /skep/v1/volumes/targets/move", Role: users.Admin, Timeout: nodeTimeout,
+			Summary: "moved backup target", Doc: "Gives a backup target another location and recovery key. Its backups are not copied.",
+		}, client, skepv1.VolumeBackupsClient.MoveBackupTarget, func(r *http.Request, req *skepv1.AddBackupTargetRequest) {
+			authz.SetObject(r, req.GetTarget().GetName())
+		}),
+		forward(a, Endpoint{
 			Pattern: "DELETE /skep/v1/volumes/targets/{name}", Role: users.Admin,
 			Summary: "removed backup target", Doc: "Removes a backup target that no service uses. Its backups stay.",
 		}, client, skepv1.VolumeBackupsClient.RemoveBackupTarget, func(r *http.Request, req *skepv1.RemoveBackupTargetRequest) {

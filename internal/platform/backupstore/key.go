@@ -105,6 +105,40 @@ func (s Store) writeKey(key *age.X25519Identity, passphrase string) error {
 	return atomicfile.Write(filepath.Join(s.Dir, KeyFile), []byte(text), 0o600)
 }
 
+// Readable returns the names of the backups that the default key opens. If that needs a passphrase, they are those that it
+// is made for: the backups before upgrades.
+func (s Store) Readable() (names []string, sealed bool) {
+	data, err := os.ReadFile(filepath.Join(s.Dir, KeyFile))
+	if err != nil {
+		return nil, false
+	}
+	if Sealed(data) {
+		names, _ = s.list("upgrade") // none if the directory cannot be read
+		return names, true
+	}
+	key, _, err := openKey(data, "")
+	if err != nil {
+		return nil, false
+	}
+	entries, _ := os.ReadDir(s.Dir) // as above
+	for _, e := range entries {
+		if e.Type().IsRegular() && opens(key, filepath.Join(s.Dir, e.Name())) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, false
+}
+
+func opens(key age.Identity, path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	_, err = age.Decrypt(f, key)
+	return err == nil
+}
+
 // Sealed reports whether the content of a key file needs a passphrase.
 func Sealed(data []byte) bool { return bytes.HasPrefix(data, []byte("age-encryption.org/")) }
 

@@ -119,6 +119,8 @@ type Config struct {
 	CSIPlugins plugin.Finder
 	// Revoked, if set, reports whether this node is a manager that the others have removed.
 	Revoked func() bool
+	// ReadableBackups, if set, returns the backups of the swarm that this node has together with their key, or nil.
+	ReadableBackups func() *skepv1.ReadableBackups
 	// OnSession is called with every session message, which carries the managers, this node and the root CA.
 	OnSession func(*api.SessionMessage)
 	// Clock provides the timestamps in reports; nil means time.Now. Timers do not use it.

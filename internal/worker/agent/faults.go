@@ -128,6 +128,9 @@ func (a *Agent) reportFaults(ctx context.Context, conn grpc.ClientConnInterface)
 		report.VolumeErrors = a.worker.csi.Failures()
 		report.LocalPaths = a.worker.localPaths()
 		report.AnonymousVolumes = a.worker.anonymous.list(func(string) bool { return true })
+		if a.cfg.ReadableBackups != nil {
+			report.ReadableBackups = a.cfg.ReadableBackups()
+		}
 		if p, ok := a.cfg.Networks.(Prober); ok {
 			report.Paths = p.PathFaults()
 		}

@@ -222,6 +222,10 @@ func (o *Server) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 		}
 		return resp, nil
 	}
+	if me := wire.PrincipalOf(ctx).GetUser(); me != "" {
+		return nil, wire.ToStatus(model.Errorf(model.Precondition, "user %s: replacing the user CA would revoke the file that you are "+
+			"connected with, so nothing was changed: run the command on a manager, or over SSH with `--host ssh://root@MANAGER`", me))
+	}
 	resp := new(skepv1.RotateAuthorityResponse)
 	err := o.change(ctx, func(tx *store.Tx) error {
 		if root, err := users.Authority(tx.Snapshot()); root == nil || err != nil {
@@ -278,6 +282,7 @@ func (o *Server) RemoveUser(ctx context.Context, req *skepv1.RemoveUserRequest) 
 		owners := teams.Of(tx.Snapshot())
 		err := users.Remove(tx, req.GetName())
 		if err == nil {
+			resp.Created = createdBy(tx.Snapshot(), req.GetName(), tx.Now())
 			resp.Kept, err = swarmpolicy.KeepStacks(tx, o.random, owners)
 		}
 		return err

@@ -2,6 +2,7 @@ package httpsadmin
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -53,7 +54,19 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 			changes[c.Host] = certs.View.Request
 		}
 	}
-	// The records belong to no stack, so they are written without the scope that selected them.
+	if s, err = h.editAll(ctx, s, changes); err != nil {
+		return nil, err
+	}
+	resp := new(skepv1.RenewCertificatesResponse)
+	for _, c := range claims {
+		resp.Certificates = append(resp.Certificates, certs.Status(s, c, time.Now()))
+	}
+	return resp, nil
+}
+
+// editAll changes the records of some hosts, and returns the state after that, or s without changes. The records belong to
+// no stack, so they are written without the scope that selected them.
+func (h *Server) editAll(ctx context.Context, s *store.Snapshot, changes map[string]func(certs.View)) (_ *store.Snapshot, err error) {
 	for hosts := range slices.Chunk(slices.Sorted(maps.Keys(changes)), renewBatch) {
 		if s, err = h.state.Unscoped().Update(ctx, func(tx *store.Tx) error {
 			for _, host := range hosts {
@@ -66,11 +79,7 @@ func (h *Server) renew(ctx context.Context, req *skepv1.RenewCertificatesRequest
 			return nil, err
 		}
 	}
-	resp := new(skepv1.RenewCertificatesResponse)
-	for _, c := range claims {
-		resp.Certificates = append(resp.Certificates, certs.Status(s, c, time.Now()))
-	}
-	return resp, nil
+	return s, nil
 }
 
 // selectClaims returns the claims in the snapshot's scope that a request names.
@@ -114,4 +123,31 @@ func (h *Server) GetLocalRoot(ctx context.Context, _ *skepv1.GetLocalRootRequest
 		return nil, wire.ToStatus(errDisabled())
 	}
 	return &skepv1.GetLocalRootResponse{Certificate: string(root)}, nil
+}
+
+// RotateLocalRoot replaces the local authority, and requests new certificates from it.
+func (h *Server) RotateLocalRoot(ctx context.Context, _ *skepv1.RotateLocalRootRequest) (*skepv1.GetLocalRootResponse, error) {
+	s, err := h.state.Commit(ctx, func(tx *store.Tx) (err error) {
+		keys := certs.Keys().Get(tx.Snapshot())
+		if keys == nil {
+			return errDisabled()
+		}
+		if keys.LocalRoot, keys.LocalKey, err = certs.NewLocalRoot(h.random, tx.Snapshot().Cluster().GetId(), time.Now()); err != nil {
+			return err
+		}
+		return certs.Keys().Put(tx, h.random, keys)
+	})
+	if err != nil {
+		return nil, wire.ToStatus(err)
+	}
+	changes := map[string]func(certs.View){}
+	for _, r := range certs.Records().List(s, "") {
+		if r.GetCurrent().GetIssuer() == certs.Local {
+			changes[r.GetHost()] = certs.View.Request
+		}
+	}
+	if _, err := h.editAll(context.WithoutCancel(ctx), s, changes); err != nil {
+		return nil, wire.ToStatus(fmt.Errorf("the root is replaced, but its certificates are not: run `skep https renew --all`: %w", err))
+	}
+	return &skepv1.GetLocalRootResponse{Certificate: string(certs.Keys().Get(s).GetLocalRoot())}, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/control/policyedit"
 	"github.com/skep-dev/skep/internal/control/replica"
 	"github.com/skep-dev/skep/internal/control/txn"
 	"github.com/skep-dev/skep/internal/core/model"
@@ -60,6 +61,9 @@ func (o *Server) CreateToken(ctx context.Context, req *skepv1.CreateTokenRequest
 		if err != nil {
 			return err
 		}
+		if r, err = withAuthor(r, policyedit.Author(ctx)); err != nil {
+			return err
+		}
 		r.Id, resp.Token = id, token
 		return tx.Create(r)
 	})
@@ -71,6 +75,15 @@ func (o *Server) CreateToken(ctx context.Context, req *skepv1.CreateTokenRequest
 		resp.Info = tokenInfo(s, r, time.Now())
 	}
 	return resp, nil
+}
+
+func withAuthor(r *api.Resource, author string) (*api.Resource, error) {
+	t, err := pki.Limited(r)
+	if err != nil {
+		return nil, err
+	}
+	t.MadeBy = author
+	return pki.PutLimited(r, t)
 }
 
 // room defines the resource kind for tokens, removes long-expired tokens and enforces maxTokens. It removes

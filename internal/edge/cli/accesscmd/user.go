@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/exposure"
 	"github.com/skep-dev/skep/internal/core/model"
 	"github.com/skep-dev/skep/internal/core/teams"
 	"github.com/skep-dev/skep/internal/core/users"
@@ -356,7 +358,10 @@ func userRmCommand(a *cmdutil.App) *cobra.Command {
 		Use:   "rm USER...",
 		Short: "Remove users",
 		Long: `Remove users from the swarm. Within seconds, all managers reject them and close their connections,
-including log and event streams. Their services keep running.`,
+including log and event streams. Their services keep running.
+
+The users, web UI links, join tokens and API sockets that a user has created stay valid. The command lists
+them, each with the command that revokes it. Tokens and sockets from before Skep 1.2.0 have no author.`,
 		Example: `  skep user rm alice`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -369,10 +374,24 @@ including log and event streams. Their services keep running.`,
 				}
 				a.Infof("%s", name)
 				printKept(a, answer.GetKept())
+				printCreated(a, name, answer.GetCreated())
 			}
 			return errors.Join(errs...)
 		},
 	}
+}
+
+// printCreated lists the access that a removed user has left. Scripts read the names of the users from standard output.
+func printCreated(a *cmdutil.App, user string, created []*skepv1.CreatedAccess) {
+	if len(created) == 0 {
+		return
+	}
+	nouns := map[string]string{"link": "web UI link", "token": "join token", "socket": "API socket of service"}
+	text := "warning: the access that " + user + " has created is still valid:\n"
+	for _, c := range created {
+		text += fmt.Sprintf("  %s %s (%s): `%s` revokes it\n", cmp.Or(nouns[c.GetKind()], c.GetKind()), c.GetName(), c.GetRole(), c.GetCommand())
+	}
+	_, _ = fmt.Fprintf(a.Err, "%s%s has the other steps after a departure.\n", text, exposure.Steps) // the user is removed either way
 }
 
 func whoamiCommand(a *cmdutil.App) *cobra.Command {

@@ -24,7 +24,8 @@ from the node CA, which skep ca shows.
 --rotate replaces the CA. Do this if its key may be compromised, through access to the disk of an
 unlocked manager or to a backup and its key. All user files are revoked immediately, so each user
 needs a new one from skep user renew. Login files must be renewed too, and the audience of ID tokens
-changes. Web UI links stay valid, and running workloads are not affected.`,
+changes. Web UI links stay valid, and running workloads are not affected. Run it on a manager or over
+SSH: with a user's file it is refused, because it would lock you out.`,
 		Example: `  skep user ca
 
   # Replace it, then issue a new file for each user

@@ -1,6 +1,7 @@
 package httpscmd
 
 import (
+	"context"
 	"errors"
 	"io"
 	"strings"
@@ -46,19 +47,41 @@ it would exceed a limit of the authority. The command does not wait: skep status
 }
 
 func rootCommand(a *cmdutil.App) *cobra.Command {
-	return &cobra.Command{
+	var rotate, yes bool
+	c := &cobra.Command{
 		Use:   "root",
-		Short: "Print the root certificate of the local authority",
+		Short: "Print or replace the root certificate of the local authority",
 		Long: `Print the root certificate of the swarm's local authority, in PEM form. Clients must trust it to accept
 the certificates of localhost and of names below .localhost, .test and .internal. It is valid for no other
-name, and is unrelated to the authority that certifies nodes.`,
-		Example: `  skep https root > root.pem`,
-		Args:    cmdutil.Args(0, 0),
+name, and is unrelated to the authority that certifies nodes.
+
+--rotate replaces the root, and within seconds its certificates. Clients then need the new root, and must
+remove the old one. Certificates from other authorities stay.`,
+		Example: `  skep https root > root.pem
+  skep https root --rotate`,
+		Args: cmdutil.Args(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
+			if rotate {
+				return rotateRoot(c.Context(), a, yes)
+			}
 			return cmdutil.Show(c.Context(), a, (*skepclient.Client).LocalRoot, func(r *skepv1.GetLocalRootResponse) error {
 				_, err := io.WriteString(cmdutil.Raw(a.Out), r.GetCertificate())
 				return err
 			})
 		},
 	}
+	c.Flags().BoolVar(&rotate, "rotate", false, "replace the root and its certificates")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not prompt for confirmation")
+	return c
+}
+
+func rotateRoot(ctx context.Context, a *cmdutil.App, yes bool) error {
+	a.Infof("Clients will refuse the certificates of the local authority until they trust its new root.")
+	if err := a.Confirm(yes); err != nil {
+		return err
+	}
+	return cmdutil.Show(ctx, a, (*skepclient.Client).RotateLocalRoot, func(*skepv1.GetLocalRootResponse) error {
+		a.Infof("The local authority was replaced. `skep https root` prints the new root: install it in place of the old one.")
+		return nil
+	})
 }

@@ -25,7 +25,7 @@ func volumeTargetCommand(a *cmdutil.App) *cobra.Command {
 directories that the nodes mount. Only admins add and remove targets.`,
 		Example: `  skep volume target ls`,
 	}
-	c.AddCommand(targetAddCommand(a), targetLsCommand(a), targetRmCommand(a))
+	c.AddCommand(targetAddCommand(a), targetLsCommand(a), targetMoveCommand(a), targetRmCommand(a))
 	return c
 }
 

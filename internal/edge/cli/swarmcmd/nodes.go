@@ -56,6 +56,7 @@ command talks to. The subcommands add, change, upgrade and remove nodes, and ske
 		},
 	}
 	nodes.AddCommand(nodesInitCommand(a), nodesAddCommand(a), nodesRemoveCommand(a), nodesLeaveCommand(a), nodesUpgradeCommand(a),
-		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a), nodesDefaultsCommand(a))
+		nodesSetCommand(a), nodesPromoteCommand(a), nodesDemoteCommand(a), nodesRecoverQuorumCommand(a), nodesDefaultsCommand(a),
+		nodesDismissCommand(a))
 	return nodes
 }

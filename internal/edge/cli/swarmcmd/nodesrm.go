@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/skep-dev/skep/internal/core/exposure"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/daemonconfig"
 	"github.com/skep-dev/skep/internal/edge/deploy"
@@ -36,7 +37,10 @@ and write to their volumes. It stops them when it reaches a manager.
 Run it through another manager than the node itself.
 
 It first lists the volumes on the node, the replicas that keep waiting for a restore or a release, and
-those that will start without their data. It also says how to save the node's audit log.`,
+those that will start without their data. It also says how to save the node's audit log.
+
+A manager's disk has all keys and secrets. Removing it replaces none: skep status lists them until you
+have replaced them, or run skep nodes dismiss.`,
 		Example: `  skep nodes rm server3
 
   # The server is compromised, and still connected
@@ -80,6 +84,10 @@ those that will start without their data. It also says how to save the node's au
 				return a.PrintJSON(found.Node)
 			}
 			a.Infof("removed node %s", given[0])
+			if found.Node.Spec.Role == swarm.NodeRoleManager {
+				a.Infof("Its disk has the swarm's keys and secrets. If it may be stolen, replace them as %s describes, beginning with "+
+					"`skep ca --rotate`. `skep status` lists those that are still valid.", exposure.Steps)
+			}
 			return nil
 		},
 	}

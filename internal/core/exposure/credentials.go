@@ -1,0 +1,121 @@
+package exposure
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/backups"
+	"github.com/skep-dev/skep/internal/core/certs"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/logins"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/routes"
+	"github.com/skep-dev/skep/internal/core/signin"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/core/users"
+)
+
+// Kind is a kind of credential, as a message names it.
+type Kind string
+
+// The kinds, in the order in which docs/operate/credentials.md replaces them.
+const (
+	NodeCA        Kind = "the node CA and the join tokens"
+	UnlockKey     Kind = "the unlock key"
+	RecoveryKey   Kind = "recovery keys"
+	UserCA        Kind = "the user CA"
+	LocalRoot     Kind = "the local HTTPS root"
+	HTTPSKey      Kind = "HTTPS keys"
+	ACMEAccount   Kind = "the key of the ACME account"
+	TSIGKey       Kind = "the TSIG key"
+	GitCredential Kind = "git credentials"
+	ClientSecret  Kind = "SSO client secrets"
+	Notification  Kind = "notification URLs and keys"
+	RegistryLogin Kind = "registry logins"
+	Secret        Kind = "secrets"
+)
+
+// Credential is one credential in the swarm's state.
+type Credential struct {
+	Kind Kind
+	// Name is that of the target, host, stack, provider, registry or secret. It is "" if the swarm has one of the kind.
+	Name string
+
+	value []byte
+	// isDormant is set if nothing uses it, and no command can replace it, until HTTPS is enabled.
+	isDormant bool
+}
+
+// credentials is a list under construction.
+type credentials []Credential
+
+func (list *credentials) add(kind Kind, name string, values ...[]byte) {
+	for _, value := range values {
+		if len(value) > 0 {
+			*list = append(*list, Credential{Kind: kind, Name: name, value: value})
+		}
+	}
+}
+
+// credentialsOf returns the credentials in the whole state, by kind.
+func credentialsOf(s *store.Snapshot) []Credential {
+	var list credentials
+	ca := s.Cluster().GetRootCa()
+	list.add(NodeCA, "", ca.GetCaKey(), ca.GetRootRotation().GetCaKey(),
+		[]byte(ca.GetJoinTokens().GetManager()), []byte(ca.GetJoinTokens().GetWorker()))
+	for _, key := range s.Cluster().GetUnlockKeys() {
+		list.add(UnlockKey, "", key.GetKey())
+	}
+	for _, target := range backups.Targets(s) {
+		list.add(RecoveryKey, target.GetName(), []byte(target.GetRecoveryKey()))
+	}
+	if root, _ := users.Authority(s); root != nil { // one that cannot be read signs nothing
+		list.add(UserCA, "", root.CertPEM)
+	}
+	list = append(list, httpsCredentials(s)...)
+	for _, r := range gitsource.Records().List(s, "") {
+		if source := r.GetSource(); gitsource.UsesSSH(source) {
+			list.add(GitCredential, source.GetStack(), r.GetKeySeed())
+		} else {
+			list.add(GitCredential, source.GetStack(), []byte(r.GetToken()))
+		}
+	}
+	for _, p := range signin.Providers().List(s, "") {
+		list.add(ClientSecret, p.GetName(), []byte(signin.SecretOf(s, p)))
+	}
+	for _, r := range (store.Collection[*skepv1.NotifyRecord]{Kind: model.NotifyKind}).List(s, "") { // package notify imports health
+		list.add(Notification, r.GetTarget().GetName(), notificationSecrets(r.GetTarget())...)
+	}
+	for _, login := range logins.All(s) {
+		list.add(RegistryLogin, login.GetRegistry(), []byte(login.GetPassword()))
+	}
+	for secret := range s.Secrets() {
+		if secretspec.FormerValueOf(secret) == "" && !secretspec.IsRemoved(secret) {
+			list.add(Secret, model.NameOf(secret), secret.GetSpec().GetData())
+		}
+	}
+	return list
+}
+
+// notificationSecrets returns what permits sending to a target. If it has a key, its URL is only an address.
+func notificationSecrets(t *skepv1.NotifyTarget) [][]byte {
+	return [][]byte{[]byte(cmp.Or(t.GetKey(), t.GetUrl())), []byte(t.GetHeartbeatUrl())}
+}
+
+func httpsCredentials(s *store.Snapshot) []Credential {
+	var root, list credentials
+	keys := certs.Keys().Get(s)
+	root.add(LocalRoot, "", keys.GetLocalKey())
+	for _, r := range certs.Records().List(s, "") {
+		list.add(HTTPSKey, r.GetHost(), r.GetCurrent().GetKey(), r.GetOrder().GetKey())
+	}
+	list.add(ACMEAccount, "", keys.GetAccountKey(), keys.GetNextAccountKey())
+	list.add(TSIGKey, "", keys.GetTsigSecret())
+	isEnabled := routes.Settings().Get(s).GetEnabled()
+	for i := range list {
+		list[i].isDormant = !isEnabled
+	}
+	return slices.Concat(root, list)
+}
