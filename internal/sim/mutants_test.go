@@ -75,7 +75,7 @@ var teamMutants = []mutant{
 var unitMutants = []mutant{
 	{"an exited task does not run", "--- FAIL", []edit{{"worker/agent/exit.go", "if !ok || !c.State.Running {", "if ok || !ok {"}}},
 	{"a wait fails after a rollback", "--- FAIL", []edit{
-		{"edge/deploy/watch.go", "return true, w.observeRollback(p, next)", "return false, nil"},
+		{"core/verdict/rollout.go", "return j.byRollback(next), true", "return Verdict{}, false"},
 	}},
 	{"a new spec replaces a run", "--- FAIL", []edit{{"core/runs/decide.go", "== Running && d.outdated() &&", "== Running && false &&"}}},
 }

@@ -130,7 +130,7 @@ func fieldClasses() classes {
 func labelClasses() classes {
 	return table{
 		Harmless: `
-			stay move fence run-once notify min-ready rebalance canary rollback follow relabel mesh.source closed reach
+			stay move fence run-once notify min-ready rebalance canary rollback follow deploy-defaults relabel mesh.source closed reach
 			import import.stopped import.socket import.trial adopted adopted.image
 			backup backup.zone backup.to backup.keep backup.mode backup.dump backup.test backup.include backup.exclude standby standby.pause
 			schedule schedule.zone schedule.overlap schedule.late schedule.timeout

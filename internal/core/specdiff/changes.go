@@ -13,6 +13,7 @@ import (
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 )
 
 // The actions that a deployment plan can take on an object of a stack.
@@ -55,6 +56,17 @@ func SpecChanges(before, after proto.Message, name func(id string) string) []Spe
 		out = append(out, d)
 	}
 	return out
+}
+
+// WithoutSecrets returns the old or the new value of a setting, redacted like a variable if it contains one of some values.
+// The name of an image can have one only by coincidence.
+func WithoutSecrets(what, value string, secrets []string) string {
+	if what != "image" && slices.ContainsFunc(secrets, func(secret string) bool {
+		return len(secret) >= secretspec.MinCompared && strings.Contains(value, secret)
+	}) {
+		return hidden(value)
+	}
+	return value
 }
 
 // variables is the prefix of the setting names of environment variables.

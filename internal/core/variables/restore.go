@@ -75,7 +75,12 @@ func originOf(s *store.Snapshot, former *api.Secret) origin {
 }
 
 // changed returns the variables whose last change has made the current value of the secret from the former one.
-func (o origin) changed() []string { return o.turning(o.stored.GetValues(), PreviousValues(o.stored)) }
+func (o origin) changed() []string {
+	if value, isStored := o.stored.GetValues()[o.label]; isStored && value == o.former { // another variable may have the same history
+		return nil
+	}
+	return o.turning(o.stored.GetValues(), PreviousValues(o.stored))
+}
 
 // undone returns the variables whose last change has taken that back.
 func (o origin) undone() []string { return o.turning(PreviousValues(o.stored), o.stored.GetValues()) }

@@ -93,6 +93,7 @@ func (s *source) stack(ctx context.Context, o Options, name string) (*Stack, err
 		service := &stack.Services[i]
 		service.LacksDotEnv, service.Warnings = env.services[service.Key].lacksDotEnv, env.services[service.Key].warnings
 	}
+	env.warnOfExposedSecrets(stack)
 	stack.Defaults, stack.Mask, stack.LogMask = s.defaults, s.mask(stack.Name), s.logMask(stack)
 	stack.Inputs = s.inputs(o, project)
 	stack.VariableUses = stack.variableUses(project, o, s.stored, env.trace.uses)

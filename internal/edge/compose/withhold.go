@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
@@ -54,9 +55,6 @@ func (e *environments) secrecies() map[string]secrecy {
 	return found
 }
 
-// minComparedSecret is the length from which plain variables are searched for the value of a secret.
-const minComparedSecret = 6
-
 // secretValues returns the values of the secrets that variables fill, wherever those come from.
 func (e *environments) secretValues() (list []string) {
 	for _, secret := range e.project.Secrets {
@@ -69,7 +67,7 @@ func (e *environments) secretValues() (list []string) {
 			}
 		}
 	}
-	return slices.DeleteFunc(list, func(value string) bool { return len(value) < minComparedSecret })
+	return slices.DeleteFunc(list, func(value string) bool { return len(value) < secretspec.MinCompared })
 }
 
 func hasAny(value string, secrets []string) bool {

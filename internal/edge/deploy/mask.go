@@ -1,15 +1,20 @@
 package deploy
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
 
 // This file keeps the values of stored variables out of what a deployment prints. The caller masks the errors.
 
-// maskPlan masks the messages of a plan. The changes of an unattended one are masked too, because viewers see them.
+// maskPlan masks the messages of a plan. The changes of an unattended one are masked too, because viewers see them. No
+// change shows the value of a secret variable, which the leader may not know yet.
 func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
-	mask := p.stack.Mask.Text
+	mask, secrets := p.stack.Mask.Text, slices.Collect(maps.Keys(p.stack.SecretVariables()))
 	for _, step := range plan.GetSteps() {
 		step.Refusal, step.Note = mask(step.GetRefusal()), mask(step.GetNote())
 		warnings := warning.OfStep(step)
@@ -19,6 +24,8 @@ func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
 		step.Warnings, step.WarningDetails = nil, nil
 		warning.AddToStep(step, warnings)
 		for _, change := range step.GetChanges() {
+			change.From = specdiff.WithoutSecrets(change.GetWhat(), change.GetFrom(), secrets)
+			change.To = specdiff.WithoutSecrets(change.GetWhat(), change.GetTo(), secrets)
 			if p.o.Unattended {
 				change.From, change.To = mask(change.GetFrom()), mask(change.GetTo())
 			}

@@ -32,6 +32,9 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 	if from == "" {
 		return fmt.Errorf("the server does not have %s: give --from the URL or the directory of its release", name)
 	}
+	if warning := InsecureWarning(from); warning != "" {
+		h.printf("warning: %s", warning)
+	}
 	h.printf("installing %s", name)
 	if err = h.Stage(ctx, from, version); err == nil {
 		_, err = h.must(ctx, installCommand(version))
@@ -43,6 +46,15 @@ func (h Host) Install(ctx context.Context, from, version string) error {
 }
 
 func isURL(from string) bool { return strings.Contains(from, "://") }
+
+// InsecureWarning returns the warning for a release that is downloaded without TLS, or "".
+func InsecureWarning(from string) string {
+	if !isURL(from) || strings.HasPrefix(strings.ToLower(from), "https://") || strings.HasPrefix(from, "file://") {
+		return ""
+	}
+	return "the release is downloaded without TLS, so anyone on the network path can change what the servers run as root: " +
+		"give --from an https:// URL or a local directory"
+}
 
 // installCommand returns the command line of the install script, for the files in the shell's directory.
 func installCommand(version string, flags ...string) string {
@@ -68,7 +80,7 @@ func (h Host) Stage(ctx context.Context, from, version string) error {
 
 // choosePackage puts the install script on the host, and returns the name of the package that it would install.
 func (h Host) choosePackage(ctx context.Context, from, version string) (string, error) {
-	if err := errors.Join(h.transfer(ctx, from, "install.sh"), h.transfer(ctx, from, "SHA256SUMS")); err != nil {
+	if err := h.transferScript(ctx, from); err != nil {
 		return "", err
 	}
 	name, err := h.must(ctx, installCommand(version, "--which"))
@@ -80,6 +92,11 @@ func (h Host) choosePackage(ctx context.Context, from, version string) (string, 
 		return "", fmt.Errorf("the server asks for %q, which is not a package", name)
 	}
 	return name, nil
+}
+
+// transferScript puts the install script and the list of a release's files into the shell's directory.
+func (h Host) transferScript(ctx context.Context, from string) error {
+	return errors.Join(h.transfer(ctx, from, "install.sh"), h.transfer(ctx, from, "SHA256SUMS"))
 }
 
 // transfer puts a file of a release into the shell's directory.

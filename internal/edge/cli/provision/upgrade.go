@@ -17,9 +17,9 @@ const upgradeLock = "/run/skep-upgrade.lock"
 var packageVersion = regexp.MustCompile(`^skep[_-](\d+\.\d+\.\d+)(?:[-~](dev))?[-_.]`)
 
 // Offered returns the version that a release would install on the host. It fails if that would not replace the version
-// that is running.
+// that is running. It runs nothing of the release, because the user has not agreed yet.
 func (h Host) Offered(ctx context.Context, from, running string) (string, error) {
-	name, err := h.choosePackage(ctx, from, "")
+	name, err := h.listedPackage(ctx, from)
 	if err != nil {
 		return "", fmt.Errorf("read %s, which must be the URL or the directory of a release: %w", from, err)
 	}
@@ -35,6 +35,22 @@ func (h Host) Offered(ctx context.Context, from, running string) (string, error)
 		return version, nil
 	}
 	return version, h.checkReplaces(ctx, name)
+}
+
+// findPackage prints the line of SHA256SUMS with the package that install.sh would choose.
+const findPackage = `v='[0-9][0-9.-]*([-~]dev[0-9-]*)?'
+case $(uname -m) in aarch64 | arm64) arch=arm64 machine=aarch64 ;; *) arch=amd64 machine=x86_64 ;; esac
+listed() { tr -d '\r' <SHA256SUMS | grep -E "^[0-9a-f]{64} [ *]$1\$" | tail -n 1 | grep .; }
+{ command -v apt-get >/dev/null && listed "skep_${v}_$arch\.deb"; } || { command -v dnf >/dev/null && listed "skep-$v\.$machine\.rpm"; } ||
+listed "skep-$v-linux-$arch\.tar\.gz" || { echo "the release has no package for this distribution on $arch"; false; }`
+
+// listedPackage returns the name of the package for the host, from the release's list of files.
+func (h Host) listedPackage(ctx context.Context, from string) (string, error) {
+	if err := h.transferScript(ctx, from); err != nil {
+		return "", err
+	}
+	line, err := h.must(ctx, "sh -c "+sshconn.Quote(findPackage))
+	return line[strings.LastIndexAny(line, " *")+1:], err
 }
 
 // checkReplaces fails if a package would be installed beside the host's skep, as a .deb is beside one from the archive.

@@ -55,12 +55,15 @@ a node runs the release, it continues only if all services work, or with --ignor
 			if u.from = cmp.Or(u.from, a.Getenv("SKEP_RELEASE")); u.from == "" {
 				return errors.New("no release is selected: give --from its URL or directory")
 			}
+			if warning := provision.InsecureWarning(u.from); warning != "" {
+				a.Warn(warning)
+			}
 			defer u.logOut()
 			return u.run(c.Context(), strings.Split(strings.Join(given, ","), ",")) // as in SKEP_HOST
 		},
 	}
 	c.Flags().StringVar(&u.from, "from", "", "URL or local directory of the release to install (default: SKEP_RELEASE)")
-	c.Flags().BoolVar(&u.planOnly, "plan", false, "show the steps, and change nothing")
+	c.Flags().BoolVar(&u.planOnly, "plan", false, "show the steps, and neither change nor run anything")
 	c.Flags().StringVar(&u.keyFile, "unlock-key", "", "file with the unlock key; - is standard input (default: ask on the terminal)")
 	c.Flags().DurationVar(&u.view.Timeout, "timeout", 3*time.Minute, "how long to wait for a node or a service to recover")
 	c.Flags().BoolVar(&u.view.IgnoreUnhealthy, "ignore-unhealthy", false, "continue an upgrade although services are unhealthy at the start")

@@ -1,0 +1,133 @@
+package compose
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
+	"github.com/skep-dev/skep/internal/core/warning"
+)
+
+// This file finds the values of secret variables in the settings that viewers can read. Plain variables
+// are the subject of withhold.go.
+
+// exposure is one setting of a stack that viewers can read.
+type exposure struct {
+	// where names it, and safeWay says how to do without the value of a variable, whose name replaces NAME.
+	where, safeWay string
+	value          any
+}
+
+const (
+	expandInContainer = "write $$NAME in a shell command, which the container expands, and list NAME in the service's skep.secret.env"
+	useSecretFile     = "put the file below the key secrets"
+	useBuildSecret    = "pass it with build.secrets" //nolint:gosec // a key of compose files
+	useOtherValue     = "remove it there, or choose a value that need not be secret"
+)
+
+// exposuresOf returns the settings of a service apart from its environment, each once.
+func exposuresOf(s *Service) []exposure {
+	rest, container := s.Spec, *s.Spec.TaskTemplate.ContainerSpec
+	of := " of service " + s.Spec.Name
+	list := []exposure{
+		{"the command" + of, expandInContainer, container.Args},
+		{"the entrypoint" + of, expandInContainer, container.Command},
+		{"the health check" + of, expandInContainer, container.Healthcheck},
+		{"a label or a hook" + of, useOtherValue, []any{rest.Labels, container.Labels}},
+		{"a volume" + of, useOtherValue, container.Mounts},
+	}
+	if s.Build != nil {
+		list = append(list, exposure{"a build argument" + of, useBuildSecret, s.Build.Args})
+	}
+	container.Args, container.Command, container.Healthcheck, container.Labels, container.Mounts, container.Env = nil, nil, nil, nil, nil, nil
+	rest.Labels, rest.TaskTemplate.ContainerSpec = nil, &container
+	return append(list, exposure{"a setting" + of, useOtherValue, rest})
+}
+
+// sharedExposures returns the settings of the objects that a stack creates beside its services.
+func (s *Stack) sharedExposures() (list []exposure) {
+	for _, c := range s.Configs {
+		list = append(list, exposure{"config " + c.Spec.Name, useSecretFile, []any{string(c.Spec.Data), c.Spec.Labels}})
+	}
+	for _, n := range s.Networks {
+		list = append(list, exposure{"network " + n.Spec.Name, useOtherValue, n.Spec})
+	}
+	for _, v := range s.Volumes {
+		list = append(list, exposure{"volume " + v.Name, useOtherValue, v})
+	}
+	return list
+}
+
+// SecretVariables returns the values of the stack's secret variables, with the name of a variable for each.
+func (s *Stack) SecretVariables() map[string]string {
+	names := map[string]string{}
+	for _, secret := range s.Secrets {
+		if name := secret.Spec.Labels[secretspec.VariableLabel]; name != "" {
+			names[strings.TrimRight(string(secret.Spec.Data), "\n")] = name
+		}
+	}
+	return names
+}
+
+// isTelling reports whether a text that contains the value of a secret is likely to have got it from its variable.
+func (e *environments) isTelling(value string) bool {
+	for name, stored := range e.stored.Values {
+		if stored == value && value != "" && e.trace.uses.hasOutsideValues(name) {
+			return true
+		}
+	}
+	isWord := strings.TrimFunc(value, unicode.IsLetter) == "" // such as postgres, which is also the name of an image
+	isWritten := slices.ContainsFunc(e.texts, func(text string) bool { return strings.Contains(text, value) })
+	return len(value) >= secretspec.MinCompared && (!isWord || !isWritten)
+}
+
+// warnOfExposedSecrets adds a warning for each setting that has the value of a secret variable.
+func (e *environments) warnOfExposedSecrets(stack *Stack) {
+	names := stack.SecretVariables()
+	maps.DeleteFunc(names, func(value, _ string) bool { return !e.isTelling(value) })
+	if len(names) == 0 {
+		return
+	}
+	for i := range stack.Services {
+		service := &stack.Services[i]
+		exposures := exposuresOf(service)
+		if i == 0 {
+			exposures = append(exposures, stack.sharedExposures()...)
+		}
+		for _, x := range exposures {
+			for _, value := range slices.Sorted(maps.Keys(names)) {
+				if !hasText(x.value, value) {
+					continue
+				}
+				w := warning.Warning{Code: warning.VariableExposed, Text: fmt.Sprintf("%s has the value of the secret variable %s, "+
+					"which viewers can read there: %s", x.where, names[value], strings.ReplaceAll(x.safeWay, "NAME", names[value]))}
+				service.Warnings = append(service.Warnings, warning.Warning{Code: w.Code, Text: w.String()})
+			}
+		}
+	}
+}
+
+// hasText reports whether any string in a value contains a text. The names of fields do not count.
+func hasText(value any, text string) bool {
+	var tree any
+	if data, err := json.Marshal(value); err != nil || json.Unmarshal(data, &tree) != nil {
+		return false // the API takes the same values as JSON
+	}
+	var search func(node any) bool
+	search = func(node any) bool {
+		switch node := node.(type) {
+		case string:
+			return strings.Contains(node, text)
+		case []any:
+			return slices.ContainsFunc(node, search)
+		case map[string]any:
+			return slices.ContainsFunc(slices.Collect(maps.Values(node)), search)
+		}
+		return false
+	}
+	return search(tree)
+}
