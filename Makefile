@@ -179,7 +179,7 @@ interop-29: deps-interop deps-engine-29 build $(BIN)/gotestsum ## the same with 
 
 # The targets of `make full`, each under 45 minutes. TestFullTargets checks that exactly one runs each test that needs SKEP_FULL.
 FULL := test unit-slow unit-buildkit unit-examples lint check-clients site e2e vuln interop interop-29 full-rolling full-upgrade full-v1 full-v11 full-compat full-https full-workloads full-storage full-recovery full-examples full-install full-ui full-faults full-internet full-kernel \
-	full-git full-sso full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
+	full-git full-sso full-theft full-failover full-standby full-hosts full-platforms full-systemd full-apparmor first-day full-selinux race race-swarm sim sim-releases sim-volumes sim-teams soak
 
 .PHONY: full $(FULL)
 full: export SKEP_SEED := $(shell date +%s)
@@ -234,6 +234,9 @@ full-git: deps-full-git e2e-programs ## examples/webapp from git, a hook, SOPS, 
 full-sso: deps-full-sso build $(BIN)/gotestsum $(BIN)/dex ## single sign-on and the web UI's name, with real providers and Chromium, through failures (root)
 	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/security
 	SKEP_FULL=1 $(E2ETEST) -run 'TestSignIn' ./e2e/ui
+
+full-theft: deps-full-theft build $(BIN)/gotestsum ## the manual's steps after a theft or a departure, against a copy of a manager's disk (root)
+	SKEP_FULL=1 $(E2ETEST) -run '^TestStolenManager$$' ./e2e/security
 
 full-failover: deps-full-failover e2e-programs ## examples/postgres-ha and examples/keepalived while nodes fail (root)
 	SKEP_FULL=1 $(E2ETEST) ./e2e/failover

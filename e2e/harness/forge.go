@@ -32,6 +32,8 @@ type Forge struct {
 	ServerDir string
 	// Down makes the HTTPS server fail.
 	Down atomic.Bool
+	// Token, if it is set, replaces ForgeToken.
+	Token atomic.Pointer[string]
 }
 
 // NewForge creates an empty repository on a host, and makes the directory of an example its clone.
@@ -93,7 +95,7 @@ func (f *Forge) ServeHTTPS(t *testing.T) (url, flags string) {
 		switch user, password, _ := r.BasicAuth(); {
 		case f.Down.Load():
 			http.Error(w, "maintenance", http.StatusServiceUnavailable)
-		case cmp.Or(password, user) != ForgeToken:
+		case cmp.Or(password, user) != *cmp.Or(f.Token.Load(), new(ForgeToken)):
 			http.Error(w, "who are you", http.StatusUnauthorized)
 		default:
 			backend.ServeHTTP(w, r)

@@ -22,6 +22,7 @@ func TestFromV11(t *testing.T) {
 		newOldStoredValue(t, u),
 		newOldReleases(t, u),
 		newOldCredentials(t, u),
+		newOldKeys(t, u),
 		newOldProject(t, u), // last, because it removes m3
 	}
 

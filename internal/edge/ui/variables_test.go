@@ -69,6 +69,7 @@ func TestRestoreVariable(t *testing.T) {
 	b := newShop(t)
 	form, sent := b.serveVariables(t)
 	wantTexts(t, b.plan(t, form), "<option>KEY</option>", "!<option>MODE", "!hunter1")
+	form.Set("variables", "KEY=(hidden)\nMODE=(hidden)\nOLD=(hidden)\n")
 	form.Set("restore", "(none)")
 	wantTexts(t, b.plan(t, form), "!plan-apply")
 	form.Set("restore", "KEY")

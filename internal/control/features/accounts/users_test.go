@@ -2,6 +2,7 @@ package accounts_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
 	"github.com/skep-dev/skep/internal/control/features/accounts"
+	"github.com/skep-dev/skep/internal/control/features/tokens"
 	"github.com/skep-dev/skep/internal/control/insight"
 	"github.com/skep-dev/skep/internal/control/ops"
 	"github.com/skep-dev/skep/internal/core/feature"
@@ -243,5 +245,37 @@ func TestUsersAuthorityIsReplaced(t *testing.T) {
 	if err != nil || again.GetInfo().GetPort() != 12376 || again.GetInfo().GetHost() != "192.0.2.1" ||
 		len(again.GetUser().GetCertificates()) != 1 {
 		t.Errorf("renewed: %v, %v", again, err)
+	}
+}
+
+func TestRemovalNamesCreatedAccess(t *testing.T) {
+	state := fixture.NewState(t, fixture.WithRoot(fixture.NewRoot(t)))
+	fixture.RaiseLevel(t, state, feature.LevelNewest)
+	o := accounts.New(state, rand.Reader)
+	add := func(ctx context.Context, name string) context.Context {
+		t.Helper()
+		made, err := o.AddUser(ctx, &skepv1.AddUserRequest{Name: name, Role: "admin", Certificate: certificateRequest(t, time.Hour)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return wire.WithPrincipal(t.Context(), &skepv1.Person{Who: users.Who(name, ""), User: name, Certificate: made.GetInfo().GetDigest()})
+	}
+	ann := add(t.Context(), "ann")
+	add(ann, "laptop")
+	add(add(t.Context(), "anna"), "other")
+	token, err := tokens.New(state).CreateToken(ann, &skepv1.CreateTokenRequest{Role: "manager", Ttl: durationpb.New(time.Hour)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = o.RotateAuthority(ann, new(skepv1.RotateAuthorityRequest))
+	fixture.WantStatus(t, err, codes.FailedPrecondition, "user ann: replacing the user CA would revoke the file …")
+
+	resp, err := o.RemoveUser(t.Context(), &skepv1.RemoveUserRequest{Name: "Ann"})
+	var commands []string
+	for _, c := range resp.GetCreated() {
+		commands = append(commands, c.GetCommand())
+	}
+	if want := []string{"skep user rm laptop", "skep token rm " + token.GetInfo().GetId()}; err != nil || !slices.Equal(commands, want) {
+		t.Errorf("got %q, %v; want %q", commands, err, want)
 	}
 }

@@ -21,7 +21,8 @@ func fakeHost(t *testing.T) Host {
 	t.Helper()
 	dir := t.TempDir()
 	for name, script := range map[string]string{
-		"ssh": `[ "$1" != -G ] || exit; for last; do :; done; exec sh -c "$last"`, "id": "echo 0", "skep": "", "curl": "echo 'echo' " + deb,
+		"ssh": `[ "$1" != -G ] || exit; for last; do :; done; exec sh -c "$last"`, "id": "echo 0", "skep": "", "apt-get": "", "uname": "echo x86_64",
+		"curl": `case $2 in *SUMS) printf '%064d  %s\r\n' 0 ` + deb + ` 0 skep_1.1.0_arm64.deb ;; *) echo "touch ran; echo ` + deb + `" ;; esac`,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 			t.Fatal(err)
@@ -54,5 +55,23 @@ func TestPackageMustReplaceTheInstallation(t *testing.T) {
 	}
 	if version, err := h.Offered(t.Context(), release, "1.1.0"); err != nil || version != "1.1.0" {
 		t.Errorf("a server that is up to date: %q, %v", version, err)
+	}
+}
+
+func TestOfferRunsNothing(t *testing.T) {
+	h := fakeHost(t)
+	if _, err := h.Offered(t.Context(), release, "1.1.0"); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.Shell.Run(t.Context(), "test ! -e ran", io.Discard); err != nil {
+		t.Error("the script of the release has run")
+	}
+}
+
+func TestInsecureWarning(t *testing.T) {
+	for from, want := range map[string]bool{"http://a.invalid": true, "HTTP://a.invalid": true, release: false, "dist": false} {
+		if got := InsecureWarning(from); (got != "") != want {
+			t.Errorf("%s: %q", from, got)
+		}
 	}
 }

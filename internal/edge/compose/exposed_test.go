@@ -1,0 +1,40 @@
+package compose
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skep-dev/skep/internal/core/warning"
+)
+
+func TestExposedSecretVariable(t *testing.T) {
+	const stored = "PW=pa<ss>\"word1 PIN=4711 ROLE=postgres"
+	for setting, want := range map[string]string{
+		"command: [--requirepass, '${PW}']":              "the command of service shop_db has the value of the secret variable PASSWORD",
+		"healthcheck: {test: [CMD, ping, '-p${PW}']}":    "write $$PASSWORD in a shell command",
+		"entrypoint: [login, '${PIN}']":                  "the entrypoint of service shop_db has the value of the secret variable PIN",
+		"labels: {note: '${PW}'}":                        "a label or a hook of service shop_db",
+		"working_dir: '/${PW}'":                          "a setting of service shop_db",
+		"build: {context: ., args: {A: '${PW}'}}":        "pass it with build.secrets",
+		"configs: [settings]":                            "config shop_settings has the value of the secret variable PASSWORD",
+		"healthcheck: {test: 'ping -p\"$$PASSWORD\"'}":   "",
+		"healthcheck: {test: 'pg_isready -U postgres'}": "",
+	} {
+		text := "name: shop\nservices:\n  db:\n    image: postgres\n    " + setting + `
+    environment: {PASSWORD: '${PW}', PIN: '${PIN}', WEAK: '${ROLE}'}
+    deploy: {labels: {skep.secret.env: 'PASSWORD,PIN,WEAK'}}
+`
+		if strings.HasPrefix(setting, "configs") {
+			text += "configs: {settings: {content: 'password=${PW}'}}\n"
+		}
+		s, err := loadStored(t, Options{Build: true}, Stored{Values: values(stored)}, "compose.yaml", text, "Dockerfile", "FROM scratch")
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := s.Services[0].Warnings
+		if got := warning.Lines(found); (len(found) == 1) != (want != "") || len(found) > 1 || !strings.Contains(got, want) ||
+			strings.Contains(got, "word1") {
+			t.Errorf("%s: got %q, want %q", setting, got, want)
+		}
+	}
+}
