@@ -81,7 +81,7 @@ func (f *theft) setUp() *x509.CertPool {
 	hooks := f.Listen(t, func(http.ResponseWriter, *http.Request) {})
 	hooks.Start()
 	registry := harness.NodeRegistry(t, f.Swarm, "m1")
-	f.Replacer = strings.NewReplacer("server3", "m3", "s3:https://s3.example/bucket/2", f.ServerDir+"/backups-2",
+	f.Replacer = strings.NewReplacer("server3", "m3", "s3:https://s3.example/bucket-2", f.ServerDir+"/backups-2",
 		"https://hooks.example", hooks.URL, "registry.example", registry)
 	f.Push(t, "first", "compose.yaml", `
 services:
@@ -205,7 +205,7 @@ func (f *theft) removeMember() {
 		"skep user add bob; skep token create --ttl 2h\n"+alice+" deploy --name bot --wait --resolve-image never - <<E\n"+
 		"services: {api: {image: '"+testimage.V1+"', command: [pause], deploy: {labels: {skep.api: viewer}, update_config: {monitor: 1s}}}}\nE")
 	out := f.Want(t, f.Commands(t, credentialsPage, "A member who leaves"), "user laptop (admin)", "join token", "service bot_api (viewer)")
-	commands := regexp.MustCompile("`(skep .*)` revokes it").FindAllStringSubmatch(out, -1)
+	commands := regexp.MustCompile("`(skep .*)` removes it").FindAllStringSubmatch(out, -1)
 	if len(commands) != 3 {
 		t.Fatalf("want three commands, got %q", commands)
 	}

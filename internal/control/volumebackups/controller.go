@@ -73,8 +73,10 @@ func New(cfg Config) *Controller {
 
 // job is a backup, a test or a write in progress.
 type job struct {
-	slot   backups.Slot // as it was at the start; zero for the swarm's own backup and for a write
-	queue  backups.Queue
+	slot  backups.Slot // as it was at the start; zero for the swarm's own backup and for a write
+	queue backups.Queue
+	// target is that of the swarm's own backup, as it was at the start.
+	target *skepv1.BackupTarget
 	cancel context.CancelFunc
 }
 
@@ -222,6 +224,9 @@ func (t *term) pass(ctx context.Context, s *store.Snapshot, slots []backups.Slot
 	all, owners, clock, current := transfers.List(s), teams.Of(s), t.cfg.Clock(), bySeries(slots)
 	for _, j := range t.jobs {
 		if j.slot.Record != nil && (j.slot.IsDisplaced(s, all) || j.obsolete(current[j.slot.Series()])) {
+			j.cancel()
+		}
+		if now, _ := backups.Target(s, j.target.GetName()); j.target != nil && now.GetLocation() != j.target.GetLocation() {
 			j.cancel()
 		}
 	}

@@ -67,11 +67,18 @@ func moved(s *store.Snapshot, to *skepv1.BackupTarget) (*skepv1.BackupTarget, er
 	})
 	switch {
 	case target.GetLocation() == old.GetLocation():
-		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one, such as another prefix",
+		return nil, model.Errorf(model.Exists, "backup target %s is at that location already: a new key needs another one, such as another bucket",
 			old.GetName())
 	case isRestoring || recoveries.Get(s) != nil:
 		return nil, model.Errorf(model.Precondition, "backup target %s is needed for a restore or a recovery: wait until `skep status` shows none",
 			old.GetName())
+	}
+	for _, slot := range slotsOf(s) {
+		isLost := !model.NodeReady(s.Node(slot.NodeID()))
+		if isLost && slot.Status.GetTarget() == old.GetName() && slot.Status.GetGood() != nil {
+			return nil, model.Errorf(model.Precondition, "backup target %s has the backups of %s, whose node is not available: "+
+				"first start that node, or restore the data as `skep status` advises", old.GetName(), slot.Name())
+		}
 	}
 	return target, featurelevel.Require(s, levelFor(target.GetLocation()), "this kind of backup target")
 }

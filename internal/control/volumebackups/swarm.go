@@ -78,7 +78,7 @@ func (t *term) copySwarmWhereDue(ctx context.Context, s *store.Snapshot) (used b
 		lag := t.lags[key]
 		changed := lag.Observe(target.GetSwarmInputs(), inputs, clock)
 		if kind := backups.SwarmCopyDue(target, backups.List(s), changed, clock); kind != backups.NoStateBackup {
-			t.start(ctx, key, job{}, func(ctx context.Context) error { return t.copySwarm(ctx, target, kind, inputs) })
+			t.start(ctx, key, job{target: target}, func(ctx context.Context) error { return t.copySwarm(ctx, target, kind, inputs) })
 		} else {
 			lags[key] = lag
 		}

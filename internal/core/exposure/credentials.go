@@ -29,11 +29,13 @@ const (
 	LocalRoot     Kind = "the local HTTPS root"
 	HTTPSKey      Kind = "HTTPS keys"
 	ACMEAccount   Kind = "the key of the ACME account"
+	EABKey        Kind = "the key of the external ACME account"
 	TSIGKey       Kind = "the TSIG key"
 	GitCredential Kind = "git credentials"
 	ClientSecret  Kind = "SSO client secrets"
 	Notification  Kind = "notification URLs and keys"
 	RegistryLogin Kind = "registry logins"
+	PullLogin     Kind = "registry credentials of services"
 	Secret        Kind = "secrets"
 )
 
@@ -91,6 +93,12 @@ func credentialsOf(s *store.Snapshot) []Credential {
 	for _, login := range logins.All(s) {
 		list.add(RegistryLogin, login.GetRegistry(), []byte(login.GetPassword()))
 	}
+	for service := range s.Services() {
+		auth := logins.Decode(service.GetSpec().GetTask().GetContainer().GetPullOptions().GetRegistryAuth())
+		if auth != nil {
+			list.add(PullLogin, model.NameOf(service), []byte(auth.Password), []byte(auth.IdentityToken))
+		}
+	}
 	for secret := range s.Secrets() {
 		if secretspec.FormerValueOf(secret) == "" && !secretspec.IsRemoved(secret) {
 			list.add(Secret, model.NameOf(secret), secret.GetSpec().GetData())
@@ -112,6 +120,7 @@ func httpsCredentials(s *store.Snapshot) []Credential {
 		list.add(HTTPSKey, r.GetHost(), r.GetCurrent().GetKey(), r.GetOrder().GetKey())
 	}
 	list.add(ACMEAccount, "", keys.GetAccountKey(), keys.GetNextAccountKey())
+	list.add(EABKey, "", keys.GetEabKey())
 	list.add(TSIGKey, "", keys.GetTsigSecret())
 	isEnabled := routes.Settings().Get(s).GetEnabled()
 	for i := range list {

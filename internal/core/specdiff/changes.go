@@ -59,12 +59,13 @@ func SpecChanges(before, after proto.Message, name func(id string) string) []Spe
 }
 
 // WithoutSecrets returns the old or the new value of a setting, redacted like a variable if it contains one of some values.
-// The name of an image can have one only by coincidence.
+// Most settings can contain a word by coincidence.
 func WithoutSecrets(what, value string, secrets []string) string {
-	if what != "image" && slices.ContainsFunc(secrets, func(secret string) bool {
-		return len(secret) >= secretspec.MinCompared && strings.Contains(value, secret)
-	}) {
-		return hidden(value)
+	isFreeText := what == "command" || what == "entrypoint" || strings.HasPrefix(what, "healthcheck") || strings.Contains(what, "label")
+	for _, secret := range secrets {
+		if len(secret) >= secretspec.MinCompared && (isFreeText || !secretspec.IsWord(secret)) && strings.Contains(value, secret) {
+			return hidden(value)
+		}
 	}
 	return value
 }

@@ -42,3 +42,12 @@ func NewAuthority(tx *store.Tx, random io.Reader, now time.Time) (*pki.Root, err
 	}
 	return root, authoritySetting().Put(tx, random, &skepv1.UserAuthority{Certificate: root.CertPEM, Key: root.KeyPEM})
 }
+
+// CheckRotation refuses to replace the CA for a caller who is a user, because that would lock the user out.
+func CheckRotation(user string) error {
+	if user == "" {
+		return nil
+	}
+	return model.Errorf(model.Precondition, "user %s: replacing the user CA would revoke the file that you are connected with, "+
+		"so nothing was changed: run the command on a manager, or over SSH with `--host ssh://root@MANAGER`", user)
+}

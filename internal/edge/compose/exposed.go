@@ -1,12 +1,12 @@
 package compose
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/warning"
@@ -23,7 +23,8 @@ type exposure struct {
 }
 
 const (
-	expandInContainer = "write $$NAME in a shell command, which the container expands, and list NAME in the service's skep.secret.env"
+	expandInContainer = "give the service NAME as a secret variable, and let a shell expand it, as in [sh, -c, 'exec PROGRAM \"$$NAME\"']"
+	expandInCheck     = "give the service NAME as a secret variable, and let a shell expand it, as in [CMD-SHELL, 'PROGRAM \"$$NAME\"']"
 	useSecretFile     = "put the file below the key secrets"
 	useBuildSecret    = "pass it with build.secrets" //nolint:gosec // a key of compose files
 	useOtherValue     = "remove it there, or choose a value that need not be secret"
@@ -36,7 +37,7 @@ func exposuresOf(s *Service) []exposure {
 	list := []exposure{
 		{"the command" + of, expandInContainer, container.Args},
 		{"the entrypoint" + of, expandInContainer, container.Command},
-		{"the health check" + of, expandInContainer, container.Healthcheck},
+		{"the health check" + of, expandInCheck, container.Healthcheck},
 		{"a label or a hook" + of, useOtherValue, []any{rest.Labels, container.Labels}},
 		{"a volume" + of, useOtherValue, container.Mounts},
 	}
@@ -62,15 +63,40 @@ func (s *Stack) sharedExposures() (list []exposure) {
 	return list
 }
 
-// SecretVariables returns the values of the stack's secret variables, with the name of a variable for each.
-func (s *Stack) SecretVariables() map[string]string {
+// secretVariables returns the values that variables give to the secrets of a stack, with the name of a variable for each.
+func (e *environments) secretVariables(stack *Stack) map[string]string {
 	names := map[string]string{}
-	for _, secret := range s.Secrets {
+	add := func(name string, data []byte) {
+		for i, text := range secretspec.Texts(data) {
+			if i > 0 { // the password in a URL, which usually has its own variable
+				name = cmp.Or(names[text], e.variableWith(text), name)
+			}
+			if e.isTelling(text) {
+				names[text] = name
+			}
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(e.project.Secrets)) {
+		if secret := e.project.Secrets[key]; secret.Environment != "" {
+			add(secret.Environment, []byte(e.project.Environment[secret.Environment]))
+		}
+	}
+	for _, secret := range stack.Secrets {
 		if name := secret.Spec.Labels[secretspec.VariableLabel]; name != "" {
-			names[strings.TrimRight(string(secret.Spec.Data), "\n")] = name
+			add(name, secret.Spec.Data)
 		}
 	}
 	return names
+}
+
+// variableWith returns the name of a variable of the project that has a value, or "".
+func (e *environments) variableWith(value string) string {
+	for _, name := range slices.Sorted(maps.Keys(e.project.Environment)) {
+		if e.project.Environment[name] == value {
+			return name
+		}
+	}
+	return ""
 }
 
 // isTelling reports whether a text that contains the value of a secret is likely to have got it from its variable.
@@ -80,15 +106,14 @@ func (e *environments) isTelling(value string) bool {
 			return true
 		}
 	}
-	isWord := strings.TrimFunc(value, unicode.IsLetter) == "" // such as postgres, which is also the name of an image
-	isWritten := slices.ContainsFunc(e.texts, func(text string) bool { return strings.Contains(text, value) })
-	return len(value) >= secretspec.MinCompared && (!isWord || !isWritten)
+	isWritten := strings.Contains(e.project.Name, value) ||
+		slices.ContainsFunc(e.texts, func(text string) bool { return strings.Contains(text, value) })
+	return len(value) >= secretspec.MinCompared && (!secretspec.IsWord(value) || !isWritten)
 }
 
 // warnOfExposedSecrets adds a warning for each setting that has the value of a secret variable.
 func (e *environments) warnOfExposedSecrets(stack *Stack) {
-	names := stack.SecretVariables()
-	maps.DeleteFunc(names, func(value, _ string) bool { return !e.isTelling(value) })
+	names := e.secretVariables(stack)
 	if len(names) == 0 {
 		return
 	}

@@ -82,7 +82,8 @@ func (e *environments) withholdSecrets() {
 	e.plain = map[string]bool{}
 	for name, value := range e.stored.Values {
 		isPublic := secrecies[name] == 0 || secrecies[name] == partOfSecret && e.trace.uses.hasOutsideValues(name)
-		e.plain[name] = isPublic && !hasAny(value, secrets)
+		isURLPassword := slices.ContainsFunc(secrets, func(secret string) bool { return slices.Contains(secretspec.Texts([]byte(secret)), value) })
+		e.plain[name] = isPublic && !isURLPassword && !hasAny(value, secrets)
 	}
 	for key, one := range e.services {
 		var withheld, exposed []string

@@ -1,10 +1,8 @@
 package deploy
 
 import (
-	"maps"
-	"slices"
-
 	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/model/secretspec"
 	"github.com/skep-dev/skep/internal/core/specdiff"
 	"github.com/skep-dev/skep/internal/core/warning"
 )
@@ -12,9 +10,13 @@ import (
 // This file keeps the values of stored variables out of what a deployment prints. The caller masks the errors.
 
 // maskPlan masks the messages of a plan. The changes of an unattended one are masked too, because viewers see them. No
-// change shows the value of a secret variable, which the leader may not know yet.
+// change shows the value of a secret, which the leader may not know yet.
 func (p *Deployment) maskPlan(plan *skepv1.StackPlan) {
-	mask, secrets := p.stack.Mask.Text, slices.Collect(maps.Keys(p.stack.SecretVariables()))
+	mask := p.stack.Mask.Text
+	var secrets []string
+	for _, secret := range p.stack.Secrets {
+		secrets = append(secrets, secretspec.Texts(secret.Spec.Data)...)
+	}
 	for _, step := range plan.GetSteps() {
 		step.Refusal, step.Note = mask(step.GetRefusal()), mask(step.GetNote())
 		warnings := warning.OfStep(step)

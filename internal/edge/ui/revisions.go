@@ -77,7 +77,7 @@ func revisionLine(prefix string, c *skepv1.SettingChange, message string) span {
 
 // diff shows the changes between two specs. message is that of revisionLine.
 func (v *view) diff(from, to *api.ServiceSpec, message string) (lines cell) {
-	for _, d := range history.Changes(v.s, from, to) {
+	for _, d := range history.ChangesWithoutSecrets(v.s, from, to) {
 		lines = append(lines, revisionLine("", &skepv1.SettingChange{What: d.What, From: d.From, To: d.To}, message))
 	}
 	for _, d := range versions.Changes(v.s, from, to) {

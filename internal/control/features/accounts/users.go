@@ -222,9 +222,8 @@ func (o *Server) RotateAuthority(ctx context.Context, req *skepv1.RotateAuthorit
 		}
 		return resp, nil
 	}
-	if me := wire.PrincipalOf(ctx).GetUser(); me != "" {
-		return nil, wire.ToStatus(model.Errorf(model.Precondition, "user %s: replacing the user CA would revoke the file that you are "+
-			"connected with, so nothing was changed: run the command on a manager, or over SSH with `--host ssh://root@MANAGER`", me))
+	if err := users.CheckRotation(wire.PrincipalOf(ctx).GetUser()); err != nil {
+		return nil, wire.ToStatus(err)
 	}
 	resp := new(skepv1.RotateAuthorityResponse)
 	err := o.change(ctx, func(tx *store.Tx) error {

@@ -3,8 +3,6 @@ package releases
 import (
 	"context"
 	"slices"
-	"strings"
-	"sync"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -13,9 +11,6 @@ import (
 	"github.com/skep-dev/skep/internal/control/versions"
 	"github.com/skep-dev/skep/internal/core/history"
 	"github.com/skep-dev/skep/internal/core/model"
-	"github.com/skep-dev/skep/internal/core/model/secretspec"
-	"github.com/skep-dev/skep/internal/core/specdiff"
-	"github.com/skep-dev/skep/internal/core/stackname"
 	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
@@ -76,30 +71,8 @@ func numbered(service *api.Service, list []history.Revision, number uint64) (his
 // settingChanges returns the differences between two specs of a service.
 func settingChanges(s *store.Snapshot, from, to *api.ServiceSpec) []*skepv1.SettingChange {
 	var list []*skepv1.SettingChange
-	secrets := sync.OnceValue(func() []string { return secretVariables(s.Whole(), from, to) })
-	for _, d := range history.Changes(s, from, to) {
-		list = append(list, &skepv1.SettingChange{
-			What: d.What, From: specdiff.WithoutSecrets(d.What, d.From, secrets()), To: specdiff.WithoutSecrets(d.What, d.To, secrets()),
-		})
+	for _, d := range history.ChangesWithoutSecrets(s, from, to) {
+		list = append(list, &skepv1.SettingChange{What: d.What, From: d.From, To: d.To})
 	}
 	return append(list, versions.Changes(s, from, to)...)
-}
-
-// secretVariables returns the values of the secret variables in two specs of a service, and in the rest of its stack.
-func secretVariables(s *store.Snapshot, from, to *api.ServiceSpec) (values []string) {
-	specs := []*api.ServiceSpec{from, to}
-	if stack := stackname.FromLabel(to.GetAnnotations()); stack != "" {
-		for service := range s.ServicesOfStack(stack) {
-			specs = append(specs, service.GetSpec(), service.GetPreviousSpec())
-		}
-	}
-	for _, spec := range specs {
-		for _, r := range spec.GetTask().GetContainer().GetSecrets() {
-			current := s.Secret(s.IDByName(model.Secrets, r.GetSecretName()))
-			if current.GetSpec().GetAnnotations().GetLabels()[secretspec.VariableLabel] != "" {
-				values = append(values, strings.TrimRight(string(s.Secret(r.GetSecretId()).GetSpec().GetData()), "\n"))
-			}
-		}
-	}
-	return values
 }

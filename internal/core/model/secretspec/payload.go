@@ -32,9 +32,6 @@ const (
 // VariableLabel marks a secret into which a deployment has moved a variable of a service, and holds the variable's name.
 const VariableLabel = "skep.secret.variable"
 
-// MinCompared is the length from which other settings are searched for the value of a secret.
-const MinCompared = 6
-
 // RemovedLabel marks a secret or config that a user has removed while an unfinished update needed it, and holds its name.
 // Users do not see such an object.
 const RemovedLabel = "skep.removed"

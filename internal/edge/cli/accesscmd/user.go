@@ -361,7 +361,7 @@ func userRmCommand(a *cmdutil.App) *cobra.Command {
 including log and event streams. Their services keep running.
 
 The users, web UI links, join tokens and API sockets that a user has created stay valid. The command lists
-them, each with the command that revokes it. Tokens and sockets from before Skep 1.2.0 have no author.`,
+them, each with the command that removes it. Tokens and sockets from before Skep 1.2.0 have no author.`,
 		Example: `  skep user rm alice`,
 		Args:    cmdutil.Args(1, -1),
 		RunE: func(c *cobra.Command, given []string) error {
@@ -386,10 +386,10 @@ func printCreated(a *cmdutil.App, user string, created []*skepv1.CreatedAccess) 
 	if len(created) == 0 {
 		return
 	}
-	nouns := map[string]string{"link": "web UI link", "token": "join token", "socket": "API socket of service"}
+	nouns := map[string]string{"link": "web UI link", "token": "join token", "socket": "API access through service"}
 	text := "warning: the access that " + user + " has created is still valid:\n"
 	for _, c := range created {
-		text += fmt.Sprintf("  %s %s (%s): `%s` revokes it\n", cmp.Or(nouns[c.GetKind()], c.GetKind()), c.GetName(), c.GetRole(), c.GetCommand())
+		text += fmt.Sprintf("  %s %s (%s): `%s` removes it\n", cmp.Or(nouns[c.GetKind()], c.GetKind()), c.GetName(), c.GetRole(), c.GetCommand())
 	}
 	_, _ = fmt.Fprintf(a.Err, "%s%s has the other steps after a departure.\n", text, exposure.Steps) // the user is removed either way
 }

@@ -25,7 +25,7 @@ recovery key. The target keeps its name and its other settings, so no service ch
 The earlier backups are neither copied nor deleted, and only the old key opens them. Until the next backup,
 the target has none: run skep backup now --all. To restore an earlier one, add the old location as another
 target, with --key.`,
-		Example: `  skep volume target move offsite s3:https://s3.example/bucket/2 -o recovery-2.key`,
+		Example: `  skep volume target move offsite s3:https://s3.example/bucket-2 -o recovery-2.key`,
 		Args:    cmdutil.Args(2, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			target.Name, target.Location = given[0], given[1]

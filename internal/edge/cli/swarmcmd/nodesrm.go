@@ -85,8 +85,8 @@ have replaced them, or run skep nodes dismiss.`,
 			}
 			a.Infof("removed node %s", given[0])
 			if found.Node.Spec.Role == swarm.NodeRoleManager {
-				a.Infof("Its disk has the swarm's keys and secrets. If it may be stolen, replace them as %s describes, beginning with "+
-					"`skep ca --rotate`. `skep status` lists those that are still valid.", exposure.Steps)
+				a.Infof("Its disk has the swarm's keys and secrets. If it may be stolen, replace them as %s describes, "+
+					"beginning with `skep ca --rotate`.", exposure.Steps)
 			}
 			return nil
 		},
