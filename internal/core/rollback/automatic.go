@@ -33,7 +33,7 @@ func AfterFailure(s *store.Snapshot, d *skepv1.DeploymentSummary, run *skepv1.De
 		}
 		addFailedValues(failed, s, service, earlier)
 	}
-	// The label skep.rollback returns these shortly after the verdict, which must not say that they stay.
+	// The label skep.rollback returns these before the verdict, which must not say that they stay.
 	_, companions := history.Companions(s, d.GetStack())
 	for _, change := range history.ChangesOf(s, d.GetStack(), deployments.Revisions(d)) {
 		service := change.Service

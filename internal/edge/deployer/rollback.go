@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skep-dev/skep/api"
 	"github.com/skep-dev/skep/api/skepv1"
@@ -21,6 +22,9 @@ import (
 )
 
 // This file rolls back a failed deployment before its verdict, which says whether that has worked.
+
+// companionsLimit bounds the wait for the label skep.rollback=stack, which every change of the stack postpones.
+const companionsLimit = time.Minute
 
 // rollBack starts the rollbacks that the stack's git connection asks for, and waits for all automatic ones of a failed
 // deployment. It returns the verdict that follows. A later leader can repeat it.
@@ -43,6 +47,9 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	if refusal != nil {
 		err = d.change(ctx, p, start)
 	}
+	if err == nil && d.awaitCompanions(ctx, p.stack) {
+		err = d.change(ctx, p, start)
+	}
 	if err != nil || len(names) == 0 {
 		return v, err
 	}
@@ -56,6 +63,20 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 		}
 	}
 	return v, ctx.Err()
+}
+
+// awaitCompanions waits for the rollbacks that the label skep.rollback=stack is about to start, and reports whether there
+// were any.
+func (d Deployer) awaitCompanions(ctx context.Context, stack string) (hasWaited bool) {
+	ctx, cancel := context.WithTimeout(ctx, companionsLimit)
+	defer cancel()
+	for at := d.State.Follow(); ctx.Err() == nil; hasWaited = true {
+		if _, others := history.Companions(at.Snapshot(), stack); len(others) == 0 {
+			break
+		}
+		_, _, _ = at.Next(ctx) // the loop checks ctx
+	}
+	return hasWaited
 }
 
 // rollsBack reports whether a failed deployment is of a commit, and its connection rolls those back.
