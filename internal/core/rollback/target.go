@@ -176,8 +176,9 @@ func (sc *scope) wasRolledBackFrom(at int) bool {
 
 // messageOf returns the message of the deployment that has made the release of a revision, or "".
 func (sc *scope) messageOf(at int) string {
-	for _, r := range sc.list[at:] {
-		if r.Message != "" && !r.IsRollback && sameRelease(r, sc.list[at]) {
+	for i, r := range sc.list[at:] {
+		hasMadeIt := !r.IsRollback && (i == 0 || !r.Incomplete) // one that has failed in its migration leaves the release before it
+		if r.Message != "" && hasMadeIt && sameRelease(r, sc.list[at]) {
 			return r.Message
 		}
 	}
