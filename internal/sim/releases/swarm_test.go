@@ -35,6 +35,9 @@ const (
 	crashes = "crashes" // they exit a second after they have become healthy
 )
 
+// wrong begins the passwords with which a task never becomes healthy.
+const wrong = "wrong"
+
 func behaviour(image string) string {
 	kind, _, _ := strings.Cut(image, ":")
 	return kind
@@ -48,6 +51,8 @@ type swarm struct {
 	ops     *ops.Ops
 	history *releases.History
 	endTerm func()
+	// leaders run beside the manager in each term.
+	leaders []func(context.Context) error
 	// outage is set while no task can become healthy, as when the application's database is down.
 	outage atomic.Bool
 	// livelock is set if the controllers keep writing while no time passes. cancel then stops them.
@@ -93,8 +98,13 @@ func (s *swarm) elect() {
 	ctx, cancel := context.WithCancel(s.ctx)
 	done := make(chan error, 1)
 	go func() { done <- m.RunTerm(ctx) }()
+	var others sync.WaitGroup
+	for _, run := range s.leaders {
+		others.Go(func() { _ = run(ctx) })
+	}
 	s.endTerm = func() {
 		cancel()
+		others.Wait()
 		if err := <-done; !errors.Is(err, context.Canceled) {
 			s.Errorf("the term ended with %v", err)
 		}
@@ -192,6 +202,9 @@ func (s *swarm) runAgents(ctx context.Context) {
 // nextState returns the state that a task's node reports next, and how long after the current one; zero for none.
 func (s *swarm) nextState(t *api.Task) (api.TaskState, time.Duration) {
 	state, kind := t.GetStatus().GetState(), behaviour(t.GetSpec().GetContainer().GetImage())
+	if strings.HasPrefix(s.password(t.GetSpec()), wrong) {
+		kind = sick
+	}
 	switch {
 	case state < api.TaskState_ASSIGNED || model.Terminal(state):
 	case t.GetDesiredState() >= api.TaskState_SHUTDOWN:
@@ -200,7 +213,7 @@ func (s *swarm) nextState(t *api.Task) (api.TaskState, time.Duration) {
 		return api.TaskState_REJECTED, time.Second
 	case state < api.TaskState_READY:
 		return api.TaskState_READY, time.Second
-	case state == api.TaskState_READY && t.GetDesiredState() == api.TaskState_RUNNING:
+	case state == api.TaskState_READY && t.GetDesiredState() >= api.TaskState_RUNNING:
 		return api.TaskState_STARTING, 0
 	case state == api.TaskState_STARTING && (kind == sick || s.outage.Load()):
 		return api.TaskState_FAILED, 8 * time.Second
@@ -208,6 +221,16 @@ func (s *swarm) nextState(t *api.Task) (api.TaskState, time.Duration) {
 		return api.TaskState_RUNNING, 2 * time.Second
 	case state == api.TaskState_RUNNING && kind == crashes:
 		return api.TaskState_FAILED, time.Second
+	case state == api.TaskState_RUNNING && t.GetJobIteration() != nil:
+		return api.TaskState_COMPLETE, time.Second
 	}
 	return 0, 0
+}
+
+// password returns the value of the secret that a container gets, or "".
+func (s *swarm) password(spec *api.TaskSpec) string {
+	for _, r := range spec.GetContainer().GetSecrets() {
+		return string(s.state.View().Whole().Secret(r.GetSecretId()).GetSpec().GetData())
+	}
+	return ""
 }

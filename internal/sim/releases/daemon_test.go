@@ -1,0 +1,158 @@
+package releases
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	dockerswarm "github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skep-dev/skep/api"
+	"github.com/skep-dev/skep/api/skepv1"
+	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/control/features"
+	"github.com/skep-dev/skep/internal/control/insight"
+	"github.com/skep-dev/skep/internal/control/ops"
+	"github.com/skep-dev/skep/internal/control/replica"
+	"github.com/skep-dev/skep/internal/control/stackrollback"
+	"github.com/skep-dev/skep/internal/core/apigrant"
+	"github.com/skep-dev/skep/internal/core/containeropt"
+	"github.com/skep-dev/skep/internal/core/gitsource"
+	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
+	"github.com/skep-dev/skep/internal/edge/cli/gitcmd"
+	"github.com/skep-dev/skep/internal/edge/cli/servicecmd"
+	"github.com/skep-dev/skep/internal/edge/deployer"
+	"github.com/skep-dev/skep/internal/edge/dockerapi"
+	"github.com/skep-dev/skep/internal/edge/server"
+	"github.com/skep-dev/skep/internal/platform/wire"
+	"github.com/skep-dev/skep/internal/sim/fixture"
+)
+
+// daemon adds the real API, deployer and commands to a swarm. All connections are in memory.
+type daemon struct {
+	*swarm
+	server.Swarm // only Status is called
+
+	conn     *grpc.ClientConn
+	listener *bufconn.Listener
+	skep     *skepclient.Client
+}
+
+func (*daemon) Facts() dockerapi.Facts                    { return dockerapi.Facts{Name: "n1", Version: "9.1.0"} }
+func (d *daemon) Conn() (grpc.ClientConnInterface, error) { return d.conn, nil }
+func (d *daemon) Follow() (*replica.Cursor, error)        { return d.state.Follow(), nil }
+
+func (*daemon) Reach(context.Context, string, string) (net.Conn, error) {
+	return nil, model.Errorf(model.Unimplemented, "simulated nodes have no tunnels")
+}
+
+func (*daemon) Status() dockerswarm.Info {
+	return dockerswarm.Info{NodeID: "n1", LocalNodeState: dockerswarm.LocalNodeStateActive, ControlAvailable: true}
+}
+
+func startDaemon(s *swarm) *daemon {
+	for _, id := range nodes {
+		s.editNode(id, func(n *api.Node) {
+			n.Description.Engine.Plugins = []*api.PluginDescription{{Type: "Network", Name: model.SkepOverlay}}
+			maps.Copy(n.GetDescription().GetEngine().GetLabels(), map[string]string{
+				apigrant.NodeLabel: "true", model.GitLabel: "1", containeropt.OptionsLabel: containeropt.OptionsNewest,
+			})
+		})
+	}
+	d, log := &daemon{swarm: s, listener: bufconn.Listen(1 << 14)}, slog.New(slog.DiscardHandler)
+	members := fixture.Members{fixture.Member(1, "n1", true)}
+	leader, calls := grpc.NewServer(grpc.UnaryInterceptor(d.receivePrincipal)), bufconn.Listen(1<<14)
+	features.Register(leader, ops.Config{State: s.state, Membership: members, Random: rand.Reader}, features.Nodes{})
+	skepv1.RegisterInsightServer(leader, insight.New(s.state, members))
+	d.conn = must(grpc.NewClient("passthrough:leader", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithUnaryInterceptor(sendPrincipal),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return calls.DialContext(ctx) })))
+	front := &http.Server{Handler: server.NewAPI(server.APIConfig{Daemon: d, Swarm: d, Manager: d, Log: log})}
+	var servers sync.WaitGroup
+	servers.Go(func() { _ = leader.Serve(calls) })
+	servers.Go(func() { _ = front.Serve(d.listener) })
+	s.Cleanup(func() { _ = front.Close(); _ = d.conn.Close(); leader.Stop(); servers.Wait() })
+	s.leaders = append(s.leaders,
+		deployer.Deployer{State: s.state, API: front.Handler, Log: log}.Run, stackrollback.Controller{State: s.state, Log: log}.Run)
+	s.elect()
+	d.skep = skepclient.New(d.client())
+	return d
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+const principalKey = "principal-bin"
+
+func sendPrincipal(
+	ctx context.Context, name string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
+	if name == api.Control_UpdateService_FullMethodName { // or an update, its rollback and the verdict could share an instant
+		defer time.Sleep(time.Millisecond)
+	}
+	ctx = metadata.AppendToOutgoingContext(ctx, principalKey, string(must(proto.Marshal(wire.PrincipalOf(ctx)))))
+	return invoke(ctx, name, req, reply, conn, opts...)
+}
+
+// receivePrincipal also attributes the reports of commits to the task of the stack's git job, which runs no program here.
+func (d *daemon) receivePrincipal(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	person := new(skepv1.Person)
+	if data := metadata.ValueFromIncomingContext(ctx, principalKey); data[0] == "" || proto.Unmarshal([]byte(data[0]), person) != nil {
+		return next(ctx, req)
+	}
+	if report, _ := req.(*skepv1.ReportDeploymentRequest); report.GetCommit() != nil {
+		s := d.state.View()
+		for t := range s.TasksByService(s.IDByName(model.Services, gitsource.JobName(report.GetStack()))) {
+			person.Task = t.GetId()
+		}
+	}
+	return next(wire.WithPrincipal(ctx, person), req)
+}
+
+const host = "unix:///simulated"
+
+func (d *daemon) client() *client.Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return d.listener.DialContext(ctx) }
+	return must(client.New(client.WithHost(host), client.WithHTTPClient(&http.Client{Transport: &http.Transport{DialContext: dial}})))
+}
+
+// run runs a command of the CLI, and returns all that it prints, with its error.
+func (d *daemon) run(args ...string) (string, error) {
+	var out bytes.Buffer
+	a := &cmdutil.App{Env: cmdutil.Env{
+		In: strings.NewReader(""), Out: &out, Err: &out, Getenv: func(string) string { return "" }, Environ: func() []string { return nil },
+	}}
+	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
+	a.AddFlags(root)
+	a.Host = host
+	// The app keeps the client that it returns, which has not connected yet. A socket would stop the clock of the bubble.
+	*must(a.Connect()) = *d.client() //nolint:govet // neither has been used
+	root.AddCommand(append(append(servicecmd.Commands(a), gitcmd.Commands(a)...), servicecmd.RestartCommand(a, new(cobra.Command)))...)
+	a.DisconnectAfter(root)
+	root.SetArgs(args)
+	err := root.ExecuteContext(d.Context())
+	if _, isSilent := errors.AsType[cmdutil.ExitError](err); err != nil && !isSilent {
+		out.WriteString("Error: " + err.Error() + "\n")
+	}
+	return out.String(), err
+}

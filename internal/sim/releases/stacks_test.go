@@ -1,0 +1,224 @@
+package releases
+
+import (
+	"crypto/rand"
+	"fmt"
+	"maps"
+	random "math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skep-dev/skep/api/skepv1"
+	"github.com/skep-dev/skep/internal/core/releasedefaults"
+	"github.com/skep-dev/skep/internal/core/store"
+	"github.com/skep-dev/skep/internal/sim/slow"
+)
+
+// This file has the commands of a team that deploys a stack with the CLI or from git. stackoracle_test.go has the rules.
+
+const (
+	stack, web, worker, migrate, db = "shop", "shop_web", "shop_worker", "shop_migrate", "shop_db"
+	stepsPerStack                   = 8
+)
+
+// TestRandomStacks plays a third of -sequences, since each takes almost a second.
+func TestRandomStacks(t *testing.T) { sequences.Reduced(slow.Pick(3, 20)).Run(t, playStack) }
+
+func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		m := &team{
+			daemon: startDaemon(startSwarm(t)), random: random.New(random.NewPCG(seed, n)), counts: counts,
+			file: filepath.Join(t.TempDir(), "compose.yaml"), releases: map[string]release{}, revisions: map[string]release{},
+		}
+		m.play()
+	})
+}
+
+// version is what a service runs.
+type version struct{ image, password string }
+
+// release has the versions of a stack's services, by name.
+type release map[string]version
+
+// team issues the commands of one sequence.
+type team struct {
+	*daemon
+
+	random *random.Rand
+	counts map[string]int
+	// file is the compose file, and template its text with the names of services in place of their images.
+	file, template string
+	usesGit        bool
+	// last is the release in the file, and releases has all, by their messages.
+	last     release
+	releases map[string]release
+	// revisions has what ran while a revision was the current one, by the name of the stack or service and its number.
+	revisions map[string]release
+	// transcript has the commands so far with their output, and output that of the last one.
+	transcript strings.Builder
+	output     string
+}
+
+func oneOf[T any](m *team, from ...T) T { return from[m.random.IntN(len(from))] }
+
+func (m *team) play() {
+	m.setUp()
+	m.deployFix()
+	for range stepsPerStack {
+		oneOf(m, m.deployGood, m.deployGood, m.deployBad, m.deployBad, m.deployBad, m.deployPassword, m.restart, m.scale,
+			m.rollBackAny, m.rollBackAny, m.rollBackAny)()
+		if m.random.IntN(2) == 0 {
+			m.followAdvice()
+		}
+	}
+	m.followAdvice()
+}
+
+// setUp chooses the swarm's defaults, the stack's settings and whether it follows a branch.
+func (m *team) setUp() {
+	defaults := oneOf(m, releasedefaults.Newest, releasedefaults.Newest, releasedefaults.Base)
+	m.write(func(tx *store.Tx) error { return releasedefaults.Set(tx, rand.Reader, defaults) })
+	update := func() string {
+		return oneOf(m, "", "", "order: start-first, ", "order: stop-first, ") + oneOf(m, "", "", "failure_action: rollback", "failure_action: pause")
+	}
+	const app = "environment: {PASSWORD: '${PASSWORD}'}, deploy: {labels: {skep.secret.env: PASSWORD"
+	after := oneOf(m, "", "depends_on: {migrate: {condition: service_completed_successfully}}, ")
+	m.template = fmt.Sprintf(`services:
+  web: {image: 'shop_web', %s%s%s%s}, replicas: 2, update_config: {%s}}}
+  worker: {image: 'shop_worker', %s%s}, update_config: {%s}}}
+  migrate: {image: 'shop_migrate', %s}, mode: replicated-job}}
+  db: {image: 'shop_db', volumes: ['data:/data']}
+volumes: {data: {}, uploads: {}}
+`, after, oneOf(m, "", "volumes: ['uploads:/uploads'], "), app, oneOf(m, "", "", "", ", skep.rollback: stack"), update(),
+		oneOf(m, "", after), app, update(), app)
+	if m.usesGit = m.random.IntN(3) > 0; m.usesGit {
+		must(m.skep.PutGit(m.Context(), &skepv1.PutGitRequest{
+			Source: &skepv1.GitSource{Stack: stack, Url: "https://git.example/shop"}, RollsBack: new(true), Protect: new(false),
+		}))
+		time.Sleep(10 * time.Second)
+	}
+	m.last = release{db: {image: good + ":db"}}
+	fmt.Fprintf(&m.transcript, "defaults of %s, git: %t\n%s", defaults, m.usesGit, m.template)
+}
+
+// do runs a command, often with a change of leader in the meantime, and lets the swarm settle.
+func (m *team) do(args ...string) (err error) {
+	fmt.Fprintln(&m.transcript, "\n$ skep", strings.Join(args, " "))
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		m.output, err = m.run(args...)
+	}()
+	if m.random.IntN(3) == 0 {
+		after := time.Duration(m.random.IntN(40_000)) * time.Millisecond
+		select {
+		case <-done:
+		case <-time.After(after):
+			fmt.Fprintln(&m.transcript, "(a new leader after", after.String()+")")
+			m.counts["change of leader"]++
+			m.elect()
+		}
+	}
+	<-done
+	m.transcript.WriteString(m.output)
+	time.Sleep(time.Minute)
+	synctest.Wait()
+	m.require(!m.livelock.Load(), "the controllers keep writing")
+	m.noteRevisions()
+	return err
+}
+
+// next returns the last release with new images of the application, and a right password.
+func (m *team) next() release {
+	r, password := maps.Clone(m.last), m.last[web].password
+	if password == "" || strings.HasPrefix(password, wrong) {
+		password = fmt.Sprint("right-password-", len(m.releases))
+	}
+	for _, name := range []string{web, worker, migrate} {
+		r[name] = version{fmt.Sprint(good, ":", len(m.releases)), password}
+	}
+	if behaviour(r[db].image) != good {
+		r[db] = version{image: good + ":db"}
+	}
+	return r
+}
+
+func (m *team) deployGood() { _ = m.deploy(m.next()) }
+
+func (m *team) deployFix() { m.require(m.deploy(m.next()) == nil, "a good release has failed") }
+
+func (m *team) deployBad() {
+	r := m.next()
+	for _, name := range oneOf(m, []string{web}, []string{web}, []string{worker}, []string{migrate}, []string{db}, []string{web, worker}) {
+		r[name] = version{fmt.Sprint(oneOf(m, missing, sick, crashes), ":", len(m.releases)), r[name].password}
+	}
+	_ = m.deploy(r)
+}
+
+// deployPassword changes the secret variable, with or without the code.
+func (m *team) deployPassword() {
+	r, password := oneOf(m, m.next(), maps.Clone(m.last)), fmt.Sprint(oneOf(m, "right", wrong), "-password-", len(m.releases))
+	for _, name := range []string{web, worker, migrate} {
+		r[name] = version{r[name].image, password}
+	}
+	_ = m.deploy(r)
+}
+
+func (m *team) deploy(r release) error {
+	if r[web].password != m.last[web].password {
+		out, err := m.run("env", "set", stack, "PASSWORD="+r[web].password)
+		m.require(err == nil, "skep env set: %s", out)
+	}
+	message, text := fmt.Sprintf("release-%d", len(m.releases)), m.template
+	m.last, m.releases[message] = r, r
+	for name, v := range r {
+		text = strings.Replace(text, name, v.image, 1)
+	}
+	m.require(os.WriteFile(m.file, []byte(text), 0o600) == nil, "cannot write the compose file")
+	args := []string{"deploy", "--wait", "--name", stack, "--resolve-image", "never", "--message", message, m.file}
+	if m.usesGit {
+		args = append(args, fmt.Sprintf(`--commit={"id":"%040d","subject":%q}`, len(m.releases), message))
+	}
+	fmt.Fprintf(&m.transcript, "\n%s is %v", message, r)
+	before := m.observe()
+	err := m.do(args...)
+	m.checkDeployment(before, r, m.checkRecord("deployment", before, err))
+	return err
+}
+
+func (m *team) restart() {
+	m.counts["restart"]++
+	_ = m.do("restart", oneOf(m, web, web, worker, migrate, db))
+}
+
+func (m *team) scale() {
+	m.counts["scale"]++
+	_ = m.do("scale", fmt.Sprint(oneOf(m, web, worker), "=", 1+m.random.IntN(3)))
+}
+
+func (m *team) rollBackAny() {
+	args := []string{oneOf(m, stack, stack, stack, web, web, worker, db)}
+	if m.random.IntN(3) == 0 {
+		args = append(args, fmt.Sprint(oneOf(m, slices.Sorted(maps.Keys(m.history(args[0])))...)))
+	}
+	if option := oneOf(m, "", "", "", "--secrets", "--jobs"); option == "--secrets" || option != "" && args[0] == stack {
+		args = append(args, option)
+	}
+	_ = m.rollBack(args...)
+}
+
+func (m *team) rollBack(args ...string) error {
+	before, revisions := m.observe(), m.history(args[0])
+	err := m.do(append([]string{"rollback"}, args...)...)
+	record := m.checkRecord("rollback", before, err)
+	if err == nil {
+		m.checkRollback(args[0], revisions, record)
+	}
+	return err
+}
