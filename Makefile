@@ -367,7 +367,7 @@ sim: ## simulate whole swarms with faults for FOR (default 30m of simulated time
 
 sim-releases: ## check the rules of rollouts on SEQUENCES (default 50000) random sequences of commands, and those of rollbacks on STACKS (default 800) stacks, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -skip TestRandomStacks -sequences $(or $(SEQUENCES),50000)
-	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -run TestRandomStacks -sequences $$((3 * $(or $(STACKS),800)))
+	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/releases -run TestRandomStacks -sequences $$((4 * $(or $(STACKS),800)))
 
 sim-volumes: ## check the rules of volumes on SEQUENCES (default 50000) random sequences of commands, from SEED (default: the clock)
 	SKEP_SEED=$(or $(SEED),$$(date +%s)) $(GO) test $(TESTFLAGS) -count=1 -timeout 45m -v ./internal/sim/storage -sequences $(or $(SEQUENCES),50000)

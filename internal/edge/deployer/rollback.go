@@ -65,8 +65,8 @@ func (d Deployer) rollBack(ctx context.Context, p phase, v verdict) (verdict, er
 	return v, ctx.Err()
 }
 
-// awaitCompanions waits for the rollbacks that the label skep.rollback=stack is about to start, and reports whether there
-// were any.
+// awaitCompanions waits for the rollbacks that the label skep.rollback=stack is about to start, and reports whether
+// there were any.
 func (d Deployer) awaitCompanions(ctx context.Context, stack string) (hasWaited bool) {
 	ctx, cancel := context.WithTimeout(ctx, companionsLimit)
 	defer cancel()

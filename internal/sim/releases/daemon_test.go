@@ -34,6 +34,7 @@ import (
 	"github.com/skep-dev/skep/internal/core/containeropt"
 	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/core/model"
+	"github.com/skep-dev/skep/internal/core/store"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 	"github.com/skep-dev/skep/internal/edge/cli/gitcmd"
 	"github.com/skep-dev/skep/internal/edge/cli/servicecmd"
@@ -88,11 +89,19 @@ func startDaemon(s *swarm) *daemon {
 	servers.Go(func() { _ = leader.Serve(calls) })
 	servers.Go(func() { _ = front.Serve(d.listener) })
 	s.Cleanup(func() { _ = front.Close(); _ = d.conn.Close(); leader.Stop(); servers.Wait() })
-	s.leaders = append(s.leaders,
-		deployer.Deployer{State: s.state, API: front.Handler, Log: log}.Run, stackrollback.Controller{State: s.state, Log: log}.Run)
+	s.leaders = append(s.leaders, deployer.Deployer{State: slowWrites{s.state}, API: front.Handler, Log: log}.Run,
+		stackrollback.Controller{State: s.state, Log: log}.Run)
 	s.elect()
 	d.skep = skepclient.New(d.client())
 	return d
+}
+
+// slowWrites lets time pass before each write, or a failure, its rollback and the verdict could share an instant.
+type slowWrites struct{ replica.State }
+
+func (s slowWrites) Update(ctx context.Context, change func(*store.Tx) error) (*store.Snapshot, error) {
+	time.Sleep(time.Millisecond)
+	return s.State.Update(ctx, change)
 }
 
 func must[T any](value T, err error) T {
@@ -107,14 +116,12 @@ const principalKey = "principal-bin"
 func sendPrincipal(
 	ctx context.Context, name string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 ) error {
-	if name == api.Control_UpdateService_FullMethodName { // or an update, its rollback and the verdict could share an instant
-		defer time.Sleep(time.Millisecond)
-	}
 	ctx = metadata.AppendToOutgoingContext(ctx, principalKey, string(must(proto.Marshal(wire.PrincipalOf(ctx)))))
 	return invoke(ctx, name, req, reply, conn, opts...)
 }
 
-// receivePrincipal also attributes the reports of commits to the task of the stack's git job, which runs no program here.
+// receivePrincipal also attributes the reports of commits to the task of the stack's git job, which runs no program
+// here.
 func (d *daemon) receivePrincipal(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	person := new(skepv1.Person)
 	if data := metadata.ValueFromIncomingContext(ctx, principalKey); data[0] == "" || proto.Unmarshal([]byte(data[0]), person) != nil {
@@ -145,7 +152,7 @@ func (d *daemon) run(args ...string) (string, error) {
 	root := &cobra.Command{SilenceErrors: true, SilenceUsage: true}
 	a.AddFlags(root)
 	a.Host = host
-	// The app keeps the client that it returns, which has not connected yet. A socket would stop the clock of the bubble.
+	// The app keeps the client that it returns, which has not connected yet. A socket would stop the bubble's clock.
 	*must(a.Connect()) = *d.client() //nolint:govet // neither has been used
 	root.AddCommand(append(append(servicecmd.Commands(a), gitcmd.Commands(a)...), servicecmd.RestartCommand(a, new(cobra.Command)))...)
 	a.DisconnectAfter(root)

@@ -16,8 +16,9 @@ import (
 	"github.com/skep-dev/skep/internal/core/notify"
 )
 
-// This file has the rules for stacks. They use only what a user sees: the output of commands, the history, the records of
-// deployments, status, notifications, and what the containers run. They never ask the product whether a service works.
+// This file has the rules for stacks. They use only what a user sees: the output of commands, the history, the records
+// of deployments, status, notifications, and what the containers run. They never ask the product whether a service
+// works.
 
 func (m *team) require(holds bool, format string, args ...any) {
 	m.Helper()
@@ -112,7 +113,8 @@ func (m *team) noteRevisions() {
 	}
 }
 
-// checkRecord checks that a command, its record and its notification agree. It returns the record, or nil if there is none.
+// checkRecord checks that a command, its record and its notification agree. It returns the record, or nil if there is
+// none.
 func (m *team) checkRecord(kind string, before observation, err error) *skepv1.DeploymentSummary {
 	now := m.observe()
 	d := now.record
@@ -125,7 +127,7 @@ func (m *team) checkRecord(kind string, before observation, err error) *skepv1.D
 	}
 	state := deployments.StateName(d.GetState())
 	m.counts[kind+": "+state]++
-	m.require(!deployments.IsOpen(d) && (err == nil) == (d.GetState() == deployments.Deployed), "the command disagrees with the record: %v", d)
+	m.require(!deployments.IsOpen(d) && (err == nil) == (d.GetState() == deployments.Deployed), "the command disagrees with %v", d)
 	maps.DeleteFunc(now.notifications, func(key string, _ notify.Finding) bool { return before.notifications[key].Code != "" })
 	if deployments.ChangedNothing(d) {
 		return d
@@ -144,7 +146,8 @@ func (m *team) checkRecord(kind string, before observation, err error) *skepv1.D
 	return d
 }
 
-// checkDeployment checks that "deployed" means that the release runs, and "rolled back" that nothing of it is still broken.
+// checkDeployment checks that "deployed" means that the release runs, and "rolled back" that nothing of it is still
+// broken.
 func (m *team) checkDeployment(before observation, r release, d *skepv1.DeploymentSummary) {
 	m.require(d != nil, "the deployment has no record")
 	for name, service := range m.observe().services {
@@ -160,7 +163,8 @@ func (m *team) checkDeployment(before observation, r release, d *skepv1.Deployme
 
 var targetLine = regexp.MustCompile(`(?m)^(?:stack|service) \w+(?:,| already matches) revision (\d+)(?: \(.*(release-\d+)\))?`)
 
-// checkRollback checks that the release which a successful rollback names is running, apart from what it says that it keeps.
+// checkRollback checks that the release which a successful rollback names is running, apart from what it says that it
+// keeps.
 func (m *team) checkRollback(scope string, revisions map[uint64]revision, d *skepv1.DeploymentSummary) {
 	named := targetLine.FindStringSubmatch(m.output)
 	m.require(named != nil, "the rollback names no target")
@@ -190,8 +194,8 @@ func (m *team) checkRollback(scope string, revisions map[uint64]revision, d *ske
 
 var advisedRollback = regexp.MustCompile("`skep rollback ([^`]+)`")
 
-// followAdvice checks that a broken stack works after two steps. Each runs the rollback that the last command has advised,
-// or else those that status does, or else deploys a fix.
+// followAdvice checks that a broken stack works after two steps. Each runs the rollback that the last command has
+// advised, or else those that status does, or else deploys a fix.
 func (m *team) followAdvice() {
 	for step := 1; !m.observe().isWorking(); step++ {
 		m.require(step <= 2, "the stack is still broken after two steps of advice")

@@ -19,15 +19,16 @@ import (
 	"github.com/skep-dev/skep/internal/sim/slow"
 )
 
-// This file has the commands of a team that deploys a stack with the CLI or from git. stackoracle_test.go has the rules.
+// This file has the commands of a team that deploys a stack with the CLI or from git. stackoracle_test.go has the
+// rules.
 
 const (
 	stack, web, worker, migrate, db = "shop", "shop_web", "shop_worker", "shop_migrate", "shop_db"
 	stepsPerStack                   = 8
 )
 
-// TestRandomStacks plays a third of -sequences, since each takes almost a second.
-func TestRandomStacks(t *testing.T) { sequences.Reduced(slow.Pick(3, 20)).Run(t, playStack) }
+// TestRandomStacks plays a quarter of -sequences, since each takes almost a second.
+func TestRandomStacks(t *testing.T) { sequences.Reduced(slow.Pick(4, 20)).Run(t, playStack) }
 
 func playStack(t *testing.T, seed, n uint64, counts map[string]int) {
 	t.Helper()
@@ -85,7 +86,8 @@ func (m *team) setUp() {
 	defaults := oneOf(m, releasedefaults.Newest, releasedefaults.Newest, releasedefaults.Base)
 	m.write(func(tx *store.Tx) error { return releasedefaults.Set(tx, rand.Reader, defaults) })
 	update := func() string {
-		return oneOf(m, "", "", "order: start-first, ", "order: stop-first, ") + oneOf(m, "", "", "failure_action: rollback", "failure_action: pause")
+		return oneOf(m, "", "", "order: start-first, ", "order: stop-first, ") +
+			oneOf(m, "", "", "failure_action: rollback", "failure_action: pause")
 	}
 	const app = "environment: {PASSWORD: '${PASSWORD}'}, deploy: {labels: {skep.secret.env: PASSWORD"
 	after := oneOf(m, "", "depends_on: {migrate: {condition: service_completed_successfully}}, ")
