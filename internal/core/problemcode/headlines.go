@@ -130,7 +130,7 @@ func Headlines() map[string]string {
 		GitJobMisplaced:          "its git job is outside the team's nodes",
 		NodeRepaired:             "damaged files were set aside",
 		DefaultsAvailable:        "newer defaults are available",
-		CredentialsExposed:       "credentials that a removed manager knew are still valid",
-		BackupsOnWorker:          "a worker has backups of the swarm with their key",
+		CredentialsExposed:       "its credentials are still valid",
+		BackupsOnWorker:          "it has backups with their key",
 	}
 }
