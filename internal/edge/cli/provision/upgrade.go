@@ -38,11 +38,12 @@ func (h Host) Offered(ctx context.Context, from, running string) (string, error)
 }
 
 // findPackage prints the line of SHA256SUMS with the package that install.sh would choose.
-const findPackage = `v='[0-9][0-9.-]*([-~]dev[0-9-]*)?'
-case $(uname -m) in aarch64 | arm64) arch=arm64 machine=aarch64 ;; *) arch=amd64 machine=x86_64 ;; esac
-listed() { tr -d '\r' <SHA256SUMS | grep -E "^[0-9a-f]{64} [ *]$1\$" | tail -n 1 | grep .; }
-{ command -v apt-get >/dev/null && listed "skep_${v}_$arch\.deb"; } || { command -v dnf >/dev/null && listed "skep-$v\.$machine\.rpm"; } ||
-listed "skep-$v-linux-$arch\.tar\.gz" || { echo "the release has no package for this distribution on $arch"; false; }`
+const findPackage = `v='[0-9][0-9.-]*([-~]dev[0-9-]*)?'; ` +
+	`case $(uname -m) in aarch64 | arm64) arch=arm64 machine=aarch64 ;; *) arch=amd64 machine=x86_64 ;; esac; ` +
+	`listed() { tr -d '\r' <SHA256SUMS | grep -E "^[0-9a-f]{64} [ *]$1\$" | tail -n 1 | grep .; }; ` +
+	`{ command -v apt-get >/dev/null && listed "skep_${v}_$arch\.deb"; } || ` +
+	`{ command -v dnf >/dev/null && listed "skep-$v\.$machine\.rpm"; } || ` +
+	`listed "skep-$v-linux-$arch\.tar\.gz" || { echo "the release has no package for this distribution on $arch"; false; }`
 
 // listedPackage returns the name of the package for the host, from the release's list of files.
 func (h Host) listedPackage(ctx context.Context, from string) (string, error) {
