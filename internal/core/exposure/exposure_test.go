@@ -95,7 +95,7 @@ func TestWhichRemovalsExpose(t *testing.T) {
 			}
 			s.want()
 			if s.remove(c.certificate, c.state); c.exposes {
-				s.want(exposure.NodeCA, exposure.RecoveryKey, exposure.Secret)
+				s.want(exposure.NodeCA, exposure.UnlockKey, exposure.RecoveryKey, exposure.Secret)
 			} else {
 				s.want()
 			}
@@ -108,9 +108,9 @@ func TestReplacingAndDismissing(t *testing.T) {
 	s.demote()
 	s.setRecoveryKey("new") // which the node has not seen
 	s.remove(api.NodeRole_MANAGER, api.NodeStatus_DOWN)
-	s.want(exposure.NodeCA, exposure.Secret)
+	s.want(exposure.NodeCA, exposure.UnlockKey, exposure.Secret)
 	s.setRecoveryKey("old")
-	s.want(exposure.NodeCA, exposure.RecoveryKey, exposure.Secret)
+	s.want(exposure.NodeCA, exposure.UnlockKey, exposure.RecoveryKey, exposure.Secret)
 
 	if _, err := s.state.Update(t.Context(), func(tx *store.Tx) error { return exposure.Dismiss(tx, "m2") }); model.KindOf(err) != model.NotFound {
 		t.Errorf("another node: %v", err)
