@@ -103,7 +103,8 @@ func gitJobNotes(e *evaluation) (notes []*skepv1.Problem) {
 		notes = append(notes, &skepv1.Problem{
 			Code: problemcode.GitJobMisplaced, Kind: OfSwarm, Subject: "stack " + stack, Command: "skep team show " + team,
 			Text: fmt.Sprintf("stack %s: its job %s has the stack's credentials and variables on node %s, which team %s may not use. "+
-				"It moves as soon as a node of the team can run it: that must be available, and have the program skep-git",
+				"It moves as soon as a node of the team can run it: that must be available, have the program skep-git, and meet "+
+				"any constraint that you have given the job",
 				stack, job, model.NodeName(e.State.Whole().Node(t.GetNodeId())), team),
 		})
 	}

@@ -41,14 +41,22 @@ func Records() store.Collection[*skepv1.NotifyRecord] {
 	return store.Collection[*skepv1.NotifyRecord]{Kind: model.NotifyKind, Description: "a receiver of notifications"}
 }
 
+// CheckName validates the name of a target. Its error does not quote it, because it may be a URL in the wrong place.
+func CheckName(name string) error {
+	if !nameForm.MatchString(name) {
+		return model.Invalidf("the name of a notification target has up to 63 lower-case letters, digits, - and _")
+	}
+	return nil
+}
+
 // Check validates a target. Its errors never quote a URL or the key.
 func Check(t *skepv1.NotifyTarget) error {
 	invalid := func(format string, args ...any) error {
 		return model.Invalidf("notification target %s: "+format, append([]any{t.GetName()}, args...)...)
 	}
 	switch {
-	case !nameForm.MatchString(t.GetName()):
-		return model.Invalidf("the name of a notification target has up to 63 lower-case letters, digits, - and _")
+	case CheckName(t.GetName()) != nil:
+		return CheckName(t.GetName())
 	case t.GetUrl() == "" && t.GetHeartbeatUrl() == "":
 		return invalid("give a URL for messages, a heartbeat URL, or both")
 	case t.GetUrl() != "" && !validURL(t.GetUrl()):

@@ -104,7 +104,8 @@ func (w *work) trim(s *slot, limit int64) {
 // that is scaled to zero and back finds its data. Until the swarm has volume records, the scheduler (core/sched) uses
 // the node of the slot's newest started task.
 func (w *work) findHomes() []*item {
-	if !volumespec.Stays(w.service.GetSpec().GetAnnotations()) {
+	isGitJob := w.service.GetSpec().GetTask().GetContainer().GetImage() == model.GitImage // it may have to stay on its last node
+	if !volumespec.Stays(w.service.GetSpec().GetAnnotations()) && !isGitJob {
 		return nil
 	}
 	newest := make(map[uint64]*item)

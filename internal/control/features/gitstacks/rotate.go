@@ -10,8 +10,8 @@ import (
 	"github.com/skep-dev/skep/internal/platform/wire"
 )
 
-// RotateGit replaces the token or the deploy key of a stack. The job tries it with a plan and a check like that of a
-// webhook, since a request for a check would also retry a failed commit and apply changed variables.
+// RotateGit replaces the token or the deploy key of a stack. The job tries it with a plan, because a check
+// could deploy.
 func (o *Server) RotateGit(ctx context.Context, req *skepv1.RotateGitRequest) (*skepv1.GitInfo, error) {
 	stack := req.GetStack()
 	s, err := o.state.Commit(ctx, func(tx *store.Tx) error {
@@ -24,7 +24,6 @@ func (o *Server) RotateGit(ctx context.Context, req *skepv1.RotateGitRequest) (*
 		}
 		if requireSafeguards(tx.Snapshot(), r, "plans of commits") == nil { // an older job gets it with its next check
 			r.PlanRequest++
-			r.Wakes++
 		}
 		return gitsource.Records().Put(tx, o.random, stack, r)
 	})

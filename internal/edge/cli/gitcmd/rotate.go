@@ -9,6 +9,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/gitsource"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -55,6 +56,9 @@ Then revoke the old token or key at the git host.`,
 func tryToken(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
 	stack := info.GetSource().GetStack()
 	a.Infof("replaced the token of stack %s", stack)
+	if source := info.GetSource(); source.GetUrl() != gitsource.URLWithoutUser(source) {
+		a.Infof("note: its URL also has a user name. If that is an old token, repeat your `skep git add` command without it")
+	}
 	if info.GetJobError() != "" || info.GetPlanRequest() <= info.GetStatus().GetPlan().GetRequest() {
 		a.Infof("it has not been tested: `skep git ls %s` shows the result of the next check", stack)
 		return a.PrintResponse(info, nil)
@@ -67,6 +71,6 @@ func tryToken(ctx context.Context, a *cmdutil.App, info *skepv1.GitInfo) error {
 		return errors.Join(a.PrintResponse(info, nil),
 			fmt.Errorf("stack %s has the new token, but cannot read its branch: %s", stack, cause))
 	}
-	a.Infof("the server accepts it: revoke the old token there")
+	a.Infof("the server accepts it: revoke the old token there. New commits are deployed with the next check")
 	return a.PrintResponse(info, nil)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skep-dev/skep/api/skepv1"
 	skepclient "github.com/skep-dev/skep/client"
+	"github.com/skep-dev/skep/internal/core/notify"
 	"github.com/skep-dev/skep/internal/edge/cli/cmdutil"
 )
 
@@ -27,6 +28,9 @@ With only a name, the command generates a new signing key, and prints it once.`,
 		Args: cmdutil.Args(1, 2),
 		RunE: func(c *cobra.Command, given []string) (err error) {
 			req.Name = given[0]
+			if err := notify.CheckName(req.GetName()); err != nil { // before a URL reaches the audit log
+				return err
+			}
 			if req.Url, req.Key, err = readURLAndKey(a, strings.Join(given[1:], ""), keyFile); err != nil {
 				return err
 			}
